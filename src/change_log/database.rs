@@ -203,19 +203,15 @@ impl BackupWithChanges<'_> {
             progress.report_progress(ProgressStage::Read, read_files, Some(needed_files.len() as u64))?;
             read_files += 1;
             header_values.add_ttls_and_hash(&file.header, self.revision);
-            for recorded in file.revisions() {
-                let recorded = recorded.map_err(|defect| self.corrupt_error(Some(name), defect))?;
+            file.visit_revisions(last_revision, |recorded| {
                 let revision = recorded.revision;
-                if revision > last_revision {
-                    return Ok(());
-                }
                 if revision != next_revision {
                     let message = format!("the changes of revision {next_revision} are missing before it");
                     return Err(self.corrupt_error(Some(name), Defect::new("revision-missing", message)));
                 }
                 next_revision += 1;
                 if revision < first_compared {
-                    continue;
+                    return Ok(());
                 }
                 let other_history = |reason: &str| {
                     let message = format!("revision {revision}: {reason}");
@@ -239,8 +235,8 @@ impl BackupWithChanges<'_> {
                 if revision >= last_compared && !comparison.has_same_history(&file.header.cluster_id) {
                     return Err(other_history("the backup comes from another cluster, or from before a restore"));
                 }
-            }
-            Ok(())
+                Ok(())
+            })
         })?;
         if next_revision <= last_revision {
             let message = format!("the changes of revision {next_revision} and later ones are missing");

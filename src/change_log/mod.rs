@@ -18,24 +18,27 @@
 
 mod backup_comparison;
 mod change_file;
+mod compression;
 mod database;
 mod file_list;
 mod key_states;
 mod read_ahead;
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use bbolt::{Defect, ReadAt};
+use bbolt::ReadAt;
 use serde::{Deserialize, Serialize};
 
 pub use self::change_file::{
-    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, ChangeFileRevisions, FoundCompaction, MemberHash, RecordedChange,
+    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, FoundCompaction, MemberHash, RecordedChange,
     RecordedRevision, RevisionsWrittenWhileDisconnected, encode_revision,
 };
+use self::compression::corrupt_file_error;
+pub use self::compression::{CompressedChangeFile, MergedChangeFile};
 pub use self::database::BackupWithChanges;
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, parse_revision_in_file_name};
 use crate::clock::{current_unix_millis, format_rfc3339};
@@ -107,25 +110,23 @@ impl ChangeLog {
     /// # Errors
     /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::InvalidArgument`] if no identity can
     /// decrypt it; [`Error::Io`].
-    pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<ChangeFile> {
-        self.decrypt_and_decompress_file(name, self.dir.read(&name.to_string())?, identities)
+    pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
+        self.decrypt_and_check_file(name, self.dir.read(&name.to_string())?, identities)
     }
 
     /// Does the work of [`ChangeLog::read_file`] for a file whose content was already read.
-    fn decrypt_and_decompress_file(
+    fn decrypt_and_check_file(
         &self,
         name: &ChangeFileName,
         content: Vec<u8>,
         identities: &Identities,
-    ) -> Result<ChangeFile> {
+    ) -> Result<CompressedChangeFile> {
         let path = self.path_or_url_of(name);
-        let compressed = decrypt_if_encrypted(content, &path, identities)?;
-        let corrupt = |defect| Error::Corrupt { path: path.clone(), defects: vec![defect] };
-        let file = ChangeFile::decompress(&compressed).map_err(corrupt)?;
+        let file = CompressedChangeFile::parse_and_check(&path, decrypt_if_encrypted(content, &path, identities)?)?;
         let (first, last) = (file.header.first_revision, file.header.last_revision);
         if (first, last) != (name.first_revision, name.last_revision) {
             let message = format!("it contains the revisions {first} to {last}, so it was renamed");
-            return Err(corrupt(Defect::new("change-file", message)));
+            return Err(corrupt_file_error(&path, message));
         }
         Ok(file)
     }
@@ -154,13 +155,16 @@ impl ChangeLog {
         revision: i64,
         identities: &Identities,
     ) -> Result<bool> {
-        let compared = revision + 1 - COMPARED_REVISIONS..=revision;
+        let first_compared = revision + 1 - COMPARED_REVISIONS;
         let read_hashes = |files: &[ChangeFileName]| {
             let mut hashes = BTreeMap::new();
-            for name in files.iter().take_while(|file| file.last_revision >= *compared.start()) {
-                let file = self.read_file(name, identities)?;
-                let recorded = file.revisions().flatten().filter(|recorded| compared.contains(&recorded.revision));
-                hashes.extend(recorded.map(|recorded| (recorded.revision, blake3::hash(recorded.encoded))));
+            for name in files.iter().take_while(|file| file.last_revision >= first_compared) {
+                self.read_file(name, identities)?.visit_revisions(revision, |recorded| {
+                    if recorded.revision >= first_compared {
+                        hashes.insert(recorded.revision, blake3::hash(recorded.encoded));
+                    }
+                    Ok(())
+                })?;
             }
             Ok::<_, Error>(hashes)
         };
@@ -222,14 +226,14 @@ impl ChangeLog {
         self.dir.delete_if_exists(&name.to_string())
     }
 
-    /// Writes a change file, which appears only when it is complete. Returns its size in bytes.
-    pub fn write_file(&self, name: &ChangeFileName, file: &mut ChangeFile, recipients: &Recipients) -> Result<u64> {
-        let mut compress_and_encrypt = || {
+    /// Writes a compressed change file, which appears only when it is complete. Returns its size in bytes.
+    pub fn write_file(&self, name: &ChangeFileName, compressed: &[u8], recipients: &Recipients) -> Result<u64> {
+        let encrypt = || {
             let mut writer = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(Vec::new(), recipients)?;
-            file.write_compressed(&mut writer)?;
+            writer.write_all(compressed)?;
             writer.finish_file()
         };
-        let content = compress_and_encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?;
+        let content = encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?;
         match self.dir.create(&name.to_string(), &content) {
             // An earlier attempt to write the file was successful, but its answer was lost.
             Err(Error::ArchiveExists { .. }) => Ok(content.len() as u64),

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc::sync_channel;
 use std::thread::{self, Builder};
 
-use super::{ChangeFile, ChangeFileName, ChangeLog};
+use super::{ChangeFileName, ChangeLog, CompressedChangeFile};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
@@ -15,13 +15,11 @@ const READER_THREADS: usize = 2;
 
 impl ChangeLog {
     /// Calls `visit` for each file in the order of `names`. Stops after the first error.
-    ///
-    /// The next files are already read, but not decompressed. So only one decompressed file is in memory.
     pub(super) fn read_files_ahead(
         &self,
         names: &[ChangeFileName],
         identities: &Identities,
-        visit: &mut dyn FnMut(&ChangeFileName, &ChangeFile) -> Result<()>,
+        visit: &mut dyn FnMut(&ChangeFileName, &CompressedChangeFile) -> Result<()>,
     ) -> Result<()> {
         thread::scope(|scope| {
             let mut readers = Vec::new();
@@ -46,7 +44,7 @@ impl ChangeLog {
                     let error = io::Error::other("the thread that reads the file has ended unexpectedly");
                     Error::io("reading", &self.path_or_url_of(name))(error)
                 })?;
-                visit(name, &self.decrypt_and_decompress_file(name, content?, identities)?)?;
+                visit(name, &self.decrypt_and_check_file(name, content?, identities)?)?;
             }
             Ok(())
         })

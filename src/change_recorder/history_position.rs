@@ -79,10 +79,12 @@ impl HistoryPosition {
                 self.recorded_until = late.written_after;
             }
         }
-        for recorded in file.revisions().flatten() {
-            self.add_recent_hash(recorded.revision, recorded.encoded);
-        }
-        Ok(())
+        file.visit_revisions(i64::MAX, |recorded| {
+            if recorded.revision > self.last_revision - COMPARED_REVISIONS {
+                self.add_recent_hash(recorded.revision, recorded.encoded);
+            }
+            Ok(())
+        })
     }
 
     /// Returns why the recorder can't continue after the recorded changes, so that a new history must begin. Returns `None`

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::superseded_files::SupersededFileCleaner;
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
-use crate::change_log::{ChangeFile, ChangeFileName, ChangeLog, RecordingStatus};
+use crate::change_log::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
 use crate::encryption::Recipients;
 use crate::error::{Error, Result};
 use crate::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_thread};
@@ -24,13 +24,12 @@ const MAX_QUEUED_TASKS: usize = 4;
 const MERGED_FILES: usize = 100;
 
 /// If the changes in a merged file have this length in bytes, it is complete, and the next merged file begins after it.
-/// Large files save space, because they contain many versions of the same objects. But they stay in memory until then.
-const MAX_MERGED_LEN: usize = 28 << 20;
+/// Large files save space, because the first version of an object in a file needs the most bytes.
+const MAX_MERGED_LEN: usize = 128 << 20;
 
-/// A merged file is also complete when the small files that were merged into it have this total size in bytes. This
-/// limit is for data that can't be compressed: it needs the memory several times when the file is written, and a larger
-/// file saves no space.
-const MAX_COMPRESSED_SMALL_FILES_SIZE: u64 = 12 << 20;
+/// A merged file is also complete when its compressed changes have this length in bytes. They are kept in memory, and are
+/// written again with each new version of the file.
+const MAX_COMPRESSED_MERGED_LEN: usize = 8 << 20;
 
 /// Time between two attempts to write a file.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -50,45 +49,35 @@ enum WriterTask {
 /// Merges small files.
 #[derive(Default)]
 struct ChangeFileMerger {
-    merged: Option<UnwrittenFile>,
-    /// Size in bytes of the small files whose changes are in the merged file.
-    small_files_size: u64,
+    merged: Option<(ChangeFileName, MergedChangeFile)>,
     /// Number of files that were added since the merged file was written.
     unwritten_files: usize,
 }
 
 impl ChangeFileMerger {
-    /// Adds a file with its compressed size in bytes. Returns the merged file if it must be written now.
-    fn add_and_get_merged_if_due(
-        &mut self,
-        UnwrittenFile { name, file }: UnwrittenFile,
-        size: u64,
-    ) -> Option<&mut UnwrittenFile> {
-        let was_full = self.is_merged_file_full();
-        match &mut self.merged {
-            Some(merged) if merged.name.id == name.previous_id && !was_full => {
-                let ChangeFileName { first_arrival, first_revision, previous_id, .. } = merged.name;
-                merged.name = ChangeFileName { first_arrival, first_revision, previous_id, ..name };
-                merged.file.append_file(&file);
-                self.small_files_size += size;
+    /// Adds a file. Returns the name and the bytes of the merged file if it must be written now.
+    fn add_and_get_merged_if_due(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
+        let (name, merged) = match self.merged.take().filter(|(name, _)| name.id == small.name.previous_id) {
+            Some((ChangeFileName { first_arrival, first_revision, previous_id, .. }, mut merged)) => {
+                merged.append_file(&small.file)?;
                 self.unwritten_files += 1;
+                (ChangeFileName { first_arrival, first_revision, previous_id, ..small.name }, merged)
             }
-            _ => {
-                *self = Self { merged: Some(UnwrittenFile { name, file }), small_files_size: size, unwritten_files: 1 };
+            None => {
+                self.unwritten_files = 1;
+                (small.name, MergedChangeFile::new(&small.file)?)
             }
-        }
-        let is_due = self.is_merged_file_full() || self.unwritten_files >= MERGED_FILES;
-        if is_due {
-            self.unwritten_files = 0;
-        }
+        };
+        let is_complete = merged.encoded_changes_len() >= MAX_MERGED_LEN
+            || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
+        let mut due = None;
         // A file that was large enough from the start is not written again.
-        self.merged.as_mut().filter(|merged| is_due && merged.name != name)
-    }
-
-    /// Returns whether the next file begins a new merged file.
-    fn is_merged_file_full(&self) -> bool {
-        let len = self.merged.as_ref().map_or(0, |merged| merged.file.encoded_changes_len());
-        len >= MAX_MERGED_LEN || self.small_files_size >= MAX_COMPRESSED_SMALL_FILES_SIZE
+        if (is_complete || self.unwritten_files >= MERGED_FILES) && name != small.name {
+            self.unwritten_files = 0;
+            due = Some((name, merged.to_bytes()?));
+        }
+        self.merged = (!is_complete).then_some((name, merged));
+        Ok(due)
     }
 }
 
@@ -102,12 +91,12 @@ struct WriterThread {
 }
 
 impl WriterThread {
-    fn run_all_tasks(&self, mut tasks: mpsc::Receiver<WriterTask>) {
+    fn run_all_tasks(&self, mut tasks: mpsc::Receiver<WriterTask>) -> io::Result<()> {
         let mut merger = ChangeFileMerger::default();
         let mut cleaner = SupersededFileCleaner::new(Instant::now());
         let mut has_status_failed = false;
         while let Some(task) = tasks.blocking_recv() {
-            let mut queued = match task {
+            let queued = match task {
                 WriterTask::WriteFile(queued) => queued,
                 WriterTask::WriteStatus(status) => {
                     let failure = self.change_log.write_status(status).err();
@@ -118,23 +107,22 @@ impl WriterThread {
                     continue;
                 }
             };
-            let Some(size) = self.write_until_successful(&mut queued) else { return };
-            if let Some(merged) = merger.add_and_get_merged_if_due(*queued, size)
-                && self.write_until_successful(merged).is_none()
-            {
-                return;
+            self.write_until_successful(&queued.name, &queued.file.compress()?)?;
+            if let Some((name, merged)) = merger.add_and_get_merged_if_due(&queued)? {
+                self.write_until_successful(&name, &merged)?;
             }
             cleaner.delete_some_files(&self.change_log, Instant::now());
         }
+        Ok(())
     }
 
-    /// Writes a file again until it succeeds, and returns its size in bytes. Returns `None` if the thread was cancelled.
-    fn write_until_successful(&self, UnwrittenFile { name, file }: &mut UnwrittenFile) -> Option<u64> {
+    /// Writes a compressed file again until it succeeds. Returns an error only if the thread was cancelled.
+    fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<()> {
         let mut notice_at: Option<Instant> = None;
         let size = loop {
-            match self.change_log.write_file(name, file, &self.recipients) {
+            match self.change_log.write_file(name, compressed, &self.recipients) {
                 Ok(size) => break size,
-                Err(_) if self.is_cancelled.load(Ordering::Relaxed) => return None,
+                Err(_) if self.is_cancelled.load(Ordering::Relaxed) => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) => {
                     notice_at = Some(Instant::now());
                     (self.notify)(format!("{error}; trying again until it succeeds"));
@@ -150,7 +138,7 @@ impl WriterThread {
         report.last_revision = name.last_revision;
         report.files += 1;
         report.size += size;
-        Some(size)
+        Ok(())
     }
 }
 
@@ -159,8 +147,8 @@ impl WriterThread {
 pub(super) struct ChangeFileWriter {
     /// `None` after all files were queued.
     queue: Option<mpsc::Sender<WriterTask>>,
-    /// Closed when the thread has ended.
-    ended: mpsc::Receiver<()>,
+    /// Receives the result of the thread.
+    result: oneshot::Receiver<io::Result<()>>,
     report: Arc<Mutex<RecordingReport>>,
     is_cancelled: CancelFlag,
 }
@@ -175,24 +163,23 @@ impl ChangeFileWriter {
     pub(super) fn start(path: &Path, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
         let change_log = ChangeLog::at_path_or_url(path)?;
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
-        let (end_guard, ended) = mpsc::channel(1);
+        let (result_sender, result) = oneshot::channel();
         let (report, is_cancelled) = (Arc::<Mutex<RecordingReport>>::default(), CancelFlag::default());
         let (thread_report, cancel_flag) = (Arc::clone(&report), Arc::clone(&is_cancelled));
         let thread = WriterThread { change_log, recipients, notify, report: thread_report, is_cancelled: cancel_flag };
         let write_files = move || {
-            let _end_guard: mpsc::Sender<()> = end_guard;
             use_cancel_flag_for_this_thread(Arc::clone(&thread.is_cancelled));
-            thread.run_all_tasks(tasks);
+            // Sending fails if the recorder has already ended.
+            let _ = result_sender.send(thread.run_all_tasks(tasks));
         };
         start_named_thread("dcos-etcd-record", write_files).map_err(Error::io("writing", path))?;
-        Ok(Self { queue: Some(queue), ended, report, is_cancelled })
+        Ok(Self { queue: Some(queue), result, report, is_cancelled })
     }
 
     /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
     /// `unqueued_file`.
     pub(super) async fn queue_file(&self, unqueued_file: &mut Option<UnwrittenFile>) -> Result<()> {
-        let ended = || Error::io("writing", Path::new("changes"))(io::Error::other("the writer thread has ended"));
-        let permit = self.queue.as_ref().ok_or_else(ended)?.reserve().await.map_err(|_| ended())?;
+        let permit = self.queue.as_ref().ok_or_else(thread_ended_error)?.reserve().await.map_err(|_| thread_ended_error())?;
         if let Some(file) = unqueued_file.take() {
             permit.send(WriterTask::WriteFile(Box::new(file)));
         }
@@ -218,16 +205,20 @@ impl ChangeFileWriter {
     pub(super) async fn finish(mut self, mut last_file: Option<UnwrittenFile>) -> Result<RecordingReport> {
         self.queue_file(&mut last_file).await?;
         self.queue = None;
-        // Nothing is sent through this channel. It is closed when the thread ends.
-        let _ = self.ended.recv().await;
+        let result = (&mut self.result).await.map_err(|_| thread_ended_error())?;
+        result.map_err(Error::io("writing", Path::new("changes")))?;
         Ok(self.report())
     }
+}
+
+fn thread_ended_error() -> Error {
+    Error::io("writing", Path::new("changes"))(io::Error::other("the writer thread has ended"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::change_log::{ChangeFileId, RecordedChange, encode_revision};
+    use crate::change_log::{ChangeFileId, CompressedChangeFile, RecordedChange, encode_revision};
 
     /// Returns a file with a single revision, which follows the file with the id `previous_id`.
     fn make_file(revision: i64, previous_id: ChangeFileId, stored_value: &[u8]) -> UnwrittenFile {
@@ -243,8 +234,14 @@ mod tests {
         };
         let mut file = ChangeFile::new(String::new(), revision);
         let change = RecordedChange { is_deletion: false, stored_value };
-        file.append_encoded_revision(&encode_revision([change].into_iter()));
+        file.append_encoded_revision(&encode_revision([change]));
         UnwrittenFile { name, file }
+    }
+
+    fn make_random_bytes(len: usize) -> Vec<u8> {
+        let mut bytes = vec![0; len];
+        blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+        bytes
     }
 
     #[test]
@@ -266,18 +263,22 @@ mod tests {
         let mut merger = ChangeFileMerger::default();
         let (mut previous_id, mut merged_revisions) = (ChangeFileId::NONE, Vec::new());
         for revision in 2..=350 {
-            let value = if revision == 250 { vec![0; MAX_MERGED_LEN] } else { Vec::new() };
-            let size = if revision == 330 { MAX_COMPRESSED_SMALL_FILES_SIZE } else { 1 };
+            let value = match revision {
+                250 => vec![0; MAX_MERGED_LEN],
+                330 => make_random_bytes(MAX_COMPRESSED_MERGED_LEN),
+                _ => Vec::new(),
+            };
             let file = make_file(revision, previous_id, &value);
             previous_id = file.name.id;
-            if let Some(UnwrittenFile { name, file }) = merger.add_and_get_merged_if_due(file, size) {
+            if let Some((name, content)) = merger.add_and_get_merged_if_due(&file).unwrap() {
                 assert_eq!((name.id, name.last_revision), (previous_id, revision));
                 assert_eq!(
                     [name.first_arrival, name.last_arrival],
                     [name.first_revision, revision].map(i64::unsigned_abs)
                 );
-                let revisions = file.revisions().map(|recorded| recorded.unwrap().revision);
-                assert!(revisions.eq(name.first_revision..=revision));
+                let merged = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
+                assert_eq!((merged.header.first_revision, merged.header.last_revision), (name.first_revision, revision));
+                merged.visit_revisions(i64::MAX, |_| Ok(())).unwrap();
                 merged_revisions.push((name.first_revision, name.last_revision));
             }
         }
@@ -287,13 +288,13 @@ mod tests {
     #[test]
     fn merges_only_small_files_without_gap() {
         let mut merger = ChangeFileMerger::default();
-        let large = vec![0; MAX_MERGED_LEN];
+        let large = make_random_bytes(MAX_COMPRESSED_MERGED_LEN);
         for file in [
             make_file(2, ChangeFileId::NONE, b""),
             make_file(3, ChangeFileId::NONE, &large),
             make_file(9, ChangeFileId::NONE, &large),
         ] {
-            assert!(merger.add_and_get_merged_if_due(file, 1).is_none());
+            assert!(merger.add_and_get_merged_if_due(&file).unwrap().is_none());
         }
     }
 }

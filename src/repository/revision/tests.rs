@@ -60,7 +60,7 @@ fn make_change_file(first_revision: i64, all_changes: &[KeyChange]) -> ChangeFil
         };
         let is_deletion = find_value(false).is_none();
         let change = RecordedChange { is_deletion, stored_value: &find_value(is_deletion).unwrap() };
-        file.append_encoded_revision(&encode_revision([change].into_iter()));
+        file.append_encoded_revision(&encode_revision([change]));
     }
     file
 }
@@ -82,7 +82,7 @@ fn add_change_file(
         id: ChangeFileId::generate(),
         is_encrypted: false,
     };
-    ChangeLog::at_path_or_url(repository).unwrap().write_file(&name, &mut file, &Recipients::default()).unwrap();
+    ChangeLog::at_path_or_url(repository).unwrap().write_file(&name, &file.compress().unwrap(), &Recipients::default()).unwrap();
     name.id
 }
 
