@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::ops::ControlFlow;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
@@ -20,7 +19,7 @@ use crate::error::{Error, Result};
 use crate::history::{HashKvVariant, SnapshotReader};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, Lease, Revision, RevisionKey, buckets};
-use crate::snapshot::{VerifiedSnapshot, run_while_hashing_file};
+use crate::snapshot::VerifiedSnapshot;
 use crate::version::EtcdVersion;
 
 /// Time to live in seconds of a lease that had expired before it was recorded.
@@ -71,7 +70,7 @@ struct LeaseTtlsAndMemberHash {
 }
 
 impl BackupWithChanges<'_> {
-    /// Writes the database at the revision into `empty_file`, followed by its SHA-256, as in a snapshot of etcd.
+    /// Writes the database at the revision into `empty_file`. No SHA-256 is appended.
     ///
     /// The function checks that no change is missing, and that the changes belong to the backup. The last hash that a
     /// member of the cluster has computed for these revisions is compared with the new database.
@@ -93,7 +92,7 @@ impl BackupWithChanges<'_> {
         }
         self.write_buckets(new_compaction, &mut states, &mut header_values, empty_file, progress)?;
         drop(states);
-        self.compare_hash_and_append_sha256(header_values.hash.as_ref(), empty_file, progress)
+        header_values.hash.map_or(Ok(()), |expected| self.compare_hash(&expected, empty_file, progress))
     }
 
     /// Checks that a backup that ends at the revision or later contains the recorded changes before the revision. If
@@ -317,25 +316,6 @@ impl BackupWithChanges<'_> {
         let Some(bucket) = self.find_backup_bucket(bucket_name)? else { return Ok(EntryMap::new()) };
         let entries = self.backup.database().entries(&bucket).map_err(|defect| self.corrupt_backup_error(defect))?;
         Ok(entries.into_iter().collect())
-    }
-
-    /// Appends the SHA-256 of the new database to its file. At the same time, compares the database with the hash that a
-    /// member of the cluster has computed, if there is one.
-    fn compare_hash_and_append_sha256(
-        &self,
-        expected: Option<&MemberHash>,
-        new_file: &File,
-        progress: &dyn Progress,
-    ) -> Result<()> {
-        let write_error = || Error::io("writing the database of", self.backup_path);
-        let len = new_file.metadata().map_err(write_error())?.len();
-        let (sha256, ()) = run_while_hashing_file(new_file, self.backup_path, progress, |hashable_len| {
-            // The whole file can be hashed. Sending fails only if the hashing thread has ended with an error.
-            let _ = hashable_len.send(len);
-            drop(hashable_len);
-            expected.map_or(Ok(()), |expected| self.compare_hash(expected, new_file, progress))
-        })?;
-        new_file.write_all_at(&sha256, len).map_err(write_error())
     }
 
     /// Compares the new database with the hash that a member of the cluster has computed.

@@ -16,6 +16,7 @@ use crate::repository::{
     RecordedRevisionRange, Repository, SnapshotFileAtRevision, StoredBackup, find_or_build_snapshot,
 };
 use crate::restore::{AuthAndLeaseOptions, MoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions};
+use crate::snapshot::UNCHECKED_HASH_WARNING;
 
 /// Options of a restore, from a Python dictionary.
 #[derive(FromPyObject)]
@@ -171,6 +172,8 @@ pub(super) fn restore_snapshot(
         // No request is sent after the restore, because a slow one would delay a finished restore.
         let newest_changes = find_newest_changes_for_warning(&repository_or_file, at, &snapshot);
         options.rewrite.revision = snapshot.revision;
+        // A built database has no SHA-256. The hashes of its backup and of its change files were checked.
+        options.skip_hash_check |= snapshot.built_file.is_some();
         let mut report = if calls_hooks_around_move {
             crate::restore::restore_with_hooks(&snapshot.path, &options, reporter, &MoveHooksInPython(reporter))?
         } else {
@@ -179,6 +182,7 @@ pub(super) fn restore_snapshot(
         let Some(backup) = &snapshot.backup else { return Ok(report) };
         report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
         if snapshot.built_file.is_some() {
+            report.warnings.retain(|warning| warning != UNCHECKED_HASH_WARNING);
             let (temp_path, path) = (snapshot.path.display().to_string(), repository_or_file.display().to_string());
             report.steps.iter_mut().for_each(|step| *step = step.replace(&temp_path, &path));
             let change = format!(

@@ -55,7 +55,8 @@ pub struct SnapshotFileAtRevision {
     pub revision: Option<i64>,
     /// The backup in a repository that is used. `None` if a snapshot file was given.
     pub backup: Option<StoredBackup>,
-    /// The temporary file, if the snapshot was built from the backup and the recorded changes.
+    /// The temporary file, if the snapshot was built from the backup and the recorded changes. It has no SHA-256 at its
+    /// end.
     pub built_file: Option<File>,
 }
 

@@ -28,7 +28,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::Interrupted`], errors of `work`.
-pub(crate) fn run_while_hashing_file<T>(
+pub(super) fn run_while_hashing_file<T>(
     file: &File,
     path: &Path,
     progress: &dyn Progress,

@@ -21,6 +21,9 @@ use super::content::DatabaseSummary;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::sha256::run_while_hashing_file;
 
+/// Warning about a snapshot that was accepted with [`VerifyOptions::skip_hash_check`].
+pub const UNCHECKED_HASH_WARNING: &str = "the SHA-256 was not checked, so the file may differ from what etcd sent";
+
 /// Options for the verification of a snapshot.
 #[derive(Debug, Clone, Default)]
 pub struct VerifyOptions {
@@ -189,7 +192,7 @@ impl VerifiedSnapshot {
         warnings.extend(self.extracted.lost_footer_warning().map(str::to_owned));
         warnings.extend(self.contents.warnings());
         if !self.hash_checked {
-            warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
+            warnings.push(UNCHECKED_HASH_WARNING.to_owned());
         }
         if let Some(manifest) = &self.extracted.manifest {
             warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
