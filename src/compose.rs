@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use bbolt::{EntryMap, build_database};
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 
 use crate::error::{Error, Result};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
@@ -53,7 +53,7 @@ pub fn make_snapshot_and_get_last_revision(path: &Path, changes: &[KeyChange]) -
         io::ErrorKind::AlreadyExists => Error::ArchiveExists { path: path.to_owned() },
         _ => Error::Io { action: "creating", path: path.to_owned(), source },
     })?;
-    let written = file.write_all(&database).and_then(|()| file.write_all(&Sha256::digest(&database)));
+    let written = file.write_all(&database).and_then(|()| file.write_all(digest(&SHA256, &database).as_ref()));
     written.map_err(|source| {
         let _ = fs::remove_file(path);
         Error::Io { action: "writing", path: path.to_owned(), source }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
 
 use super::revision::NewestRevisionFinder;
@@ -124,7 +124,7 @@ fn write_snapshot_and_check_hash<W: Write>(
     let database_bytes = report.manifest.size;
     let out = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(out, recipients).map_err(write_error)?;
     let mut writer = SnapshotWriter::new(out, format, database_bytes + HASH_LEN).map_err(write_error)?;
-    let (mut hasher, mut received_hash, mut missing_bytes) = (Sha256::new(), Vec::new(), database_bytes);
+    let (mut hasher, mut received_hash, mut missing_bytes) = (Context::new(&SHA256), Vec::new(), database_bytes);
     let mut revision_finder = NewestRevisionFinder::new(database_bytes, format.is_written_with_block_index());
     while let Some(chunks) = messages.blocking_recv() {
         if state.is_cancelled.load(Ordering::SeqCst) {
@@ -143,7 +143,7 @@ fn write_snapshot_and_check_hash<W: Write>(
     if !state.is_snapshot_received.load(Ordering::SeqCst) {
         return Err(Error::Interrupted);
     }
-    report.manifest.sha256 = hex(&hasher.finalize());
+    report.manifest.sha256 = hex(hasher.finish().as_ref());
     if report.manifest.sha256 != hex(&received_hash) {
         let (computed, announced) = (&report.manifest.sha256, hex(&received_hash));
         let reason = format!("the received data has the SHA-256 {computed}, but the server sent {announced}");

@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bbolt::Defect;
-use sha2::{Digest as _, Sha256};
+use ring::digest::{SHA256, digest};
 
 use super::archive_lookup::ArchiveKeyLookupResult;
 use super::index::{KeyBucketEntryNumber, KeyId, KeyIndex};
@@ -72,14 +72,14 @@ pub struct KeyVersionDigest {
 
 impl From<&KeyVersion> for KeyVersionDigest {
     fn from(entry: &KeyVersion) -> Self {
-        let sha256: [u8; 32] = Sha256::digest(&entry.value).into();
+        let sha256 = digest(&SHA256, &entry.value);
         Self {
             size: entry.value.len() as u64,
             create_revision: entry.create_revision,
             mod_revision: entry.mod_revision,
             version: entry.version,
             lease: entry.lease,
-            hash: *sha256.first_chunk().unwrap_or(&[0; 16]),
+            hash: *sha256.as_ref().first_chunk().unwrap_or(&[0; 16]),
         }
     }
 }

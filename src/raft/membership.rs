@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
-use sha1::{Digest, Sha1};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::error::{Error, Result};
 use crate::schema::StoredMember;
@@ -84,13 +84,13 @@ fn compute_member_and_cluster_ids(
     peer_urls_by_member_name: BTreeMap<&str, Vec<String>>,
     config: &BootstrapConfig,
 ) -> InitialMembership {
-    let first_eight_bytes = |hash: Sha1| {
-        let digest: [u8; 20] = hash.finalize().into();
-        digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    let derive_id = |input: &[u8]| {
+        let sha1 = digest(&SHA1_FOR_LEGACY_USE_ONLY, input);
+        sha1.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
     };
     let mut membership = InitialMembership { cluster_id: 0, local_id: 0, members: Vec::new() };
     for (name, peer_urls) in peer_urls_by_member_name {
-        let id = first_eight_bytes(Sha1::new_with_prefix(peer_urls.concat() + &config.initial_cluster_token));
+        let id = derive_id((peer_urls.concat() + &config.initial_cluster_token).as_bytes());
         if name == config.name {
             membership.local_id = id;
         }
@@ -98,7 +98,7 @@ fn compute_member_and_cluster_ids(
     }
     membership.members.sort_unstable_by_key(|member| member.id);
     let ids: Vec<u8> = membership.members.iter().flat_map(|member| member.id.to_be_bytes()).collect();
-    membership.cluster_id = first_eight_bytes(Sha1::new_with_prefix(ids));
+    membership.cluster_id = derive_id(&ids);
     membership
 }
 

@@ -1,6 +1,6 @@
 //! Derives a suffix of the cluster token (`--initial-cluster-token`) from the snapshot and the restore options.
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{SHA256, digest};
 
 use super::options::RestoreOptions;
 use super::rewrite::{AuthAndLeaseOptions, RewriteOptions};
@@ -35,8 +35,8 @@ fn derive_token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot
     if changes.is_empty() {
         return format!("-{snapshot_sha256}");
     }
-    let digest = Sha256::digest(&changes);
-    format!("-{snapshot_sha256}-{}", hex(digest.get(..DIGEST_LEN).unwrap_or_default()))
+    let sha256 = digest(&SHA256, &changes);
+    format!("-{snapshot_sha256}-{}", hex(sha256.as_ref().get(..DIGEST_LEN).unwrap_or_default()))
 }
 
 /// Encodes the options that change the content of the snapshot. Each option is its name, the number of its values, and

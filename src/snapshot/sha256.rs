@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel}
 use std::thread;
 use std::time::Duration;
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
@@ -66,7 +66,7 @@ fn hash_file_unless_cancelled(
     hashable_lens: &Receiver<u64>,
     is_cancelled: &AtomicBool,
 ) -> io::Result<[u8; 32]> {
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     let mut buffer = vec![0; CHUNK_LEN];
     let mut offset = 0;
     for end in hashable_lens {
@@ -77,9 +77,9 @@ fn hash_file_unless_cancelled(
             let len = usize::try_from(end - offset).map_or(CHUNK_LEN, |len| len.min(CHUNK_LEN));
             let chunk = buffer.get_mut(..len).unwrap_or_default();
             file.read_exact_at(chunk, offset)?;
-            hash.update(&*chunk);
+            hash.update(chunk);
             offset += len as u64;
         }
     }
-    Ok(hash.finalize().into())
+    hash.finish().as_ref().try_into().map_err(io::Error::other)
 }
