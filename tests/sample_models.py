@@ -161,6 +161,7 @@ STORED_BACKUP = StoredBackup(
 )
 
 RECORDED_CHANGES = RecordedRevisionRange(
+    start_reason="compacted",
     first_revision=12300,
     last_revision=12400,
     started_at=datetime(2026, 12, 17, 5, 59, tzinfo=timezone.utc),

@@ -171,7 +171,11 @@ def test_chooses_random_revision_after_backup() -> None:
     def changes(first_hour: int, last_hour: int, first_revision: int, last_revision: int) -> RecordedRevisionRange:
         started_at, ended_at = (start + timedelta(hours=hour) for hour in (first_hour, last_hour))
         return RecordedRevisionRange(
-            first_revision=first_revision, last_revision=last_revision, started_at=started_at, ended_at=ended_at
+            start_reason="recorder-started",
+            first_revision=first_revision,
+            last_revision=last_revision,
+            started_at=started_at,
+            ended_at=ended_at,
         )
 
     # The cluster was restored after four hours. It has used the revisions 30 to 50 again.

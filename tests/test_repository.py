@@ -160,6 +160,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
         ("01", "07", "2 to 95"),
         ("08", "09", "60 to 99"),
     ]
+    assert re.search(r"T07:00:00Z .*T08:00:00Z +'archive' was started again", str(backups))
 
 
 def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timezone
 from functools import singledispatch
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
@@ -45,6 +46,15 @@ if TYPE_CHECKING:
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `format_key_difference_cells`."""
+
+_GAP_DESCRIPTIONS = {
+    "recorder-started": "'archive' was started again",
+    "cluster-restored": "the cluster was restored",
+    "compacted": "compacted before it was recorded",
+    "too-far-behind": "'archive' was too far behind",
+    "server-skipped-revisions": "a server left out revisions",
+    "files-deleted": "deleted, for example by 'prune'",
+}
 
 _NOTES_BY_PROBLEM = {
     "from-future": "from the future",
@@ -123,9 +133,14 @@ def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
         (to_json_value(one.started_at), to_json_value(end), f"{one.first_revision} to {one.last_revision}")
         for one, end in zip(ranges, ends, strict=True)
     )
+    gaps = (
+        (to_json_value(before.ended_at), to_json_value(after.started_at), _GAP_DESCRIPTIONS[after.start_reason])
+        for before, after in pairwise(ranges)
+    )
     tables = (
         make_table("backups", columns, rows, right_aligned=["AGE", "SIZE"], has_borders=False),
         make_table("recorded changes", ("ALL CHANGES FROM", "TO", "REVISIONS"), changes, has_borders=False),
+        make_table("gaps", ("GAP FROM", "TO", "REASON"), gaps, has_borders=False),
     )
     return PrintableReport("Backups", tuple(table for table in tables if table.rows))
 
@@ -151,6 +166,7 @@ def _merge_overlapping_recorded_ranges(ranges: Iterable[RecordedRevisionRange]) 
                 last_revision=max(previous.last_revision, current.last_revision),
                 started_at=min(previous.started_at, current.started_at),
                 ended_at=max(previous.ended_at, current.ended_at),
+                start_reason=min(previous, current, key=lambda merged_range: merged_range.started_at).start_reason,
             )
         merged.append(current)
     return merged

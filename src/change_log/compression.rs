@@ -142,7 +142,8 @@ impl CompressedChangeFile {
         decoder.window_log_max(ZSTD_WINDOW_LOG).map_err(Error::io("reading", &self.path))?;
         let (mut reader, mut encoded) = (BufReader::with_capacity(128 << 10, decoder), Vec::new());
         for revision in self.header.first_revision..=self.header.last_revision.min(last_revision) {
-            let damaged = |reason: &str| corrupt_file_error(&self.path, format!("revision {revision} is damaged: {reason}"));
+            let damaged =
+                |reason: &str| corrupt_file_error(&self.path, format!("revision {revision} is damaged: {reason}"));
             read_encoded_revision(&mut reader, &mut encoded).map_err(|error| damaged(&error.to_string()))?;
             visit(&decode_revision(revision, &encoded).map_err(damaged)?)?;
         }
@@ -219,7 +220,8 @@ mod tests {
         let mut revisions = Vec::new();
         file.visit_revisions(i64::MAX, |found| {
             assert_eq!(found.revision, file.header.first_revision + i64::try_from(revisions.len()).unwrap());
-            revisions.push(found.changes.iter().map(|change| (change.is_deletion, change.stored_value.to_vec())).collect());
+            revisions
+                .push(found.changes.iter().map(|change| (change.is_deletion, change.stored_value.to_vec())).collect());
             Ok(())
         })?;
         Ok((ChangeFileHeader { blake3: String::new(), ..file.header }, revisions))

@@ -3,10 +3,14 @@
 //! A name such as `20261217T060001Z-20261217T060003Z.r12346-r12890.0000000000000000-1f2e3d4c5b6a7988.zst` contains the
 //! times at which the first and the last revision were received, both revisions, the id of the previous file, and the id
 //! of the file. So the list of the names shows which revisions were recorded without a gap, and no file is read.
+//!
+//! The first file of a history has no previous file. Its name contains the number of a [`GapReason`] instead.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+
+use serde::Serialize;
 
 use crate::clock::{format_file_name_timestamp, parse_file_name_timestamp};
 use crate::encryption;
@@ -30,6 +34,31 @@ impl ChangeFileId {
     }
 }
 
+/// Reason why a change file does not continue the files before it. The numbers are part of the names of files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[repr(u64)]
+pub enum GapReason {
+    /// A recorder has started, and has found no changes that it can continue.
+    RecorderStarted = 0,
+    /// The cluster was restored, or another cluster has replaced it.
+    ClusterRestored = 0xffff_ffff_ffff_ff01,
+    /// The cluster has compacted revisions before they were recorded.
+    Compacted = 0xffff_ffff_ffff_ff02,
+    /// Reading all revisions that were not recorded yet would have made the cluster slow.
+    TooFarBehind = 0xffff_ffff_ffff_ff03,
+    /// A server has left out revisions.
+    ServerSkippedRevisions = 0xffff_ffff_ffff_ff04,
+    /// The previous file was deleted. No name contains this number.
+    FilesDeleted = u64::MAX,
+}
+
+impl From<GapReason> for ChangeFileId {
+    fn from(reason: GapReason) -> Self {
+        Self(reason as u64)
+    }
+}
+
 /// Parses a revision in the name of a file. Returns `None` if it is negative, or so close to the highest number that the
 /// revisions after it can't be computed.
 #[must_use]
@@ -48,7 +77,7 @@ pub struct ChangeFileName {
     pub first_revision: i64,
     /// Last revision in the file.
     pub last_revision: i64,
-    /// Id of the file with the revisions before the first one, or [`ChangeFileId::NONE`].
+    /// Id of the file with the revisions before the first one, or the number of a [`GapReason`].
     pub previous_id: ChangeFileId,
     /// Id of the file.
     pub id: ChangeFileId,
@@ -207,6 +236,20 @@ impl ChangeFileList {
     pub fn find_first_file_started_since(&self, unix_seconds: u64) -> Option<ChangeFileName> {
         let later_files = self.files.values().filter(|file| file.first_arrival >= unix_seconds);
         later_files.min_by_key(|file| (file.first_arrival, file.first_revision)).copied()
+    }
+
+    /// Returns why `first_file` is the first file of a sequence.
+    #[must_use]
+    pub fn find_reason_for_gap_before(&self, first_file: &ChangeFileName) -> GapReason {
+        use GapReason::{
+            ClusterRestored, Compacted, FilesDeleted, RecorderStarted, ServerSkippedRevisions, TooFarBehind,
+        };
+        // Two recorders can continue the same file.
+        if self.find_previous_file(first_file).is_some() {
+            return RecorderStarted;
+        }
+        let reasons = [RecorderStarted, ClusterRestored, Compacted, TooFarBehind, ServerSkippedRevisions];
+        reasons.into_iter().find(|reason| first_file.previous_id == (*reason).into()).unwrap_or(FilesDeleted)
     }
 
     fn find_previous_file(&self, file: &ChangeFileName) -> Option<ChangeFileName> {

@@ -34,13 +34,13 @@ use bbolt::ReadAt;
 use serde::{Deserialize, Serialize};
 
 pub use self::change_file::{
-    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, FoundCompaction, MemberHash, RecordedChange,
-    RecordedRevision, RevisionsWrittenWhileDisconnected, encode_revision,
+    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, FoundCompaction, MemberHash, RecordedChange, RecordedRevision,
+    RevisionsWrittenWhileDisconnected, encode_revision,
 };
 use self::compression::corrupt_file_error;
 pub use self::compression::{CompressedChangeFile, MergedChangeFile};
 pub use self::database::BackupWithChanges;
-pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, parse_revision_in_file_name};
+pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
 use crate::clock::{current_unix_millis, format_rfc3339};
 use crate::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
 use crate::error::{Error, Result, convert_inner_defect_or_io_error};

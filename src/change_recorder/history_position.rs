@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::change_log::{
-    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, ChangeLog, FoundCompaction, RecordingStatus,
+    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, ChangeLog, FoundCompaction, GapReason, RecordingStatus,
 };
 use crate::encryption::Identities;
 use crate::error::Result;
@@ -17,6 +17,9 @@ const MAX_LATE_REVISIONS: i64 = 10_000;
 /// be long enough for the largest message, or else the server would send it again and again.
 const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Reason why a recorder must begin a new history, and a description for its log.
+pub(super) type GapReasonAndMessage = (GapReason, String);
+
 /// The end of the recorded changes of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct HistoryPosition {
@@ -24,7 +27,7 @@ pub(super) struct HistoryPosition {
     pub(super) cluster_id: String,
     /// Last recorded revision.
     pub(super) last_revision: i64,
-    /// Id of the last change file.
+    /// Id of the last change file. In a new history, the reason why it has begun.
     pub(super) last_file_id: ChangeFileId,
     /// Time until which all changes were recorded, as Unix time in milliseconds.
     pub(super) recorded_until: u64,
@@ -43,9 +46,14 @@ pub(super) struct HistoryPosition {
 
 impl HistoryPosition {
     /// Creates the start of a new history. The first recorded revision will be the one after `last_revision`.
-    pub(super) fn start_new_history(cluster_id: String, last_revision: i64, compact_revision: i64) -> Self {
+    pub(super) fn start_new_history(
+        cluster_id: String,
+        last_revision: i64,
+        compact_revision: i64,
+        reason: GapReason,
+    ) -> Self {
         let compaction = FoundCompaction { revision: compact_revision, found_at: last_revision };
-        Self { cluster_id, last_revision, compaction, ..Self::default() }
+        Self { cluster_id, last_revision, last_file_id: reason.into(), compaction, ..Self::default() }
     }
 
     /// Finds the end of the newest recorded changes in a repository. Returns `None` if there are no changes, or if they
@@ -95,20 +103,30 @@ impl HistoryPosition {
         cluster_id: &str,
         newest: i64,
         compact_revision: i64,
-    ) -> Option<String> {
+    ) -> Option<GapReasonAndMessage> {
+        use GapReason::{ClusterRestored, Compacted, TooFarBehind};
         let (last, highest_known) = (self.last_revision, self.highest_recorded_or_compacted_revision());
         if self.cluster_id != cluster_id {
-            Some(format!("the cluster {cluster_id} has replaced the cluster {}", self.cluster_id))
+            Some((ClusterRestored, format!("the cluster {cluster_id} has replaced the cluster {}", self.cluster_id)))
         } else if newest < highest_known {
-            Some(format!("the cluster was restored: it has gone back from revision {highest_known} to {newest}"))
+            Some((
+                ClusterRestored,
+                format!("the cluster was restored: it has gone back from revision {highest_known} to {newest}"),
+            ))
         } else if compact_revision > last {
             let first = last + 1;
-            Some(format!("the revisions {first} to {compact_revision} were compacted before they were recorded"))
+            Some((
+                Compacted,
+                format!("the revisions {first} to {compact_revision} were compacted before they were recorded"),
+            ))
         } else if compact_revision == last && !self.is_new() {
             // Without a revision that can be compared, a restore of the cluster would not be noticed.
-            Some(format!("the last recorded revision {compact_revision} was compacted, and can't be compared"))
+            Some((
+                Compacted,
+                format!("the last recorded revision {compact_revision} was compacted, and can't be compared"),
+            ))
         } else if newest - last > MAX_LATE_REVISIONS {
-            Some(format!("{} revisions were not recorded yet", newest - last))
+            Some((TooFarBehind, format!("{} revisions were not recorded yet", newest - last)))
         } else {
             None
         }
@@ -206,7 +224,7 @@ mod tests {
 
     #[test]
     fn returns_status_only_after_awaited_revision() {
-        let mut position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0);
+        let mut position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
         position.has_backup = true;
         position.set_awaited_revision_if_none(7, 1000);
         position.add_next_revision(b"6");

@@ -14,14 +14,14 @@ use super::backup_thread::{
 };
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation};
-use super::history_position::HistoryPosition;
+use super::history_position::{GapReasonAndMessage, HistoryPosition};
 use super::member_hash::{HashRequestResult, request_hash};
 use super::writer::{ChangeFileWriter, UnwrittenFile};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions, RecordingReport};
 use crate::archive::ClusterMemberInManifest;
 use crate::change_log::{
-    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, MemberHash, RecordedChange,
-    RevisionsWrittenWhileDisconnected, encode_revision,
+    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, MemberHash,
+    RecordedChange, RevisionsWrittenWhileDisconnected, encode_revision,
 };
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, ReceivedRevision, WatchMessage, all_endpoints_failed_error,
@@ -95,7 +95,7 @@ pub(super) struct Recorder {
     /// End of the recorded changes. `None` if there are none.
     position: Option<HistoryPosition>,
     /// Reason why the next connection must begin a new history.
-    restart_reason: Option<String>,
+    restart_reason: Option<GapReasonAndMessage>,
     unfinished_file: Option<UnfinishedFile>,
     /// A complete file for which the queue had no room.
     unqueued_file: Option<UnwrittenFile>,
@@ -222,7 +222,8 @@ impl Recorder {
                 ConnectionEndReason::Disconnected(failure) => {
                     self.notify_about_failed_connection_if_due(format!("{endpoint}: {failure}; reconnecting"));
                     if failure.is_answer_too_large() {
-                        self.restart_reason = Some("there are too many large changes to read them later".to_owned());
+                        let message = "there are too many large changes to read them later".to_owned();
+                        self.restart_reason = Some((GapReason::TooFarBehind, message));
                     }
                 }
                 ConnectionEndReason::Reconnect(reason) => (self.notify)(reason),
@@ -363,13 +364,13 @@ impl Recorder {
         let known_compaction = known.map_or(0, |position| position.compaction.revision);
         let compact_revision = connection.find_last_compaction(known_compaction).await?;
         let reason = match &self.position {
-            None => Some("no changes were recorded yet".to_owned()),
+            None => Some((GapReason::RecorderStarted, "no changes were recorded yet".to_owned())),
             Some(position) => self
                 .restart_reason
                 .clone()
                 .or_else(|| position.find_reason_for_new_history(&cluster_id, newest, compact_revision)),
         };
-        if let Some(reason) = reason {
+        if let Some((reason, message)) = reason {
             let is_other_cluster = self.position.as_ref().is_none_or(|position| position.cluster_id != cluster_id);
             if is_other_cluster && !self.options.backup.allow_other_cluster {
                 // Nothing is written to a repository with backups of another cluster.
@@ -379,13 +380,14 @@ impl Recorder {
                 let checked = refuse_repository_of_other_cluster(self.path.clone(), cluster).await;
                 checked.map_err(ConnectionEndReason::OtherCluster)?;
             }
-            (self.notify)(format!("a new backup is needed, because {reason}"));
+            (self.notify)(format!("a new backup is needed, because {message}"));
             // The reason is cleared only after the last step that can fail. If a step above fails, the next connection
             // still needs the reason to begin a new history.
             self.restart_reason = None;
             // The first changes are also in the backup. So a restore can check that both belong together.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
-            self.position = Some(HistoryPosition::start_new_history(cluster_id, last_revision, compact_revision));
+            self.position =
+                Some(HistoryPosition::start_new_history(cluster_id, last_revision, compact_revision, reason));
             self.new_hashes.clear();
             self.lease_ids_without_ttl.clear();
             self.hash = None;
@@ -430,15 +432,16 @@ impl Recorder {
         let Some(position) = &mut self.position else { return Ok(()) };
         let (revision, expected) = (received.revision, position.last_revision + 1);
         let problem = if revision > expected {
-            Some(format!("the server left out the revisions {expected} to {}", revision - 1))
+            let message = format!("the server left out the revisions {expected} to {}", revision - 1);
+            Some((GapReason::ServerSkippedRevisions, message))
         } else if position.has_other_changes(revision, &encoded) {
-            Some(format!("the cluster was restored: its revision {revision} differs from the recorded one"))
+            let message = format!("the cluster was restored: its revision {revision} differs from the recorded one");
+            Some((GapReason::ClusterRestored, message))
         } else {
             None
         };
-        if let Some(problem) = problem {
-            self.restart_reason = Some(problem.clone());
-            return Err(ConnectionEndReason::Reconnect(problem));
+        if let Some((reason, message)) = problem {
+            return Err(self.reconnect_with_new_history(reason, message));
         }
         if revision < expected {
             return Ok(());
@@ -461,6 +464,12 @@ impl Recorder {
         Ok(())
     }
 
+    /// Lets the next connection begin a new history. Returns the reason to end the current connection.
+    fn reconnect_with_new_history(&mut self, reason: GapReason, message: String) -> ConnectionEndReason {
+        self.restart_reason = Some((reason, message.clone()));
+        ConnectionEndReason::Reconnect(message)
+    }
+
     /// Completes the unfinished file, and queues it for the writer thread. Does nothing if there were no changes.
     ///
     /// Without a connection, the times to live of its leases are requested later, and stored in the next file.
@@ -480,9 +489,8 @@ impl Recorder {
         if header.first_revision <= late.last {
             header.late.push(late);
             if can_lack_deletions && last_compaction.is_none_or(|compacted| compacted >= late.first) {
-                let reason = "a compaction may have removed deletions before they were received".to_owned();
-                self.restart_reason = Some(reason.clone());
-                return Err(ConnectionEndReason::Reconnect(reason));
+                let message = "a compaction may have removed deletions before they were received".to_owned();
+                return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
             }
         }
         let mut needs_hash = false;

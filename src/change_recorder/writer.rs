@@ -179,7 +179,8 @@ impl ChangeFileWriter {
     /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
     /// `unqueued_file`.
     pub(super) async fn queue_file(&self, unqueued_file: &mut Option<UnwrittenFile>) -> Result<()> {
-        let permit = self.queue.as_ref().ok_or_else(thread_ended_error)?.reserve().await.map_err(|_| thread_ended_error())?;
+        let permit =
+            self.queue.as_ref().ok_or_else(thread_ended_error)?.reserve().await.map_err(|_| thread_ended_error())?;
         if let Some(file) = unqueued_file.take() {
             permit.send(WriterTask::WriteFile(Box::new(file)));
         }
@@ -277,7 +278,10 @@ mod tests {
                     [name.first_revision, revision].map(i64::unsigned_abs)
                 );
                 let merged = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
-                assert_eq!((merged.header.first_revision, merged.header.last_revision), (name.first_revision, revision));
+                assert_eq!(
+                    (merged.header.first_revision, merged.header.last_revision),
+                    (name.first_revision, revision)
+                );
                 merged.visit_revisions(i64::MAX, |_| Ok(())).unwrap();
                 merged_revisions.push((name.first_revision, name.last_revision));
             }

@@ -9,7 +9,7 @@ use super::catalog::serialize_rfc3339;
 use super::problem::MAX_CLOCK_DIFFERENCE;
 use super::{Repository, StoredBackup};
 use crate::change_log::{
-    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY,
+    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, GapReason, OTHER_HISTORY,
 };
 use crate::durable::proc_fd_path;
 use crate::encryption::Identities;
@@ -31,17 +31,21 @@ pub struct RecordedRevisionRange {
     /// Time at which the last revision was received, as Unix time in seconds.
     #[serde(serialize_with = "serialize_rfc3339")]
     pub ended_at: u64,
+    /// Reason why the range does not continue an earlier one.
+    pub start_reason: GapReason,
 }
 
 impl RecordedRevisionRange {
-    /// Returns the range of all files. There must be no gap between their revisions. Returns `None` for an empty list.
-    fn from_gapless_files(files_newest_first: &[ChangeFileName]) -> Option<Self> {
+    /// Returns the range of some of `all_files`. There must be no gap between their revisions. Returns `None` for an empty
+    /// list.
+    fn from_gapless_files(files_newest_first: &[ChangeFileName], all_files: &ChangeFileList) -> Option<Self> {
         let (first, last) = files_newest_first.last().zip(files_newest_first.first())?;
         Some(Self {
             first_revision: first.first_revision,
             last_revision: last.last_revision,
             started_at: first.first_arrival,
             ended_at: last.last_arrival,
+            start_reason: all_files.find_reason_for_gap_before(first),
         })
     }
 }
@@ -104,8 +108,13 @@ impl Repository {
     /// Lists the ranges of recorded revisions. The oldest range is the first. No revision is missing inside a range. A
     /// restore of the cluster begins a new range, which can contain the same revisions as an older one.
     pub fn list_recorded_revision_ranges(&self) -> Result<Vec<RecordedRevisionRange>> {
-        let sequences = ChangeLog::at_path_or_url(&self.path)?.list_files()?.split_at_gaps_newest_first();
-        Ok(sequences.iter().rev().filter_map(|files| RecordedRevisionRange::from_gapless_files(files)).collect())
+        let all_files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
+        let sequences = all_files.split_at_gaps_newest_first();
+        Ok(sequences
+            .iter()
+            .rev()
+            .filter_map(|files| RecordedRevisionRange::from_gapless_files(files, &all_files))
+            .collect())
     }
 
     /// Returns the newest recorded range that began before the time `at` (Unix time in seconds). The range can end
@@ -117,7 +126,7 @@ impl Repository {
         let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
         let has_backup =
             self.list_unchecked_backups()?.iter().any(|backup| is_backup_of_recorded_cluster(backup, &newest_files));
-        Ok(RecordedRevisionRange::from_gapless_files(&newest_files).filter(|_| has_backup))
+        Ok(RecordedRevisionRange::from_gapless_files(&newest_files, &files).filter(|_| has_backup))
     }
 
     /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no backup

@@ -68,12 +68,15 @@ class RecordedRevisionRange:
         last_revision: The last revision.
         started_at: The time at which the first revision was recorded.
         ended_at: The time at which the last revision was recorded.
+        start_reason: The reason why the range does not continue an earlier one: `recorder-started`, `cluster-restored`,
+            `compacted`, `too-far-behind`, `server-skipped-revisions` or `files-deleted`.
     """
 
     first_revision: int
     last_revision: int
     started_at: datetime
     ended_at: datetime
+    start_reason: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

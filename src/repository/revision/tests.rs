@@ -82,7 +82,10 @@ fn add_change_file(
         id: ChangeFileId::generate(),
         is_encrypted: false,
     };
-    ChangeLog::at_path_or_url(repository).unwrap().write_file(&name, &file.compress().unwrap(), &Recipients::default()).unwrap();
+    ChangeLog::at_path_or_url(repository)
+        .unwrap()
+        .write_file(&name, &file.compress().unwrap(), &Recipients::default())
+        .unwrap();
     name.id
 }
 
