@@ -254,7 +254,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     max_rate: int | None = None,
     recipients: str | Iterable[str] = (),
     allow_other_cluster: bool = False,
-    max_delay: float | timedelta = 2.0,
+    max_delay: float | timedelta = 1.5,
     backup_every: float | timedelta = timedelta(hours=6),
     on_start: Callable[[], object] | None = None,
     on_notice: Callable[[str], object] | None = None,
@@ -281,7 +281,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         max_rate: As in `dcos_etcd.backup`.
         recipients: As in `dcos_etcd.backup`. The changes are encrypted too.
         allow_other_cluster: As in `dcos_etcd.backup`.
-        max_delay: The maximum time until a received change is saved, in seconds.
+        max_delay: The time for which changes are collected until they are written to the repository, in seconds.
         backup_every: The time between two backups, in seconds or as `timedelta`.
         on_start: A function that is called once, without arguments. All changes after this call are recorded.
         on_notice: A function that is called with each message for a log, for example after a server has failed.
@@ -344,7 +344,7 @@ RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a
 
 The arguments are those of `record_changes`. The block begins as soon as changes are recorded. At its end, the last
 changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
-in the block. Inside the block, they can do this for changes that are older than `max_delay`.
+in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
 
 `on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
 stops, and the end of the block raises the exception.

@@ -43,7 +43,7 @@ const NOTICE_INTERVAL: Duration = Duration::from_mins(10);
 pub struct RecordingOptions {
     /// Endpoints and credentials of the cluster, public keys, and other options of the backups.
     pub backup: BackupOptions,
-    /// Maximum time until received changes are written to the repository.
+    /// Time for which changes are collected until they are written to the repository.
     pub max_delay: Duration,
     /// Time between two backups.
     pub backup_interval: Duration,

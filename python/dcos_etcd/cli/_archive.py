@@ -19,8 +19,8 @@ def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
         "--max-delay",
         metavar="DURATION",
         type=_flags.parse_duration_to_seconds,
-        default=2.0,
-        help="save each change after this time at the latest (default 2s)",
+        default=1.5,
+        help="collect changes for this time, and then save them (default 1.5s)",
     )
     parser.add_argument(
         "--backup-every",
