@@ -135,6 +135,22 @@ class StallingProxy(TcpProxy):
         return self._bytes_left < 0
 
 
+class DisconnectingProxy(TcpProxy):
+    """A proxy that ends one connection, as soon as its clients have received `limit` bytes."""
+
+    def __init__(self, server: str, limit: int) -> None:
+        super().__init__(server)
+        self._bytes_left = limit
+        self.has_disconnected = False
+
+    def is_lost(self, client: socket.socket, target: socket.socket, data: bytes) -> bool:
+        self._bytes_left -= len(data)
+        if self._bytes_left < 0 and target is client and not self.has_disconnected:
+            self.has_disconnected = True
+            client.shutdown(socket.SHUT_RDWR)
+        return False
+
+
 class PeerProxy(TcpProxy):
     """A proxy for the peer URL of an etcd member. It can cut connections like a broken network.
 

@@ -105,12 +105,12 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
             recorder.wait_for(middle)
         with record(repository, endpoints) as recorder:
             recorder.wait_for(end)
-            hashes = read_hashes(cluster, dice.sample(range(max(start, 60), end), 12))
+            hashes = read_hashes(cluster, dice.sample(range(max(start, 60), end), 25))
             gateway.compact(end - 20)
             wait_until(lambda: is_compaction_recorded(recorder, gateway, end - 20))
             start = gateway.read_revision()
             end = write_randomly(gateway, dice, 50)
-            hashes |= read_hashes(cluster, dice.sample(range(start, end), 12))
+            hashes |= read_hashes(cluster, dice.sample(range(start, end), 25))
             recorder.stop()
         keys = gateway.read_keys()
 
@@ -147,7 +147,7 @@ def hash_kv_of_archive(repository: Path, revision: int) -> tuple[int, int]:
 
 
 def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
-    """The restored cluster has the same cluster id, and uses the same revisions again."""
+    """The restored cluster has the same cluster id, and accepts a watch that starts after its last revision."""
     repository = scratch / "backups"
     with Cluster(1, directory=scratch / "cluster") as cluster:
         [member] = cluster.members
@@ -168,6 +168,7 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
             wait_until(lambda: read_value(repository, new_end) == b"new 9")
             recorder.stop()
 
+    assert dcos_etcd.Repository(repository).list().changes[-1].start_reason == "cluster-restored"
     assert read_value(repository, new_end + 1) == b"old 50"
     assert read_value(repository, old_end) == b"old 59"
     # This revision is in no backup.

@@ -13,6 +13,7 @@ import dcos_etcd
 from dcos_etcd.dcos import _service
 from dcos_etcd.testing import ClusterFactory
 from dcos_profile.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from gateway import connect
 
 
 @needs_root
@@ -180,3 +181,21 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
     assert report.dry_run
     assert any("initial-nodes" in step for step in report.steps)
     assert machine.read_state_dir() == before
+
+
+@needs_root
+def test_restores_a_recorded_revision(machine: FakeMaster, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+    cluster, repository = etcd_cluster(1), dcos_etcd.Repository(tmp_path / "backups")
+    cluster.start()
+    with repository.record_in_background(**cluster.access):
+        wanted = connect(cluster).put(b"key", b"wanted")
+        cluster.put("key", "mistake")
+
+    report = restore_on_master(machine, tmp_path / "backups", revision=wanted)
+
+    assert report.revision == wanted
+    assert not [warning for warning in report.warnings if "SHA-256" in warning]
+    with pytest.warns(match="the database file of a member"):
+        restored = dcos_etcd.open(report.data_dir / "member/snap/db")
+    with restored:
+        assert restored["key"].value == b"wanted"

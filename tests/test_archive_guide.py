@@ -1,0 +1,75 @@
+"""Runs the commands of the page "Go back to any moment" with a real cluster and a real S3 server."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import subprocess
+import sys
+from datetime import datetime, timedelta, timezone
+
+import dcos_etcd
+from command_line import run
+from dcos_etcd.testing import Cluster
+from documents import ROOT, group_code_blocks
+from gateway import connect, delete_op, hash_members
+from object_stores import ObjectStore
+from waiting import wait_until
+
+GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "archive.md")
+
+
+def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]:
+    """Returns the arguments of each `dcos-etcdctl` command below a heading, after the replacements."""
+    [block] = GUIDE[heading]
+    text = block.text
+    for documented, real in replacements.items():
+        text = text.replace(documented, real)
+    return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("dcos-etcdctl ")]
+
+
+def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
+    repository = dcos_etcd.Repository(f"{object_store.url}/archive-guide")
+    with Cluster(3) as cluster:
+        real = {f"https://10.0.0.{number}:2379": url for number, url in enumerate(cluster.endpoints, 1)}
+        real |= {"s3://backups/etcd/": repository.path, "--owner etcd": f"--owner {os.getuid()}:{os.getgid()}"}
+        gateway = connect(cluster)
+
+        def is_recorded(revision: int) -> bool:
+            listed = repository.list()
+            return bool(listed.snapshots) and any(recorded.last_revision >= revision for recorded in listed.changes)
+
+        [record] = read_commands("Record all changes", real)
+        with subprocess.Popen([sys.executable, "-m", "dcos_etcd", *record]) as recorder:
+            try:
+                first = gateway.put(b"/app/owner", b"bob")
+                wait_until(lambda: is_recorded(first))
+                written = gateway.put(b"/app/owner", b"alice")
+                wait_until(lambda: is_recorded(written))
+                # Times are full seconds, and the recorder stores them in steps of 0.1 s.
+                before_mistake = (datetime.now(timezone.utc) + timedelta(seconds=1.1)).replace(microsecond=0)
+                wait_until(lambda: datetime.now(timezone.utc) > before_mistake + timedelta(seconds=0.1))
+                deleted = gateway.transact([delete_op(b"/app/owner")])
+            finally:
+                recorder.send_signal(signal.SIGTERM)
+        assert recorder.returncode == 0
+        real |= {"2026-12-17T05:59:59Z": f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}", "12890": str(deleted)}
+
+        [drill] = read_commands("Test a random moment", real)
+        assert run(*drill).returncode == 0
+
+        diff, put_back = read_commands("Put back the keys of a moment", real)
+        assert "/app/owner" in run(*diff).stdout
+        assert run(*put_back, "--yes").returncode == 0
+        assert cluster.get("/app/owner") == "alice"
+
+        for heading, owner in (("Restore the newest data", None), ("Restore the cluster as it was at a time", "alice")):
+            cluster.remove_data()
+            for member in cluster.members:
+                [restore] = read_commands(heading, {**real, "--data-dir /var/lib/etcd": ""})
+                restored = run(*restore, *member.restore_flags)
+                assert restored.returncode == 0, restored.stderr
+            cluster.start()
+            assert cluster.get("/app/owner") == owner
+            assert len(hash_members(cluster)) == 1
