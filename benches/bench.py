@@ -351,18 +351,18 @@ def compare_results(bench: Benchmark) -> list[Comparison]:
     made = [
         Comparison("backup .tar.gz", bench["backup tar.gz"], old_backup, 6, 1.07),
         Comparison("backup .tar.zst", bench["backup tar.zst"], old_backup, 8, 1),
-        Comparison("backup .tar.zst", bench["backup tar.zst"], save, 1 / 1.1, less_cpu=True),
+        Comparison("backup .tar.zst", bench["backup tar.zst"], save, 1, less_cpu=True),
         Comparison("restore .tar.gz", bench["restore tar.gz"], old_restore, 5),
-        Comparison("restore .tar.zst", bench["restore tar.zst"], old_restore, 6),
+        Comparison("restore .tar.zst", bench["restore tar.zst"], old_restore, 7),
         Comparison("restore .db", bench["restore db"], bench["etcdutl restore"], 2.5),
         Comparison("restore .db", bench["restore db"], slower, 1 / 1.3),
         Comparison("restore .db", bench["restore db"], bench["cp sync"]),
         Comparison("status .db", bench["status"], bench["etcdutl status"], 1.5),
         Comparison("verify .tar.gz", bench["verify tar.gz"], old_status, 4),
-        Comparison("verify .tar.zst", bench["verify tar.zst"], old_status, 4),
+        Comparison("verify .tar.zst", bench["verify tar.zst"], old_status, 5),
         Comparison("import dcos_etcd", bench["import"], bench["python"], seconds=0.050),
         Comparison("from dcos_etcd import restore", bench["import function"], bench["python"]),
-        Comparison("--help", bench["help"], bench["etcdctl help"], seconds=0.120),
+        Comparison("--help", bench["help"], bench["etcdctl help"], seconds=0.050),
     ]
     if "etcdctl restore" in bench.steps:
         oldest_restore = combine_steps([unpack, bench["etcdctl restore"]])
@@ -375,7 +375,7 @@ def compare_large_results(bench: Benchmark) -> list[Comparison]:
     slower = max(bench["cp"], bench["openssl"], key=lambda step: step.wall)
     return [
         Comparison("backup .tar.gz", bench["backup tar.gz"], bench["save"]),
-        Comparison("backup .tar.zst", bench["backup tar.zst"], bench["save"], 1 / 1.1, less_cpu=True),
+        Comparison("backup .tar.zst", bench["backup tar.zst"], bench["save"], 1, less_cpu=True),
         Comparison("restore .tar.gz", bench["restore tar.gz"], bench["etcdutl restore"]),
         Comparison("restore .tar.zst", bench["restore tar.zst"], bench["etcdutl restore"]),
         Comparison("restore .db", bench["restore db"], bench["etcdutl restore"], 2.5),
