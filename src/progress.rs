@@ -2,6 +2,10 @@
 //!
 //! Long operations such as a backup call [`Progress`] regularly, and stop if it returns false.
 
+use std::path::Path;
+
+use bbolt::{Database, DatabaseVisitor, PageUsage, ReadAt, ReadErrorOrCancelled, visit_entries_and_defects};
+
 use crate::error::{Error, Result};
 
 /// A stage of a backup, restore or check. The processed bytes are counted for each stage.
@@ -59,4 +63,20 @@ impl Progress for NoProgress {
     fn should_continue_after_report(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
         true
     }
+}
+
+/// Checks every page of a database, and passes all entries and defects to `visitor`.
+///
+/// # Errors
+/// [`Error::Interrupted`], and [`Error::Io`] with the path `database`. A defect is not an error.
+pub(crate) fn visit_entries_and_defects_with_progress<R: ReadAt, V: DatabaseVisitor>(
+    database: &Database<R>,
+    visitor: &mut V,
+    progress: &dyn Progress,
+) -> Result<PageUsage> {
+    let report = |done, total| progress.should_continue_after_report(ProgressStage::Check, done, Some(total));
+    visit_entries_and_defects(database, visitor, &report).map_err(|error| match error {
+        ReadErrorOrCancelled::Read(source) => Error::io("reading", Path::new("database"))(source),
+        ReadErrorOrCancelled::Cancelled => Error::Interrupted,
+    })
 }

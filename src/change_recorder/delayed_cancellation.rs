@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use tokio::time::interval;
 
 use super::StartFunction;
-use super::recorder::TICK;
 use crate::progress::{Progress, ProgressStage};
+
+/// Maximum time between two checks whether the recorder was cancelled, or has to write a file.
+pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Maximum time between the request to cancel a recorder and its cancellation.
 const MAX_DELAY: Duration = Duration::from_secs(5);

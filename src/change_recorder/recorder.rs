@@ -13,7 +13,7 @@ use super::backup_thread::{
     BackupOrTimeUntilNext, back_up_if_due, choose_backup_retry_pause, refuse_repository_of_other_cluster,
 };
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
-use super::delayed_cancellation::{Cancelled, DelayedCancellation};
+use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::history_position::{GapReasonAndMessage, HistoryPosition};
 use super::member_hash::{HashRequestResult, request_hash};
 use super::writer::{ChangeFileWriter, UnwrittenFile};
@@ -39,9 +39,6 @@ const READ_KEY: &[u8] = b"\0";
 
 /// Maximum length of the changes in a file in bytes. Only a file with a single revision can be longer.
 const MAX_FILE_LEN: usize = 8 << 20;
-
-/// Maximum time between two checks whether the recorder was cancelled, or has to write a file.
-pub(super) const TICK: Duration = Duration::from_millis(100);
 
 /// Time between two reads that check whether the watch still receives all changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,15 +1,11 @@
 //! Checks and counts the entries of an etcd database while its pages are read.
 
 use std::ops::ControlFlow;
-use std::path::Path;
 
-use bbolt::{
-    Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageUsage, ReadAt, ReadErrorOrCancelled,
-    VisitEntriesOneByOne, visit_entries_and_defects,
-};
+use bbolt::{Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageUsage, ReadAt, VisitEntriesOneByOne};
 
-use crate::error::{Error, Result};
-use crate::progress::{Progress, ProgressStage};
+use crate::error::Result;
+use crate::progress::{Progress, visit_entries_and_defects_with_progress};
 use crate::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
     buckets, parse_big_endian_u64, parse_member_id,
@@ -154,22 +150,6 @@ impl DatabaseSummary {
         let (contents, defects) = checker.finish_checks();
         Ok((contents, page_usage, defects))
     }
-}
-
-/// Checks every page of a database, and passes all entries and defects to `visitor`.
-///
-/// # Errors
-/// [`Error::Interrupted`], and [`Error::Io`] with the path `database`. A defect is not an error.
-pub(super) fn visit_entries_and_defects_with_progress<R: ReadAt, V: DatabaseVisitor>(
-    database: &Database<R>,
-    visitor: &mut V,
-    progress: &dyn Progress,
-) -> Result<PageUsage> {
-    let report = |done, total| progress.should_continue_after_report(ProgressStage::Check, done, Some(total));
-    visit_entries_and_defects(database, visitor, &report).map_err(|error| match error {
-        ReadErrorOrCancelled::Read(source) => Error::io("reading", Path::new("database"))(source),
-        ReadErrorOrCancelled::Cancelled => Error::Interrupted,
-    })
 }
 
 /// Creates the defect for a missing bucket `expected_name` when a bucket with the similar name `found_name` exists.

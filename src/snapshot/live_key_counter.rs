@@ -12,9 +12,8 @@ use std::sync::Arc;
 use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt, VisitEntriesOneByOne};
 use hashbrown::HashSet;
 
-use super::content::visit_entries_and_defects_with_progress;
 use crate::error::Result;
-use crate::progress::Progress;
+use crate::progress::{Progress, visit_entries_and_defects_with_progress};
 use crate::schema::{KeyValue, RevisionKey, buckets};
 
 /// Maximum number of lease ids that are kept in memory to find keys with missing leases. If a database has more leases,
