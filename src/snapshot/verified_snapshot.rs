@@ -235,7 +235,7 @@ pub fn verify(path: &Path, options: &VerifyOptions, progress: &dyn Progress) -> 
 pub struct StatusAndWarning {
     /// The values that `etcdutl snapshot status` prints.
     pub status: SnapshotStatus,
-    /// A warning if the file is the database of a member and not a snapshot.
+    /// A warning if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
     pub warning: Option<String>,
 }
 
@@ -268,7 +268,7 @@ pub fn check_database_and_get_status(
         let hash_defect = find_wrong_hash_or_unaligned_length(&database.extracted, database.sha256, false);
         let opened = database.result.into_valid_database(path, Vec::from_iter(hash_defect))?;
         let status = build_snapshot_status(&opened.database, &opened.contents);
-        Ok(StatusAndWarning { status, warning: None })
+        Ok(StatusAndWarning { status, warning: database.extracted.lost_footer_warning().map(str::to_owned) })
     })
 }
 
