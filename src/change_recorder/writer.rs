@@ -57,16 +57,15 @@ struct ChangeFileMerger {
 impl ChangeFileMerger {
     /// Adds a file. Returns the name and the bytes of the merged file if it must be written now.
     fn add_and_get_merged_if_due(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
-        let (name, merged) = match self.merged.take().filter(|(name, _)| name.id == small.name.previous_id) {
-            Some((ChangeFileName { first_arrival, first_revision, previous_id, .. }, mut merged)) => {
-                merged.append_file(&small.file)?;
-                self.unwritten_files += 1;
-                (ChangeFileName { first_arrival, first_revision, previous_id, ..small.name }, merged)
-            }
-            None => {
-                self.unwritten_files = 1;
-                (small.name, MergedChangeFile::new(&small.file)?)
-            }
+        let continued = self.merged.take().filter(|(name, _)| name.id == small.name.previous_id);
+        let (name, merged) = if let Some((name, mut merged)) = continued {
+            let ChangeFileName { first_arrival, first_revision, previous_id, .. } = name;
+            merged.append_file(&small.file)?;
+            self.unwritten_files += 1;
+            (ChangeFileName { first_arrival, first_revision, previous_id, ..small.name }, merged)
+        } else {
+            self.unwritten_files = 1;
+            (small.name, MergedChangeFile::new(&small.file)?)
         };
         let is_complete = merged.encoded_changes_len() >= MAX_MERGED_LEN
             || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
@@ -108,8 +107,8 @@ impl WriterThread {
                 }
             };
             self.write_until_successful(&queued.name, &queued.file.compress()?)?;
-            if let Some((name, merged)) = merger.add_and_get_merged_if_due(&queued)? {
-                self.write_until_successful(&name, &merged)?;
+            if let Some((name, compressed)) = merger.add_and_get_merged_if_due(&queued)? {
+                self.write_until_successful(&name, &compressed)?;
             }
             cleaner.delete_some_files(&self.change_log, Instant::now());
         }
@@ -277,12 +276,12 @@ mod tests {
                     [name.first_arrival, name.last_arrival],
                     [name.first_revision, revision].map(i64::unsigned_abs)
                 );
-                let merged = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
+                let stored = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
                 assert_eq!(
-                    (merged.header.first_revision, merged.header.last_revision),
+                    (stored.header.first_revision, stored.header.last_revision),
                     (name.first_revision, revision)
                 );
-                merged.visit_revisions(i64::MAX, |_| Ok(())).unwrap();
+                stored.visit_revisions(i64::MAX, |_| Ok(())).unwrap();
                 merged_revisions.push((name.first_revision, name.last_revision));
             }
         }

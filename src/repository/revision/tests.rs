@@ -324,7 +324,7 @@ fn restores_changes_with_expired_leases() {
     let mut stored_value = Vec::new();
     kv.encode(&mut stored_value);
     let put = RecordedChange { is_deletion: false, stored_value: &stored_value };
-    file.append_encoded_revision(&encode_revision([put].into_iter()));
+    file.append_encoded_revision(&encode_revision([put]));
     file.header.leases.insert(7, 0);
     add_change_file(dir.path(), START + 60, ChangeFileId::NONE, file);
 
