@@ -55,7 +55,9 @@ __all__ = [
 ]
 
 # The event loop regularly asks a running task of the Rust core for new events. The time between two requests grows
-# from 1 ms to 50 ms.
+# from 1 ms to 50 ms. A thread of the core could wake up the event loop instead, for example with the crate
+# `pyo3-async-runtimes`. But such a thread can crash the process if the interpreter ends at the same moment, and it does
+# not survive a `fork`.
 _FIRST_INTERVAL, _MAX_INTERVAL = 0.001, 0.05
 
 R = TypeVar("R")

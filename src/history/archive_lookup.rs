@@ -5,6 +5,10 @@
 //! snapshot may not contain all of them. The highest one that it contains is the newest entry of the key. If the table
 //! has no revision of the key, the key does not exist. In all other cases, for example to find an older entry, the
 //! index of all keys is needed.
+//!
+//! The table can't cause a wrong answer. If the snapshot has no entry of the key at any of its revisions, the reader
+//! ignores the table and builds the index. A backup contains the table only if every page of the bucket `key` was
+//! received without damage.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
