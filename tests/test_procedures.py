@@ -125,6 +125,16 @@ def test_restore_after_quorum_loss(cluster: EtcdMachines) -> None:
     check_cluster(cluster)
 
 
+def test_restore_after_loss_of_all_data(cluster: EtcdMachines) -> None:
+    cluster.machines[0].run(f"{EXPORTS} dcos-etcdctl backup {BACKUP}")
+    cluster.run("systemctl stop etcd; rm -rf /var/lib/etcd")
+
+    copy_to_all_machines(cluster, BACKUP)
+    restore_all_machines(cluster)
+
+    check_cluster(cluster)
+
+
 def test_restore_without_a_backup(cluster: EtcdMachines) -> None:
     for lost in cluster.machines[1:]:
         lost.run("systemctl stop etcd; rm -rf /var/lib/etcd")
