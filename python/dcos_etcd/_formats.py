@@ -25,13 +25,8 @@ _BASE64_PREFIX = "base64:"
 # Matches one escape in the output of `escape_to_one_line`, for example `\n` or `\x1b`, or two backslashes.
 _ESCAPE = re.compile(r"\\(?:[\\nt]|x[0-9a-f]{2}|u[0-9a-f]{4})")
 
-# Maps model fields to JSON keys, with the same spelling as in `etcdutl snapshot status` and `etcdctl member list`.
-_ETCD_JSON_KEYS = {
-    "total_key": "totalKey",
-    "total_size": "totalSize",
-    "peer_urls": "peerURLs",
-    "client_urls": "clientURLs",
-}
+# Maps model fields to the JSON keys of `etcdutl snapshot status`. All other keys are the names of the fields.
+_ETCD_JSON_KEYS = {"total_key": "totalKey", "total_size": "totalSize"}
 
 
 def escape_control_characters(multiline_text: str) -> str:

@@ -32,8 +32,7 @@ def test_backup_prints_one_json_document(backup: FakeApiFunction, capsys: pytest
     del backup
 
     assert cli.main(["backup", "etcd.tar.gz", "-w", "json"]) == 0
-    expected = json.dumps(sample_reports.BACKUP).replace("peer_urls", "peerURLs").replace("client_urls", "clientURLs")
-    assert json.loads(capsys.readouterr().out) == json.loads(expected)
+    assert json.loads(capsys.readouterr().out) == json.loads(json.dumps(sample_reports.BACKUP))
 
 
 def test_snapshot_save_warns_if_the_name_is_that_of_an_archive(
