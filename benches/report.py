@@ -100,7 +100,7 @@ class Comparison:
         times: Target for the speed, as a multiple of the other program's speed; `None` without a target.
         size: Target for the result size, as a multiple of the other program's result.
         seconds: Target for the time in seconds, independent of the other program.
-        less_cpu: Whether our CPU time without compression must be less than that of the other program.
+        less_cpu: True if our CPU time without compression must be less than that of the other program.
     """
 
     work: str

@@ -31,7 +31,7 @@ pub struct Member {
     pub peer_urls: Vec<String>,
     /// URLs at which clients reach the member. Empty if the member has never started.
     pub client_urls: Vec<String>,
-    /// Whether the member is a learner, which gets all data but has no vote.
+    /// True if the member is a learner, which gets all data but has no vote.
     pub is_learner: bool,
 }
 
@@ -88,7 +88,7 @@ pub struct MemberStatus {
     pub db_size_quota: i64,
     /// Id of the leader that this member follows, or 0 if there is no leader.
     pub leader: u64,
-    /// Whether the member is a learner, which has no vote.
+    /// True if the member is a learner, which has no vote.
     pub is_learner: bool,
     /// Errors that the member reports: that it has no leader, and all active alarms of the cluster.
     pub errors: Vec<String>,
@@ -107,7 +107,7 @@ pub struct Alarm {
 /// Result of reading one key to test if a member answers.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TestReadResult {
-    /// Whether the server answered. The answer "permission denied" counts, too.
+    /// True if the server answered. The answer "permission denied" counts, too.
     pub healthy: bool,
     /// Seconds from the read request to the answer or the failure.
     pub took_seconds: f64,
@@ -134,9 +134,9 @@ pub struct EndpointFacts {
     pub endpoint: String,
     /// True if the caller gave this endpoint, false if the endpoint is from the member list.
     pub given: bool,
-    /// Whether the endpoint answered at least one request.
+    /// True if the endpoint answered at least one request.
     pub reachable: bool,
-    /// Whether the server rejected the certificate, user or password.
+    /// True if the server rejected the certificate, user or password.
     pub denied: bool,
     /// Reason why the endpoint did not answer all requests.
     pub error: Option<String>,
@@ -161,7 +161,7 @@ pub struct EndpointFacts {
     /// Id of the leader that the member follows, or 0 if there is no leader.
     #[serde(serialize_with = "serialize_hex_id")]
     pub leader: Option<u64>,
-    /// Whether the member is a learner, which has no vote.
+    /// True if the member is a learner, which has no vote.
     pub is_learner: Option<bool>,
     /// Raft term.
     pub raft_term: Option<u64>,

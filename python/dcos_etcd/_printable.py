@@ -38,7 +38,7 @@ class ReportTable:
         columns: The column names.
         rows: The cells, row by row.
         right_aligned: The names of the columns that are aligned to the right.
-        has_borders: Whether text output draws borders around the cells, as etcdctl does.
+        has_borders: True if text output draws borders around the cells, as etcdctl does.
         bar_lengths: The length of the bar next to each row, in bytes or in versions. Only HTML output draws these bars.
     """
 

@@ -60,8 +60,7 @@ pub struct BackupOptions {
     /// The server keeps a read transaction open until the backup ends. So the server's database may grow during a slow
     /// backup.
     pub max_rate: Option<u64>,
-    /// Whether the backup is a plain database like that of `etcdctl snapshot save`, whatever the extension of the file
-    /// is.
+    /// True if the backup is a plain database like that of `etcdctl snapshot save`, with any file extension.
     pub as_database: bool,
     /// Public keys of `age`. If there are any, the file is encrypted, and its name must end with `.age`.
     pub recipients: Vec<String>,
@@ -229,7 +228,7 @@ struct SharedBackupState {
     /// Size of the snapshot stream in bytes, or 0 if the size is not known yet.
     total_bytes: AtomicU64,
     is_snapshot_received: AtomicBool,
-    /// Whether the writer thread has begun to give the archive its name.
+    /// True if the writer thread has begun to give the archive its name.
     is_commit_started: AtomicBool,
     is_cancelled: CancelFlag,
 }

@@ -67,7 +67,7 @@ impl SnapshotSource {
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct SnapshotSourcePriority {
     is_healthy: bool,
-    /// Whether the member does not have the alarm CORRUPT.
+    /// True if the member does not have the alarm CORRUPT.
     is_not_marked_corrupt: bool,
     raft_applied_index: u64,
     is_voter: bool,

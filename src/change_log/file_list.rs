@@ -52,7 +52,7 @@ pub struct ChangeFileName {
     pub previous_id: ChangeFileId,
     /// Id of the file.
     pub id: ChangeFileId,
-    /// Whether the file is encrypted.
+    /// True if the file is encrypted.
     pub is_encrypted: bool,
 }
 

@@ -31,9 +31,9 @@ pub(super) struct HistoryPosition {
     /// The newest revision of the cluster, and the Unix time in milliseconds at which it was read. `None` if this revision
     /// is recorded.
     awaited_revision: Option<(i64, u64)>,
-    /// Whether `recorded_until` is newer than the last recording status.
+    /// True if `recorded_until` is newer than the last recording status.
     has_new_status: bool,
-    /// Whether there is a backup to which a restore can add the changes.
+    /// True if there is a backup to which a restore can add the changes.
     pub(super) has_backup: bool,
     /// Last known compaction.
     pub(super) compaction: FoundCompaction,

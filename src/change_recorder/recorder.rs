@@ -81,7 +81,7 @@ struct UnfinishedFile {
 #[derive(Clone, Copy, Default)]
 struct UnrecordedRevisionsBeforeWatch {
     late: RevisionsWrittenWhileDisconnected,
-    /// Whether the server has a bug that leaves out deletions if one of these revisions is compacted in the meantime.
+    /// True if the server has a bug that leaves out deletions if one of these revisions is compacted in the meantime.
     can_lack_deletions: bool,
 }
 
@@ -105,13 +105,13 @@ pub(super) struct Recorder {
     backup: BackgroundWork<Result<BackupOrTimeUntilNext>>,
     /// Time at which the next backup is due, or at which the recorder checks this again.
     next_backup: Instant,
-    /// Whether the history needs a backup that was not started yet.
+    /// True if the history needs a backup that was not started yet.
     needs_backup: bool,
     /// Number of backups, or checks whether one is due, that have failed since the last successful one.
     failed_backups: u32,
     /// Time at which the next recording status is due.
     next_status: Instant,
-    /// Whether changes can be restored. Until then, an error stops the recorder, so that the user sees it at once.
+    /// True if changes can be restored. Until then, an error stops the recorder, so that the user sees it at once.
     has_started: bool,
     /// Number of connections that have failed since the last one that worked.
     failed_connections: usize,

@@ -128,7 +128,7 @@ pub struct Connection {
     endpoint: EndpointUrl,
     pub(super) client: Client,
     initial_state: ConnectionState,
-    /// Whether the server has answered a request, see [`ConnectionState::answered`].
+    /// True if the server has answered a request, see [`ConnectionState::answered`].
     answered: Arc<AtomicBool>,
     pub(super) command_timeout: Duration,
     /// Id of the only cluster whose answers are accepted. With `None`, the answers of every cluster are accepted.

@@ -65,11 +65,11 @@ pub type RequestResult<T> = std::result::Result<T, RequestFailure>;
 /// State of a connection. It helps to explain why the connection broke.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ConnectionState {
-    /// Whether the connection uses TLS.
+    /// True if the connection uses TLS.
     pub(super) tls: bool,
-    /// Whether the client has a certificate.
+    /// True if the client has a certificate.
     pub(super) client_certificate: bool,
-    /// Whether the server has answered a request on this connection. After an answer, a broken connection does not mean
+    /// True if the server has answered a request on this connection. After an answer, a broken connection does not mean
     /// that the server rejected the client certificate.
     pub(super) answered: bool,
 }

@@ -23,7 +23,7 @@ const DELETION: i32 = 1;
 /// A put or a deletion that a watch has received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReceivedChange {
-    /// Whether the change deletes a key.
+    /// True if the change deletes a key.
     pub is_deletion: bool,
     /// Id of the lease of the key, 0 for no lease.
     pub lease: i64,

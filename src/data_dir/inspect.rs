@@ -30,7 +30,7 @@ pub struct RecordedMember {
     pub name: String,
     /// Peer URLs of the member.
     pub peer_urls: Vec<String>,
-    /// Whether the member is a learner, which has no vote.
+    /// True if the member is a learner, which has no vote.
     pub is_learner: bool,
 }
 
@@ -47,7 +47,7 @@ pub struct MemberInspection {
     pub data_dir: PathBuf,
     /// The WAL directory.
     pub wal_dir: PathBuf,
-    /// Whether the data directory exists.
+    /// True if the data directory exists.
     pub exists: bool,
     /// Process that uses the data directory, and the file that it has locked. `None` if no process uses the directory.
     pub in_use: Option<MemberLockHolder>,

@@ -43,7 +43,7 @@ struct EndpointAnswers {
     report_order: usize,
     /// Id of the member that has this client URL in a member list. `None` for an endpoint in the options.
     expected_member_id: Option<u64>,
-    /// Whether an earlier endpoint in the report belongs to the same server.
+    /// True if an earlier endpoint in the report belongs to the same server.
     is_duplicate_endpoint: bool,
     facts: EndpointFacts,
     connection: Option<Connection>,

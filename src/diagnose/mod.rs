@@ -90,7 +90,7 @@ pub struct Diagnosis {
     pub endpoints: Vec<EndpointFacts>,
     /// Findings, sorted by severity.
     pub findings: Vec<Finding>,
-    /// Whether the cluster is healthy, which means that it has no critical finding.
+    /// True if the cluster is healthy, which means that it has no critical finding.
     pub healthy: bool,
 }
 

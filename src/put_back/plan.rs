@@ -17,9 +17,9 @@ pub struct PutBackOptions {
     pub prefix: Vec<u8>,
     /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
     pub revision: Option<i64>,
-    /// Whether keys with this prefix are deleted from the cluster if they are not in the snapshot.
+    /// True if keys with this prefix are deleted from the cluster if they are not in the snapshot.
     pub delete_extra: bool,
-    /// Whether an uncompressed snapshot with a wrong SHA-256 is accepted.
+    /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,
 }
 

@@ -52,7 +52,7 @@ pub(super) struct ClusterMetadataDict {
     storage_version: Option<String>,
     /// Cluster version. `None` for a running cluster, which does not report it.
     cluster_version: Option<String>,
-    /// Whether authentication is enabled. `None` for a running cluster, because etcd does not return this setting.
+    /// True if authentication is enabled. `None` for a running cluster, because etcd does not return this setting.
     auth_enabled: Option<bool>,
 }
 

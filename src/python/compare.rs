@@ -43,7 +43,7 @@ enum SnapshotOrCluster {
 struct ComparisonOptions {
     range: KeyRange,
     with_values: bool,
-    /// Whether to compare members, leases, users, roles, alarms and versions, too. They are compared only if both sides
+    /// True if members, leases, users, roles, alarms and versions are compared, too. This happens only if both sides
     /// are read at their newest revision.
     with_metadata: bool,
     ignore_rewritten: bool,

@@ -35,7 +35,7 @@ pub(super) struct TaskEvent {
 pub(super) struct TaskReporter {
     events: Sender<TaskEvent>,
     is_cancelled: CancelFlag,
-    /// Whether the task pauses while the handler of an event runs.
+    /// True if the task pauses while the handler of an event runs.
     pauses_for_event_handlers: bool,
     last_progress: Mutex<Option<(ProgressStage, Instant)>>,
 }

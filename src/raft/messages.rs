@@ -126,7 +126,7 @@ pub struct ConfState {
     /// Ids of the voters that become learners when the joint consensus ends.
     #[prost(uint64, repeated, packed = "false", tag = "4")]
     pub learners_next: Vec<u64>,
-    /// Whether raft ends the joint consensus by itself, without another membership change.
+    /// True if raft ends the joint consensus by itself, without another membership change.
     #[prost(bool, required, tag = "5")]
     pub auto_leave: bool,
 }

@@ -39,7 +39,7 @@ pub struct StoredBackup {
     pub revision: i64,
     /// Size of the archive in bytes.
     pub size: u64,
-    /// Whether the archive is encrypted.
+    /// True if the archive is encrypted.
     pub encrypted: bool,
     /// Reason why the backup is not good. `None` if no problem is known.
     pub problem: Option<BackupProblem>,

@@ -39,7 +39,7 @@ pub struct PruneReport {
     /// Number of files with recorded changes that are deleted, because the backup before them is deleted, or because
     /// their changes are also in a larger file.
     pub change_files: usize,
-    /// Whether nothing was deleted.
+    /// True if nothing was deleted.
     pub dry_run: bool,
 }
 

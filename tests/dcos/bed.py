@@ -298,7 +298,7 @@ class Master:
 
     @property
     def running(self) -> bool:
-        """Whether etcd is running."""
+        """True if etcd is running."""
         return self.systemctl("is-active").returncode == 0
 
     def start(self, *, wait: bool = False) -> None:

@@ -20,7 +20,7 @@ def add_dcos_master_flags(
     Args:
         parser: The parser of the command.
         conflicting_flags_for_help: The flags that switch the DC/OS defaults off, for the help text.
-        with_masters_flag: Whether the command has `--masters`.
+        with_masters_flag: True if the command has `--masters`.
     """
     about = (
         "On a master, addresses, certificates and directories are detected, unless "

@@ -23,7 +23,7 @@ INTERRUPTED = 130  # 128 + SIGINT
 BROKEN_PIPE = 141  # 128 + SIGPIPE
 
 IS_QUIET = ContextVar("IS_QUIET", default=False)
-"""Whether the running command prints no report, warnings and progress (`--quiet`)."""
+"""True if the running command prints no report, warnings and progress (`--quiet`)."""
 
 
 class UsageError(Exception):

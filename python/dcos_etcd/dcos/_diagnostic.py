@@ -61,7 +61,7 @@ class Diagnostic(ReportDisplay):
 
     @property
     def healthy(self) -> bool:
-        """Whether there is no critical finding."""
+        """True if there is no critical finding."""
         return self.diagnosis.healthy
 
     @property

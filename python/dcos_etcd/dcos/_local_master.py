@@ -40,7 +40,7 @@ class LocalMaster:
     Attributes:
         root: A prefix for all paths.
         address: The private IP address of this master.
-        enterprise: Whether this is DC/OS Enterprise, where etcd clients need TLS and a certificate.
+        enterprise: True if this is DC/OS Enterprise, where etcd clients need TLS and a certificate.
         master_count: The number of masters in the DC/OS configuration; `None` if it is not set.
         mesos_dns: The URL at which Mesos-DNS lists the masters.
     """
@@ -63,7 +63,7 @@ class LocalMaster:
 
     @property
     def has_wal(self) -> bool:
-        """Whether etcd has a write-ahead log. With one, even a damaged one, it never creates a new cluster."""
+        """True if etcd has a write-ahead log. With one, even a damaged one, it never creates a new cluster."""
         return any((self.data_dir / "member" / "wal").glob("*.wal"))
 
     @property

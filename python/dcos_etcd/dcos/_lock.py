@@ -41,7 +41,7 @@ class RestoreLock:
 
     @property
     def has_locked_state_dir(self) -> bool:
-        """Whether this object has locked the state directory of etcd, and not only a parent directory."""
+        """True if this object has locked the state directory of etcd, and not only a parent directory."""
         return any(_is_same_file(descriptor, self._state_dir) for descriptor in self._descriptors)
 
     def lock_state_dir_or_nearest_parent(self) -> None:

@@ -17,7 +17,7 @@ class Member:
         name: The member's name. Empty if the member has not started yet.
         peer_urls: The URLs for the other members.
         client_urls: The URLs for clients. Empty if the member has not started yet.
-        is_learner: Whether the member is a learner, which can't vote.
+        is_learner: True if the member is a learner, which can't vote.
     """
 
     id: str
@@ -80,7 +80,7 @@ class EndpointHealth:
     """The result of one read request to an endpoint.
 
     Attributes:
-        healthy: Whether the endpoint answered the request.
+        healthy: True if the endpoint answered the request.
         took_seconds: The time until the answer or the error.
         error: The error message, or `None` if the request succeeded.
     """
@@ -111,9 +111,9 @@ class EndpointFacts:
 
     Attributes:
         endpoint: The endpoint that the caller passed, or the client URL from the member list.
-        given: Whether the caller passed this endpoint. Otherwise it was found in a member list.
-        reachable: Whether the endpoint answered at least one request.
-        denied: Whether etcd or TLS rejected the credentials.
+        given: True if the caller passed this endpoint. Otherwise it was found in a member list.
+        reachable: True if the endpoint answered at least one request.
+        denied: True if etcd or TLS rejected the credentials.
         error: The reason why the endpoint is unreachable or its status is incomplete.
         member_id: The id of the member at this endpoint, in hexadecimal.
         cluster_id: The id of the member's cluster, in hexadecimal.
@@ -124,7 +124,7 @@ class EndpointFacts:
         db_size_in_use: The size of the database without free pages, in bytes.
         db_size_quota: The maximum size of the database in bytes. Only etcd 3.6 and later report it.
         leader: The id of the member's leader in hexadecimal, or `0` if it has no leader.
-        is_learner: Whether the member is a learner.
+        is_learner: True if the member is a learner.
         raft_term: The member's raft term.
         raft_index: The member's raft index.
         raft_index_later: The raft index of a second request. It is only made if the first index was far behind.

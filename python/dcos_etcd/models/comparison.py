@@ -96,7 +96,7 @@ class Comparison(ReportDisplay):
         keys: The different keys in order, up to the requested limit.
         state: The differences outside of the keys.
         compared: The parts that were compared: `keys`, and the parts that `ClusterStateDifference` lists.
-        equal: Whether there is no difference.
+        equal: True if there is no difference.
     """
 
     revision_a: int

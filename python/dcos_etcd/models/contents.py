@@ -88,7 +88,7 @@ class User:
     Attributes:
         name: The user's name.
         roles: The names of the user's roles.
-        no_password: Whether the user can only log in with a certificate.
+        no_password: True if the user can only log in with a certificate.
     """
 
     name: str

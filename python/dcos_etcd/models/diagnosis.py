@@ -42,7 +42,7 @@ class Diagnosis(ReportDisplay):
         members: The members of the cluster.
         endpoints: The status of each endpoint.
         findings: The findings, most severe first.
-        healthy: Whether there is no critical finding.
+        healthy: True if there is no critical finding.
     """
 
     header: MemberListHeader | None

@@ -19,7 +19,7 @@ class StoredBackup:
         created_at: The time when the backup started.
         revision: The revision of the cluster when the backup started. The backup has this revision or a later one.
         size: The size of the archive in bytes.
-        encrypted: Whether the archive is encrypted.
+        encrypted: True if the archive is encrypted.
         problem: The reason why the backup is not good: `from-future`, `not-restorable` or `incomplete`. `None` if no
             problem is known. `Repository.list` checks only the newest archives, until it finds a good backup.
     """
@@ -114,7 +114,7 @@ class RepositoryCheck(ReportDisplay):
     """The result of checking a repository.
 
     Attributes:
-        healthy: Whether there is no alarm.
+        healthy: True if there is no alarm.
         alarms: All problems.
         backups: The number of complete backups.
         total_size: The size of all archives in bytes.
@@ -157,7 +157,7 @@ class PruneReport(ReportDisplay):
         incomplete: The names of old manifests without an archive, which are deleted too.
         change_files: The number of deleted files with recorded changes. The changes after a backup are deleted together
             with it. A small file is also deleted if a larger file contains its changes.
-        dry_run: Whether nothing was deleted.
+        dry_run: True if nothing was deleted.
     """
 
     decisions: tuple[PruneDecision, ...]

@@ -51,7 +51,7 @@ class RestoreReport(ReportDisplay):
         sha256: The SHA-256 of the database in the snapshot, in hexadecimal.
         rewritten: The new database, or `None` if the database of the snapshot was copied.
         replaced: The new path of the old data directory, or `None` if no old directory was kept.
-        dry_run: Whether only the plan was made and nothing was written.
+        dry_run: True if only the plan was made and nothing was written.
         steps: The steps of the restore, in order.
         changes: Only the steps that change the content of the snapshot.
         warnings: The warnings. Read them before you start the member.
@@ -85,7 +85,7 @@ class DataDirInspection(ReportDisplay):
     Attributes:
         data_dir: The data directory.
         wal_dir: The directory of the write-ahead log.
-        exists: Whether the data directory exists.
+        exists: True if the data directory exists.
         in_use: The process that uses the directory, such as `etcd (pid 4711)`, or `None`.
         cluster_id: The cluster id in hexadecimal, from the write-ahead log.
         member_id: The member id in hexadecimal, from the write-ahead log.

@@ -90,7 +90,7 @@ class Member:
 
     @property
     def running(self) -> bool:
-        """Whether the server process is running."""
+        """True if the server process is running."""
         return self.pid is not None
 
     @property

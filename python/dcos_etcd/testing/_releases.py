@@ -26,7 +26,7 @@ class ReleaseChoice:
         name: The version, for the test id in brackets.
         binaries: The programs of the release; `None` if there is none.
         reason: The reason why there is no release.
-        skipped: Whether the test is skipped if there is no release. Otherwise it fails.
+        skipped: True if a missing release skips the test. Otherwise the test fails.
     """
 
     name: str

@@ -38,7 +38,7 @@ fn is_single_cluster_with_quorum(endpoints: &[EndpointFacts], ignored_member_id:
 pub(super) struct VoterReachability<'a> {
     pub(super) voters: BTreeMap<u64, &'a Member>,
     pub(super) answering: Vec<&'a EndpointFacts>,
-    /// Whether at least one member answered a linearizable read. Such a read needs a leader and a majority.
+    /// True if at least one member answered a linearizable read. Such a read needs a leader and a majority.
     pub(super) is_read_possible: bool,
 }
 

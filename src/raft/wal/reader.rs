@@ -130,7 +130,7 @@ struct PaddedRecord {
 struct WalReader {
     wal: WalSummary,
     segment_name: String,
-    /// Whether the current segment is the newest one of the WAL. etcd repairs only the newest segment.
+    /// True if the current segment is the newest one of the WAL. etcd repairs only the newest segment.
     is_newest_segment: bool,
     /// CRC-32C of the data of all records so far. `None` if the previous segment is missing, and after an unreadable
     /// record.

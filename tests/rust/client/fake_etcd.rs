@@ -55,7 +55,7 @@ pub(crate) struct ServerScript {
     /// Keys in the answer to every range request. The answer says that more keys follow. An empty list gives an empty
     /// answer.
     pub(crate) page: &'static [&'static str],
-    /// Whether only the first request on each connection reaches cluster `c`, and later ones reach cluster `d`.
+    /// True if only the first request on each connection reaches cluster `c`, and later ones reach cluster `d`.
     pub(crate) changes_cluster: bool,
     /// Number of received requests. Several servers can share it.
     pub(crate) received_requests: Arc<watch::Sender<usize>>,
