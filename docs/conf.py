@@ -1,4 +1,4 @@
-"""How Sphinx builds the site: `make docs`."""
+"""Sphinx settings for `make docs`."""
 
 # ruff: noqa: INP001 - Sphinx reads this file by its path
 
@@ -39,7 +39,7 @@ html_show_copyright = False
 html_show_sphinx = False
 html_copy_source = False
 
-# In docstrings one pair of backticks says "code", and links to what has an entry in the reference.
+# In docstrings, single backticks mark code. A name that has an entry in the reference becomes a link.
 default_role = "name"
 
 autodoc_member_order = "bysource"
@@ -47,7 +47,7 @@ autodoc_typehints_format = "short"
 napoleon_numpy_docstring = False
 napoleon_custom_sections = [("Warns", "raises_style")]
 
-# Types of other packages, of which no inventory is at hand, and private ones.
+# Types without a link target: private types, and types of packages whose inventory is not available.
 nitpick_ignore_regex = [
     (r"py:class", r"(datetime|timedelta|AbstractContextManager|Path|Axes|ReleaseChoice|Self|dcos_etcd\.reader\._T)"),
     (
@@ -63,7 +63,7 @@ _HOMES = ("dcos_etcd", "dcos_etcd.testing", "dcos_etcd.dcos", "dcos_etcd.aio")
 def name_role(
     _role: str, raw: str, text: str, line: int, inliner: Inliner, *_more: object
 ) -> tuple[list[nodes.Node], list[nodes.system_message]]:
-    """Set a piece of code, as a link where it is the name of something."""
+    """Format text as code, and make it a link if it is a Python name."""
     code = nodes.literal(raw, text, classes=["code"])
     if not _NAME.match(text):
         return [code], []
@@ -79,7 +79,7 @@ def name_role(
 
 
 def resolve(_app: Sphinx, env: BuildEnvironment, node: pending_xref, content: nodes.Node) -> nodes.Node | None:
-    """Find what is named in short, and the public name of what is annotated with a private one."""
+    """Resolve a link that uses a short name or a private module path to the entry in the reference."""
     if node["refdomain"] != "py":
         return None
     domain = env.domains.python_domain
@@ -106,7 +106,7 @@ _ROLES = {
 
 
 def candidates(target: str, inside: str | None) -> Iterable[str]:
-    """Name the places at which the entry of a name may be."""
+    """List the full names under which the reference may contain a name."""
     last = target.removeprefix("dcos_etcd.").split(".", 1)[-1]
     for home in _HOMES:
         yield target
@@ -119,6 +119,6 @@ def candidates(target: str, inside: str | None) -> Iterable[str]:
 
 
 def setup(app: Sphinx) -> None:
-    """Add the role of plain backticks."""
+    """Register the role for text in single backticks."""
     app.add_role("name", name_role)
     app.connect("missing-reference", resolve)

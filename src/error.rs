@@ -289,8 +289,8 @@ impl Error {
         move |source| Self::Io { action: failed_action, path: resolve_proc_fd_path(&path), source }
     }
 
-    /// Replaces the path in an [`Error::Io`]. Other errors stay unchanged. Some functions read an open file and
-    /// don't know its path.
+    /// Replaces the path in an [`Error::Io`]. Other errors stay unchanged. Some functions get only an open file,
+    /// without its path.
     pub(crate) fn replace_io_error_path(self, path: &Path) -> Self {
         match self {
             Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },

@@ -39,7 +39,7 @@ class TracedCommand:
         run: Callable[..., subprocess.CompletedProcess[str]] = run_on_host,
     ) -> None:
         if platform.machine() != "x86_64":
-            pytest.skip("the tracer knows the system calls of Linux on x86-64 only")
+            pytest.skip("the tracer supports the system calls of Linux on x86-64 only")
         self.directory = directory
         self.command = command
         self._run = run

@@ -1,7 +1,7 @@
 """Runs the code blocks of the documentation in a temporary directory with real clusters.
 
-`s3://backups` is a bucket of a real S3 server. `http://127.0.0.1:2379` stands for a single etcd.
-`https://10.0.0.1:2379` to `https://10.0.0.3:2379` stand for a cluster of three members with TLS and authentication. A
+`s3://backups` is a bucket of a real S3 server. `http://127.0.0.1:2379` is a single etcd.
+`https://10.0.0.1:2379` to `https://10.0.0.3:2379` are a cluster of three members with TLS and authentication. A
 server starts when a page first uses its URL. The real URLs of the clusters differ, and are replaced in the code and in
 the output.
 """

@@ -6,8 +6,8 @@ use fastrand::Rng;
 use flate2::write::{DeflateEncoder, GzEncoder};
 use flate2::{Compression, Crc};
 
-use crate::chance::{mutate_bytes, pick_extreme_value, read_number, write_number};
 use crate::database;
+use crate::mutations::{mutate_bytes, pick_extreme_value, read_number, write_number};
 
 const BLOCK: usize = 512;
 /// Maximum number of decompressed bytes that are mutated.

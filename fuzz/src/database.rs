@@ -13,7 +13,7 @@ use dcos_etcd::schema::{KeyValue, buckets};
 use fastrand::Rng;
 use sha2::{Digest, Sha256};
 
-use crate::chance::{mutate_bytes, pick_extreme_value, read_number, write_number};
+use crate::mutations::{mutate_bytes, pick_extreme_value, read_number, write_number};
 
 /// The length of the SHA-256 hash that follows the database in a snapshot.
 const HASH_LEN: usize = 32;

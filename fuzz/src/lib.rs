@@ -4,10 +4,10 @@
 //! checksums after each change; the targets change nothing.
 
 pub mod archive;
-pub mod chance;
 pub mod database;
 pub mod log;
 pub mod memory_limit;
+pub mod mutations;
 pub mod readers;
 pub mod temp_files;
 

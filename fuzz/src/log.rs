@@ -3,7 +3,7 @@
 use dcos_etcd::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
 use fastrand::Rng;
 
-use crate::chance::{mutate_bytes, pick_extreme_value, read_number, write_number};
+use crate::mutations::{mutate_bytes, pick_extreme_value, read_number, write_number};
 
 /// Separator between two segments in one input. The first raft index of the next segment follows in eight bytes.
 pub const SEGMENT: &[u8] = b"\nSEGMENT";

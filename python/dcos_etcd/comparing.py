@@ -172,7 +172,7 @@ def _convert_compared_side_for_core(
             )
         return build_access(side)
     if isinstance(side, (str, os.PathLike)):
-        if _looks_like_endpoint_without_scheme(side) and not os.path.lexists(side):
+        if _is_endpoint_without_scheme(side) and not os.path.lexists(side):
             raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
     elif not isinstance(side, SnapshotAtRevision):
         raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
@@ -184,7 +184,7 @@ def is_live_cluster(side: object) -> bool:
     return isinstance(side, (list, tuple)) or (isinstance(side, str) and side.startswith(("http://", "https://")))
 
 
-def _looks_like_endpoint_without_scheme(path_or_endpoint: object) -> bool:
+def _is_endpoint_without_scheme(path_or_endpoint: object) -> bool:
     """Return whether the text is an endpoint such as `localhost:2379`, which etcdctl accepts."""
     _, colon, port = str(path_or_endpoint).rpartition(":")
     return bool(colon) and port.isdecimal()

@@ -114,8 +114,8 @@ impl SnapshotFileFormat {
     pub(super) fn detect_format(codec: Codec, decompressed_start: &[u8]) -> std::result::Result<Self, String> {
         // Even if the tar header is damaged, a tar archive is not mistaken for a database file: the database starts at
         // offset 512 of the tar archive, where a database file has no meta page.
-        let is_tar = looks_like_tar(decompressed_start);
-        if is_tar || looks_like_database(decompressed_start) {
+        let is_tar = is_start_of_tar(decompressed_start);
+        if is_tar || is_start_of_database(decompressed_start) {
             return Ok(Self { codec, is_tar });
         }
         let content = describe_unknown_content(decompressed_start);
@@ -126,7 +126,7 @@ impl SnapshotFileFormat {
     }
 }
 
-fn looks_like_tar(decompressed_start: &[u8]) -> bool {
+fn is_start_of_tar(decompressed_start: &[u8]) -> bool {
     match decompressed_start.first_chunk::<TAR_BLOCK>() {
         Some(block) => has_tar_magic(block) || has_valid_checksum(block),
         // The file is shorter than a tar header. If it starts with the name of the snapshot entry, it is a truncated
@@ -139,7 +139,7 @@ fn looks_like_tar(decompressed_start: &[u8]) -> bool {
 ///
 /// If the first meta page is damaged, the page size is unknown. So the second meta page is searched at the offset of
 /// every allowed page size.
-fn looks_like_database(decompressed_start: &[u8]) -> bool {
+fn is_start_of_database(decompressed_start: &[u8]) -> bool {
     let sizes =
         std::iter::successors(Some(MIN_PAGE_SIZE), |size| Some(size * 2)).take_while(|size| *size <= MAX_PAGE_SIZE);
     let mut pages = std::iter::once(0).chain(sizes);

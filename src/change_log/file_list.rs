@@ -20,7 +20,7 @@ const EXTENSION: &str = "zst";
 pub struct ChangeFileId(u64);
 
 impl ChangeFileId {
-    /// Stands for the previous file of a file that has none.
+    /// The id that a file stores as its previous file if there is no previous file.
     pub const NONE: Self = Self(0);
 
     /// Returns a new random id.

@@ -165,7 +165,7 @@ impl Connection {
         result: std::result::Result<T, etcd_client::Error>,
     ) -> RequestResult<T> {
         let converted = result.map_err(|error| self.convert_client_error(&error));
-        if converted.as_ref().err().is_none_or(RequestFailure::got_answer_after_login) {
+        if converted.as_ref().err().is_none_or(RequestFailure::is_error_after_login) {
             self.answered.store(true, Ordering::Relaxed);
         }
         converted
@@ -194,7 +194,7 @@ impl Connection {
             Err(failure) if failure.message.contains("authentication is not enabled") => return Ok(()),
             Err(failure) => failure,
         };
-        if failure.is_denied() || status.is_err_and(|failure| failure.got_no_answer()) {
+        if failure.is_denied() || status.is_err_and(|failure| failure.is_unanswered()) {
             return Err(failure);
         }
         let reason = if failure.is_unsupported_by_learner() {

@@ -105,30 +105,30 @@ impl RequestFailure {
     }
 
     /// Returns whether the server sent no answer at all: it was unreachable, or the request timed out.
-    pub fn got_no_answer(&self) -> bool {
+    pub fn is_unanswered(&self) -> bool {
         matches!(self.kind, FailureKind::Unreachable | FailureKind::TimedOut)
     }
 
     /// Returns whether the request may succeed if the client sends it again.
     pub fn is_transient(&self) -> bool {
-        self.got_no_answer()
-            || self.message_contains_any(&NOT_EXECUTED_ERRORS)
-            || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
+        self.is_unanswered()
+            || self.contains_any_in_message(&NOT_EXECUTED_ERRORS)
+            || self.contains_any_in_message(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server may have executed the request, or may still execute it later. An example is a server
     /// that was paused when it received the request.
     pub fn has_unknown_outcome(&self) -> bool {
-        self.got_no_answer() || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
+        self.is_unanswered() || self.contains_any_in_message(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server rejected the request because the auth token is older than the last change of users or
     /// roles.
     pub(super) fn is_caused_by_outdated_token(&self) -> bool {
-        self.message_contains_any(&OUTDATED_TOKEN_ERRORS)
+        self.contains_any_in_message(&OUTDATED_TOKEN_ERRORS)
     }
 
-    fn message_contains_any(&self, texts: &[&str]) -> bool {
+    fn contains_any_in_message(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.message.contains(text))
     }
 
@@ -138,7 +138,7 @@ impl RequestFailure {
     }
 
     /// Returns whether the server accepted the connection and the user, and then answered with an error.
-    pub fn got_answer_after_login(&self) -> bool {
+    pub fn is_error_after_login(&self) -> bool {
         matches!(self.kind, FailureKind::ServerError | FailureKind::PermissionDenied)
     }
 

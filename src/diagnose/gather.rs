@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use super::rules::{MIN_INDEX_LAG, are_different_servers, count_samples_lower_than_previous};
+use super::rules::{MIN_INDEX_LAG, is_from_different_servers, count_samples_lower_than_previous};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
 use crate::facts::{EndpointFacts, EndpointTermIndexAndRevision, Member, MemberStatus, TestReadResult};
 
@@ -132,7 +132,7 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
         |failure: &RequestFailure| login_unavailable_reason.is_some() && failure.kind == FailureKind::Denied;
     let all_failures = || request_failures.iter().map(|(_, failure)| *failure).chain(read_failures);
     facts.reachable = login_unavailable_reason.is_some()
-        || all_failures().any(|failure| failure.is_none_or(RequestFailure::got_answer_after_login));
+        || all_failures().any(|failure| failure.is_none_or(RequestFailure::is_error_after_login));
     let is_denial = |failure: &&RequestFailure| failure.kind == FailureKind::Denied && !is_caused_by_no_token(failure);
     let denial = all_failures().flatten().find(is_denial);
     facts.denied = denial.is_some();
@@ -185,7 +185,7 @@ fn join_failure_messages(
     match failures_by_request {
         [(_, first), rest @ ..]
             if (!rest.is_empty() && rest.iter().all(|(_, failure)| failure.message == first.message))
-                || failures_by_request.iter().all(|(_, failure)| failure.got_no_answer()) =>
+                || failures_by_request.iter().all(|(_, failure)| failure.is_unanswered()) =>
         {
             parts.push(first.message.clone());
         }
@@ -228,7 +228,7 @@ async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) 
                 continue;
             }
             let samples = sample_status_until_proven_two_servers(server, answer).await;
-            if !are_different_servers(&samples) {
+            if !is_from_different_servers(&samples) {
                 answer.is_duplicate_endpoint = true;
                 answer.facts.duplicate_id_proof.clear();
                 break;
@@ -252,7 +252,7 @@ async fn sample_status_until_proven_two_servers(
     let mut samples: Vec<EndpointTermIndexAndRevision> =
         request_status_sample_if_same_member(first).await.into_iter().collect();
     for _ in 0..MAX_COMPARISONS {
-        if samples.is_empty() || are_different_servers(&samples) {
+        if samples.is_empty() || is_from_different_servers(&samples) {
             break;
         }
         // A request for alarms adds a raft entry and changes no data. So the raft index becomes different if the

@@ -28,13 +28,13 @@ fn parse_mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
 fn unescape_octal(word: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(word.len());
     let mut rest = word;
-    while let Some((first, behind)) = rest.split_first() {
-        let escaped = behind
+    while let Some((first, after_first)) = rest.split_first() {
+        let escaped = after_first
             .first_chunk::<3>()
             .filter(|_| *first == b'\\')
             .and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
         bytes.push(escaped.unwrap_or(*first));
-        rest = behind.get(if escaped.is_some() { 3.. } else { 0.. }).unwrap_or_default();
+        rest = after_first.get(if escaped.is_some() { 3.. } else { 0.. }).unwrap_or_default();
     }
     bytes
 }

@@ -323,11 +323,11 @@ mod tests {
 
     #[test]
     fn removes_only_stale_temporary_files() {
-        let strangers = [".x.partial-", ".x.partial-zz", ".x.partial-0123456789ABCDEF", "x.partial-0123456789abcdef"];
+        let other_names = [".x.partial-", ".x.partial-zz", ".x.partial-0123456789ABCDEF", "x.partial-0123456789abcdef"];
         let links = [".x.partial-aaaaaaaaaaaaaaaa", ".y.partial-aaaaaaaaaaaaaaaa"];
         for way in WAYS {
             let dir = tempfile::tempdir().unwrap();
-            for name in strangers {
+            for name in other_names {
                 fs::write(dir.path().join(name), b"").unwrap();
             }
             for name in links {

@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(OsStr::new(".a.tar.gz.partial-"), prefix);
         assert!(is_temp_name(&generate_temp_name(&prefix), &prefix));
 
-        for stranger in [
+        for other_name in [
             "a.tar.gz",
             ".a.tar.gz.partial-",
             ".a.tar.gz.partial-0123",
@@ -197,7 +197,7 @@ mod tests {
             ".a.tar.gz.partial-0123456789abcdef0",
             ".b.tar.gz.partial-0123456789abcdef",
         ] {
-            assert!(!is_temp_name(OsStr::new(stranger), &prefix), "{stranger}");
+            assert!(!is_temp_name(OsStr::new(other_name), &prefix), "{other_name}");
         }
     }
 
@@ -219,7 +219,7 @@ mod tests {
                 "{name}"
             );
         }
-        for stranger in [
+        for other_name in [
             "",
             "0123456789abcdef",
             ".partial-0123456789abcdef",
@@ -231,7 +231,7 @@ mod tests {
             ".x.partial-0123456789abcdef0",
             ".x.partial-0123456789abcdef~",
         ] {
-            assert!(!is_temp_name_with_tag(OsStr::new(stranger), "partial"), "{stranger}");
+            assert!(!is_temp_name_with_tag(OsStr::new(other_name), "partial"), "{other_name}");
         }
     }
 

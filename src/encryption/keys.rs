@@ -122,7 +122,7 @@ fn derive_file_key_cipher(
     sender_key: [u8; 32],
     recipient: [u8; 32],
 ) -> std::result::Result<ring::aead::LessSafeKey, Unspecified> {
-    // Only an invalid public key gives this result. Anybody could then decrypt the file key.
+    // Only an invalid public key gives this result. The file key could then be decrypted without a private key.
     if shared_secret == [0; 32] {
         return Err(Unspecified);
     }

@@ -453,7 +453,7 @@ fn transaction(txid: u64, page: u64) -> Vec<u8> {
     let written = TestKeyWriter::default().put(revision + 1, 0, b"a", b"", 0).buckets();
     let bytes = build_database(PAGE_SIZE, &mark_compacted(written, revision)).unwrap();
     let meta = Meta::decode_meta(&bytes, 0).unwrap();
-    assert_eq!((2, 3), (meta.root, meta.high_water_mark), "small buckets lie inline");
+    assert_eq!((2, 3), (meta.root, meta.high_water_mark), "small buckets are inline");
     let mut root = bytes[2 * PAGE_SIZE as usize..].to_vec();
     root[..8].copy_from_slice(&page.to_le_bytes());
     let meta = Meta { root: page, high_water_mark: page + 1, txid, ..meta };

@@ -62,7 +62,7 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
         return Err(invalid(format!("--name {} is not in --initial-cluster: use {names}", config.name)));
     };
     let is_equal = urls.len() == advertised_urls.len()
-        && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| may_be_same_peer_url(listed, advertised));
+        && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| can_be_same_peer_url(listed, advertised));
     if !is_equal {
         return Err(invalid(format!(
             "--initial-advertise-peer-urls={} differs from the URLs of {} in --initial-cluster, which are {}",
@@ -172,7 +172,7 @@ fn is_unreserved_url_byte(byte: u8) -> bool {
 ///
 /// `etcdutl` asks DNS whether both are the same host, and fails if DNS is down. This function sends no DNS request, so
 /// every host name matches every IP address. This is safe, because the member ids are made from `--initial-cluster`.
-fn may_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
+fn can_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
     let is_host_name = |url: &str| {
         let host = url.split_once("://").and_then(|(_, address)| parse_host_and_port(address)).map(|(host, _)| host);
         host.is_some_and(|host| host != "localhost" && !host.starts_with('[') && host.parse::<IpAddr>().is_err())

@@ -22,7 +22,7 @@ const MARGIN: u64 = 4 << 20;
 /// second one when it starts.
 const WAL_SIZE: u64 = 2 * SEGMENT_SIZE;
 
-/// Returns an error if a file system has not enough free space for the restore.
+/// Returns an error if a file system does not have enough free space for the restore.
 ///
 /// If options such as `--prefix` need a new database, an archive is first unpacked into a temporary file, which needs
 /// the size of the database again. A dry run checks the space for a real restore, and for its own temporary files.

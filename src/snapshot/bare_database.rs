@@ -24,7 +24,7 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
     has_hash_trailer: bool,
     database: &Database<R>,
 ) -> Option<String> {
-    let is_copy = !has_hash_trailer && database.do_valid_metas_differ_besides_txid();
+    let is_copy = !has_hash_trailer && database.has_metas_that_differ_beyond_txid();
     warn_if_member_database(path).or_else(|| {
         is_copy.then(|| {
             format!(

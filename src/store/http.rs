@@ -193,7 +193,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for BodyWithStallTimer<B> {
     }
 }
 
-/// Converts an error of the crate `reqwest`. The kind of the new error tells the crate `object_store` whether to send
+/// Converts an error of the crate `reqwest`. The crate `object_store` uses the new error kind to decide whether to send
 /// the request again.
 fn convert_request_error(error: reqwest::Error) -> HttpError {
     let kind = if error.is_timeout() {

@@ -286,7 +286,7 @@ class Master:
 
     def member_list(self) -> list[dict[str, Any]]:
         """Return the member list from the etcd of this master, sorted by name."""
-        # etcd 3.4 returns the list that one member knows. A read makes this member apply all earlier changes.
+        # etcd 3.4 returns the local list of one member. A read makes this member apply all earlier changes.
         self.etcdctl("get", "member-list")
         members: list[dict[str, Any]] = self.etcdctl_json("member", "list")["members"]
         return sorted(members, key=lambda member: str(member.get("name", "")))

@@ -111,15 +111,15 @@ def main() -> None:
         libc.unshare(CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET),
         "namespaces cannot be created",
     )
-    parent_lives, tell_child = os.pipe()
-    done, tell_parent = os.pipe()
+    parent_lives, pipe_to_child = os.pipe()
+    done, pipe_to_parent = os.pipe()
     child = os.fork()
     if child == 0:
         os.close(done)
-        os.close(tell_child)
-        run_first_process(plan, parent_lives, tell_parent)
-    os.close(tell_parent)
-    os.write(tell_child, b"!")
+        os.close(pipe_to_child)
+        run_first_process(plan, parent_lives, pipe_to_parent)
+    os.close(pipe_to_parent)
+    os.write(pipe_to_child, b"!")
     if os.read(done, 1) == b"!":
         ready = Path(plan["ready"])
         unfinished = ready.with_suffix(".unfinished")

@@ -190,7 +190,7 @@ impl<R: ReadAt> Database<R> {
 
     /// Returns whether both meta pages are valid and differ in more than the transaction id. In a snapshot, they differ
     /// only in the transaction id.
-    pub fn do_valid_metas_differ_besides_txid(&self) -> bool {
+    pub fn has_metas_that_differ_beyond_txid(&self) -> bool {
         self.other_meta.as_ref().is_ok_and(|other| !self.meta.is_same_except_txid(other))
     }
 

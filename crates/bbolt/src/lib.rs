@@ -58,7 +58,7 @@
 //!
 //! # File format
 //!
-//! The crate knows only bbolt's format, not the meaning of the entries. A bbolt file is an array of pages. Two
+//! The crate handles only bbolt's format, and does not interpret entries. A bbolt file is an array of pages. Two
 //! meta pages refer to the root of a tree of buckets. Each bucket is a B+tree of pages. A small bucket is a single leaf
 //! page inside the value that its parent bucket stores. Names and messages follow bbolt v1.4.3
 //! (`internal/common/page.go`, `meta.go`, `bucket.go`, `tx_check.go`).

@@ -19,7 +19,7 @@ const MIN_DECREASES: usize = 2;
 ///
 /// The samples were requested from both endpoints alternately. The raft term, the raft index and the revision of a
 /// single server can only decrease if it restarts. So several decreases show that the samples come from two servers.
-pub(in crate::diagnose) fn are_different_servers(alternate_samples: &[EndpointTermIndexAndRevision]) -> bool {
+pub(in crate::diagnose) fn is_from_different_servers(alternate_samples: &[EndpointTermIndexAndRevision]) -> bool {
     count_samples_lower_than_previous(alternate_samples) >= MIN_DECREASES
 }
 

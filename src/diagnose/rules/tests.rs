@@ -1,6 +1,6 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
-use super::membership::{are_different_servers, fail_if_no_expected_member_exists};
+use super::membership::{is_from_different_servers, fail_if_no_expected_member_exists};
 use super::votes::{can_change_members, can_remove_member};
 use super::{check_endpoint_facts, steps};
 use crate::diagnose::{Finding, Severity};
@@ -356,7 +356,7 @@ fn recognizes_two_servers_by_repeated_decreases() {
         // An idle server can have the same index as the other server once.
         ([100, 99, 100, 100, 100, 101, 100], true),
     ] {
-        assert_eq!(are_different_servers(&status_samples(&raft_indexes)), is_different, "{raft_indexes:?}");
+        assert_eq!(is_from_different_servers(&status_samples(&raft_indexes)), is_different, "{raft_indexes:?}");
     }
 }
 

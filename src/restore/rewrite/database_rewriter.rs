@@ -359,7 +359,7 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
         }
         let kv = KeyValue::parse_message(entry.value).map_err(malformed)?;
         if self.rewrite.has_key_filter() {
-            if !self.rewrite.includes_key(kv.key) {
+            if !self.rewrite.should_restore_key(kv.key) {
                 self.counts.excluded_versions_dropped += 1;
                 return Ok(());
             }

@@ -53,7 +53,7 @@ impl RewriteOptions {
     }
 
     /// Returns true if `key` is restored according to `--prefix` and `--exclude-prefix`.
-    pub(super) fn includes_key(&self, key: &[u8]) -> bool {
+    pub(super) fn should_restore_key(&self, key: &[u8]) -> bool {
         let begins = |prefix: &Vec<u8>| key.starts_with(prefix);
         (self.prefixes.is_empty() || self.prefixes.iter().any(begins)) && !self.exclude_prefixes.iter().any(begins)
     }
@@ -119,10 +119,10 @@ mod tests {
             exclude_prefixes: vec![b"/a/secret".to_vec()],
             ..RewriteOptions::default()
         };
-        let taken = |key: &[u8]| rewrite.includes_key(key);
+        let taken = |key: &[u8]| rewrite.should_restore_key(key);
         assert!(taken(b"/a") && taken(b"/a/b") && taken(b"\xff\0"));
         assert!(!taken(b"/b") && !taken(b"/a/secrets") && !taken(b""));
-        assert!(RewriteOptions::default().includes_key(b""));
+        assert!(RewriteOptions::default().should_restore_key(b""));
     }
 
     #[test]

@@ -156,7 +156,7 @@ fn filter_versions(versions: &EntryMap, how: &RewriteOptions, revision: i64) -> 
     let mut left = Vec::new();
     for (name, value) in versions {
         let kv = KeyValue::parse_message(value).unwrap();
-        if RevisionKey::parse_database_key(name).unwrap().revision.main > revision || !how.includes_key(kv.key) {
+        if RevisionKey::parse_database_key(name).unwrap().revision.main > revision || !how.should_restore_key(kv.key) {
             continue;
         }
         let mut value = value.clone();

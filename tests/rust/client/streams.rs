@@ -15,7 +15,7 @@ use crate::support::{
 
 const CHUNK: usize = 32768;
 
-/// Returns bytes that stand for a database. A backup does not check the content.
+/// Returns bytes that the tests use as a database. A backup does not check the content.
 fn database_bytes() -> Vec<u8> {
     (0..5 * 4096 * 16_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect()
 }

@@ -46,7 +46,7 @@ pub(crate) async fn retry_with_longer_timeouts<T>(attempt: impl AsyncFn(Duration
 /// Reserves a port on the loopback interface. As long as the socket exists, connections to the port are refused, and
 /// the system gives the port to no other program.
 ///
-/// A server can still listen on the port if it is told the number, because Go sets `SO_REUSEADDR`.
+/// A server can still listen on the port if its flags name this port, because Go sets `SO_REUSEADDR`.
 pub(crate) fn reserve_port() -> (TcpSocket, u16) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

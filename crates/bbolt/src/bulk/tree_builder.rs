@@ -8,7 +8,7 @@ use crate::layout::{ELEMENT_SIZE, INLINE_FRACTION, MAX_ELEMENTS, MAX_KEY_SIZE, M
 use crate::meta::Meta;
 
 /// Returns whether a page with `used_bytes` has room for `added_bytes` without another overflow page.
-fn fits_without_new_overflow_page(page_size: usize, used_bytes: usize, added_bytes: usize) -> bool {
+fn can_fit_without_new_overflow_page(page_size: usize, used_bytes: usize, added_bytes: usize) -> bool {
     used_bytes + added_bytes <= used_bytes.next_multiple_of(page_size)
 }
 
@@ -163,7 +163,7 @@ impl UnfinishedLeafPage {
         count == 0
             || count < usize::from(MAX_ELEMENTS)
                 && (self.used_bytes() + element_size) as u64 <= MAX_SPAN
-                && (count < MIN_KEYS || fits_without_new_overflow_page(page_size, self.used_bytes(), element_size))
+                && (count < MIN_KEYS || can_fit_without_new_overflow_page(page_size, self.used_bytes(), element_size))
     }
 
     fn push_element(&mut self, flags: u32, key: &[u8], value: &[u8]) {
@@ -209,7 +209,7 @@ impl UnfinishedBranchPage {
         let used = PAGE_HEADER_SIZE + self.children.len() * ELEMENT_SIZE + self.key_bytes;
         let count = self.children.len();
         count < usize::from(MAX_ELEMENTS)
-            && (count <= MIN_KEYS || fits_without_new_overflow_page(page_size, used, ELEMENT_SIZE + key_size))
+            && (count <= MIN_KEYS || can_fit_without_new_overflow_page(page_size, used, ELEMENT_SIZE + key_size))
     }
 
     fn push_child(&mut self, child: ChildPageRef) {

@@ -23,7 +23,7 @@ fn written(page_size: u32, buckets: &TestBuckets) -> Vec<u8> {
 }
 
 /// Returns whether every page is in use and none is free.
-fn all_in_use(bytes: &Vec<u8>) -> bool {
+fn is_every_page_in_use(bytes: &Vec<u8>) -> bool {
     let (_, PageUsage { pages_reachable, pages_free, pages }) = check_with_and_without_threads(bytes).unwrap();
     (pages_reachable, pages_free) == (pages, 0)
 }
@@ -38,7 +38,7 @@ fn reads_back_entries_and_sequences() {
     let bytes = written(4096, &buckets);
 
     assert_eq!(check_valid_database(&bytes), to_entry_lists(&buckets));
-    assert!(all_in_use(&bytes));
+    assert!(is_every_page_in_use(&bytes));
     let db = Database::open(&bytes).unwrap();
     assert_eq!((db.meta().txid, db.meta().sequence), (2, 9));
     assert!(db.unused_meta_defect().is_none());
@@ -66,7 +66,7 @@ fn reads_back_values_of_any_length() {
     for page_size in [512, 4096, 65536] {
         let bytes = written(page_size, &buckets);
         assert_eq!(check_valid_database(&bytes), to_entry_lists(&buckets), "{page_size}");
-        assert!(all_in_use(&bytes));
+        assert!(is_every_page_in_use(&bytes));
     }
 }
 
@@ -76,7 +76,7 @@ fn writes_branches_with_overflow_pages_for_the_longest_keys() {
     let buckets = TestBuckets::from([(b"key".to_vec(), (0..50).map(|n| (key(n), vec![1; 10])).collect())]);
     let bytes = written(512, &buckets);
     assert_eq!(check_valid_database(&bytes), to_entry_lists(&buckets));
-    assert!(all_in_use(&bytes));
+    assert!(is_every_page_in_use(&bytes));
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn writes_a_root_bucket_with_several_pages() {
         (0..3000_u32).map(|n| (n.to_be_bytes().to_vec(), numbered_entries(n % 40, 20))).collect();
     let bytes = written(4096, &buckets);
     assert_eq!(check_valid_database(&bytes), to_entry_lists(&buckets));
-    assert!(all_in_use(&bytes));
+    assert!(is_every_page_in_use(&bytes));
 }
 
 #[test]
@@ -148,6 +148,6 @@ proptest! {
     ) {
         let bytes = written(1 << power, &buckets);
         prop_assert_eq!(check_valid_database(&bytes), to_entry_lists(&buckets));
-        prop_assert!(all_in_use(&bytes));
+        prop_assert!(is_every_page_in_use(&bytes));
     }
 }
