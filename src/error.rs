@@ -15,6 +15,9 @@ use crate::size::format_size;
 /// Result of a function that returns an [`Error`](enum@Error) of this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
+/// Code and message of a defect, without its position in the file.
+pub(crate) type DefectCodeAndMessage = (&'static str, String);
+
 /// Number of bytes in a megabyte, for error messages.
 const MEGABYTE: u64 = 1_000_000;
 

@@ -8,7 +8,7 @@ use bbolt::{
     VisitEntriesOneByOne, visit_entries_and_defects,
 };
 
-use crate::error::{Error, Result};
+use crate::error::{DefectCodeAndMessage, Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
@@ -24,9 +24,6 @@ const MAX_DEFECTS: usize = 10_000;
 /// Maximum number of operations (puts and deletions) that a [`KeyEntryAccumulator`] collects. It limits the memory that
 /// the check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
-
-/// Code and message of a defect.
-type DefectCodeAndMessage = (&'static str, String);
 
 /// Counts and metadata of the entries in an etcd database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

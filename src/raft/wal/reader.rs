@@ -14,7 +14,7 @@ use super::frame::{
     EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
 };
 use crate::durable::open_regular_file_unless_foreign_symlink;
-use crate::error::{Error, Result};
+use crate::error::{DefectCodeAndMessage, Error, Result};
 use crate::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 
 /// Maximum size of a WAL record in bytes. The limit prevents a large memory allocation if a length word is damaged.
@@ -114,9 +114,6 @@ pub fn read_wal_dir(dir: &Path) -> Result<WalSummary> {
     }
     Ok(reader.finish_wal_checks(dir))
 }
-
-/// Code and message of a [`Defect`].
-type DefectCodeAndMessage = (&'static str, String);
 
 /// The bytes of a record with its padding.
 struct PaddedRecord {
