@@ -158,7 +158,7 @@ def test_reports_too_large_keys_and_writes_the_others(etcd_cluster: ClusterFacto
                 dcos_etcd.put_back(snapshot, prefix="/a/", **cluster.access)
             assert (stopped.value.completed_changes, stopped.value.planned_changes) == (planned - 2, planned)
             assert isinstance(stopped.value.__cause__, RequestRefusedError)
-            assert 'key b"/a/05x" with a value of 800000 bytes and 1 more keys' in str(stopped.value)
+            assert 'key b"/a/05x" with a value of 800 kB and 1 more keys' in str(stopped.value)
         found = dcos_etcd.compare(cluster.endpoints, snapshot, only_keys=True)
         assert [(one.key, one.change) for one in found.keys if one.change != "rewritten"] == [
             (b"/a/05x", "added"),

@@ -24,6 +24,7 @@ use crate::durable::open_regular_file_and_follow_links;
 use crate::encryption::{DecryptedSource, Identities};
 use crate::error::{Error, Result, convert_inner_defect_or_io_error};
 use crate::progress::{Progress, ProgressStage};
+use crate::size::format_size;
 #[cfg(feature = "client")]
 use crate::store::{ObjectSource, ObjectUrl};
 use crate::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
@@ -359,7 +360,8 @@ fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Optio
     const MAX_EXTRA_LEN: u64 = 1 << 30;
     let database_len = read_database_len(database_start)?;
     (snapshot_len > database_len.saturating_mul(2).saturating_add(MAX_EXTRA_LEN)).then(|| {
-        let message = format!("the snapshot has {snapshot_len} bytes, but its database needs only {database_len}");
+        let (snapshot_size, database_size) = (format_size(snapshot_len), format_size(database_len));
+        let message = format!("the snapshot has {snapshot_size}, but its database needs only {database_size}");
         Defect::new("snapshot-size", message).at_offset(0)
     })
 }

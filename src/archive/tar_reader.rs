@@ -8,6 +8,7 @@ use super::layout::{KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, TAR_BLO
 use super::manifest::{self, Manifest};
 use super::tar_header::{self, TarHeader};
 use crate::error::{Error, Result};
+use crate::size::format_size;
 
 /// Number of bytes that are read at once from an entry of a tar archive.
 const CHUNK_LEN: usize = 1 << 20;
@@ -134,7 +135,7 @@ fn fail_if_entry_is_too_long(reader: &DecompressedReader<'_>, header: &TarHeader
         return Ok(());
     }
     let name = header.name.escape_ascii();
-    let message = format!("\"{name}\" in the tar has {} bytes, the limit is {max_size}", header.size);
+    let message = format!("\"{name}\" in the tar has {}, which is above the limit of {}", format_size(header.size), format_size(max_size));
     Err(reader.new_corrupt_error("tar-entry", message, reader.decompressed_position()))
 }
 
@@ -157,7 +158,7 @@ fn copy_entry(reader: &mut DecompressedReader<'_>, header: &TarHeader, sink: &mu
         buffer.truncate(usize::try_from(rest).unwrap_or(CHUNK_LEN));
         if reader.read_until_full_or_end(&mut buffer)? < buffer.len() {
             let name = header.name.escape_ascii();
-            let message = format!("the tar ends in the middle of {name}, which has {} bytes", header.size);
+            let message = format!("the tar ends in the middle of {name}, which has {}", format_size(header.size));
             return Err(reader.new_corrupt_error("truncated", message, reader.decompressed_position()));
         }
         sink(&buffer)?;

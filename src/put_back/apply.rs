@@ -10,6 +10,7 @@ use crate::client::{
 };
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
+use crate::size::format_size;
 
 /// Maximum number of keys in a transaction. 128 is the default of etcd's `--max-txn-ops`. If a server has a lower
 /// limit, smaller transactions are sent.
@@ -232,7 +233,7 @@ impl PutBackRun<'_> {
         });
         let too_large = self
             .too_large
-            .build_failure_if_any_rejected(self.plan, |change| format!(" with a value of {} bytes", change.size));
+            .build_failure_if_any_rejected(self.plan, |change| format!(" with a value of {}", format_size(change.size)));
         let too_large = too_large.map(|failure| {
             let message = format!("{}; restart the servers with a higher --max-request-bytes", failure.message);
             RequestFailure { message, ..failure }
