@@ -1,4 +1,4 @@
-"""Rules for names and comments that a program can check: see `CONTRIBUTING.md`."""
+"""Tests the rules of `CONTRIBUTING.md` for type names and doc comments."""
 
 from __future__ import annotations
 
@@ -8,19 +8,40 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from test_layers import PACKAGE, SOURCES
+import pytest
+
+from test_layers import ROOT
+
+CRATE_DIRECTORIES = ("src", "crates/bbolt", "fuzz")
+SOURCE_DIRECTORIES = (*CRATE_DIRECTORIES, "python", "tests", "benches", "demo", "docs")
 
 SHARED_TYPE_NAMES = {"Error", "Kind"}
-"""Names that Rust code uses for a type of the module that it is in."""
+"""Type names that several modules of a crate may define."""
 
-TYPE = re.compile(r"^\s*(?:pub(?:\([\w:]+\))? )?(?:struct|enum|trait) (\w+)", re.MULTILINE)
-RIDDLE = re.compile(r"(What|Who|Whoever|Whose|Where)\b")
+# An indented `type` is an associated type, whose name the trait defines.
+TYPE_DEFINITION = re.compile(
+    r"^(?: *(?:pub(?:\(.*?\))? )?(?:struct|enum|trait)|(?:pub(?:\(.*?\))? )?type) (\w+)", re.MULTILINE
+)
+BANNED_FIRST_WORD = re.compile(r"(What|Who|Whoever|Whose|Where|Whether)\b")
+
+NOT_YET_REWORDED = (
+    "Whether at least one change is in the backup and in the change files.",
+    "Whether the change deletes a key.",
+    "Whether changes are recorded. Until then, the recorder is cancelled at once.",
+)
+"""First lines in `src/change_log` and `src/change_recorder` that still break the rule."""
 
 
-def first_doc_lines(path: Path) -> Iterator[str]:
-    """The first line of each doc comment in a Rust file."""
+def find_source_files(pattern: str, *directories: str) -> list[Path]:
+    """Returns the matching files in the directories, without the build output of Cargo."""
+    paths = (path for directory in directories for path in (ROOT / directory).rglob(pattern))
+    return [path for path in paths if "target" not in path.relative_to(ROOT).parts]
+
+
+def read_first_doc_lines(path: Path) -> Iterator[str]:
+    """Returns the first line of each doc comment in a Rust file."""
     previous = ""
-    for line in path.read_text().splitlines():
+    for line in path.read_text(encoding="utf-8").splitlines():
         text = line.strip()
         marker = text[:3]
         if marker in ("///", "//!") and previous != marker:
@@ -28,20 +49,28 @@ def first_doc_lines(path: Path) -> Iterator[str]:
         previous = marker
 
 
-def docstrings(path: Path) -> Iterator[str]:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)):
-            yield ast.get_docstring(node) or ""
+def read_docstrings(path: Path) -> Iterator[str]:
+    """Returns the docstrings in a Python file, including those of attributes and constants."""
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant) and isinstance(node.value.value, str):
+            yield node.value.value.strip()
 
 
-def test_type_names_are_unique_in_the_crate() -> None:
-    names = Counter(name for path in SOURCES.rglob("*.rs") for name in TYPE.findall(path.read_text()))
+@pytest.mark.parametrize("crate", CRATE_DIRECTORIES)
+def test_type_names_are_unique_in_the_crate(crate: str) -> None:
+    texts = (path.read_text(encoding="utf-8") for path in find_source_files("*.rs", crate))
+    names = Counter(name for text in texts for name in TYPE_DEFINITION.findall(text))
 
     assert [name for name, count in names.items() if count > 1 and name not in SHARED_TYPE_NAMES] == []
 
 
-def test_doc_comments_say_first_what_something_is_or_does() -> None:
-    rust = [(path, line) for path in SOURCES.rglob("*.rs") for line in first_doc_lines(path)]
-    python = [(path, text) for path in PACKAGE.rglob("*.py") for text in docstrings(path)]
+def test_doc_comments_do_not_begin_with_a_banned_word() -> None:
+    comments = [
+        (path, text)
+        for pattern, read in (("*.rs", read_first_doc_lines), ("*.py", read_docstrings), ("*.pyi", read_docstrings))
+        for path in find_source_files(pattern, *SOURCE_DIRECTORIES)
+        for text in read(path)
+        if text not in NOT_YET_REWORDED
+    ]
 
-    assert [f"{path}: {text[:80]}" for path, text in rust + python if RIDDLE.match(text)] == []
+    assert [f"{path}: {text[:80]}" for path, text in comments if BANNED_FIRST_WORD.match(text)] == []
