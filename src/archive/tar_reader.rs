@@ -135,7 +135,11 @@ fn fail_if_entry_is_too_long(reader: &DecompressedReader<'_>, header: &TarHeader
         return Ok(());
     }
     let name = header.name.escape_ascii();
-    let message = format!("\"{name}\" in the tar has {}, which is above the limit of {}", format_size(header.size), format_size(max_size));
+    let message = format!(
+        "\"{name}\" in the tar has {}, which is above the limit of {}",
+        format_size(header.size),
+        format_size(max_size)
+    );
     Err(reader.new_corrupt_error("tar-entry", message, reader.decompressed_position()))
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use super::rules::{MIN_INDEX_LAG, is_from_different_servers, count_samples_lower_than_previous};
+use super::rules::{MIN_INDEX_LAG, count_samples_lower_than_previous, is_from_different_servers};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
 use crate::facts::{EndpointFacts, EndpointTermIndexAndRevision, Member, MemberStatus, TestReadResult};
 

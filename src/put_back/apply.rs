@@ -231,9 +231,9 @@ impl PutBackRun<'_> {
             0 => String::new(),
             lease => format!(" with lease {lease:x} (the user needs write permission for all keys of this lease)"),
         });
-        let too_large = self
-            .too_large
-            .build_failure_if_any_rejected(self.plan, |change| format!(" with a value of {}", format_size(change.size)));
+        let too_large = self.too_large.build_failure_if_any_rejected(self.plan, |change| {
+            format!(" with a value of {}", format_size(change.size))
+        });
         let too_large = too_large.map(|failure| {
             let message = format!("{}; restart the servers with a higher --max-request-bytes", failure.message);
             RequestFailure { message, ..failure }

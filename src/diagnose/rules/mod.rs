@@ -16,7 +16,7 @@ use crate::facts::{EndpointFacts, Member};
 
 pub(super) use data::MIN_INDEX_LAG;
 pub(super) use membership::{
-    is_from_different_servers, count_samples_lower_than_previous, fail_if_no_expected_member_exists,
+    count_samples_lower_than_previous, fail_if_no_expected_member_exists, is_from_different_servers,
 };
 
 /// Findings that only repeat that the cluster has no quorum. They are left out if `quorum-lost` is reported.

@@ -1,6 +1,6 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
-use super::membership::{is_from_different_servers, fail_if_no_expected_member_exists};
+use super::membership::{fail_if_no_expected_member_exists, is_from_different_servers};
 use super::votes::{can_change_members, can_remove_member};
 use super::{check_endpoint_facts, steps};
 use crate::diagnose::{Finding, Severity};
