@@ -24,7 +24,7 @@ const EXTENSION: &str = "zst";
 pub struct ChangeFileId(u64);
 
 impl ChangeFileId {
-    /// Stands for the previous file of a file that has none.
+    /// The id that a file stores as its previous file if there is no previous file.
     pub const NONE: Self = Self(0);
 
     /// Returns a new random id.
@@ -81,7 +81,7 @@ pub struct ChangeFileName {
     pub previous_id: ChangeFileId,
     /// Id of the file.
     pub id: ChangeFileId,
-    /// Whether the file is encrypted.
+    /// True if the file is encrypted.
     pub is_encrypted: bool,
 }
 

@@ -128,7 +128,7 @@ pub struct Connection {
     endpoint: EndpointUrl,
     pub(super) client: Client,
     initial_state: ConnectionState,
-    /// Whether the server has answered a request, see [`ConnectionState::answered`].
+    /// True if the server has answered a request, see [`ConnectionState::answered`].
     answered: Arc<AtomicBool>,
     pub(super) command_timeout: Duration,
     /// Id of the only cluster whose answers are accepted. With `None`, the answers of every cluster are accepted.
@@ -165,7 +165,7 @@ impl Connection {
         result: std::result::Result<T, etcd_client::Error>,
     ) -> RequestResult<T> {
         let converted = result.map_err(|error| self.convert_client_error(&error));
-        if converted.as_ref().err().is_none_or(RequestFailure::got_answer_after_login) {
+        if converted.as_ref().err().is_none_or(RequestFailure::is_error_after_login) {
             self.answered.store(true, Ordering::Relaxed);
         }
         converted
@@ -194,7 +194,7 @@ impl Connection {
             Err(failure) if failure.message.contains("authentication is not enabled") => return Ok(()),
             Err(failure) => failure,
         };
-        if failure.is_denied() || status.is_err_and(|failure| failure.got_no_answer()) {
+        if failure.is_denied() || status.is_err_and(|failure| failure.is_unanswered()) {
             return Err(failure);
         }
         let reason = if failure.is_unsupported_by_learner() {

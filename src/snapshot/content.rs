@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bbolt::{Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageUsage, ReadAt, VisitEntriesOneByOne};
 
-use crate::error::Result;
+use crate::error::{DefectCodeAndMessage, Result};
 use crate::progress::{Progress, visit_entries_and_defects_with_progress};
 use crate::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
@@ -20,9 +20,6 @@ const MAX_DEFECTS: usize = 10_000;
 /// Maximum number of operations (puts and deletions) that a [`KeyEntryAccumulator`] collects. It limits the memory that
 /// the check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
-
-/// Code and message of a defect.
-type DefectCodeAndMessage = (&'static str, String);
 
 /// Counts and metadata of the entries in an etcd database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

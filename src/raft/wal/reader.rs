@@ -14,7 +14,7 @@ use super::frame::{
     EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
 };
 use crate::durable::open_regular_file_unless_foreign_symlink;
-use crate::error::{Error, Result};
+use crate::error::{DefectCodeAndMessage, Error, Result};
 use crate::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 
 /// Maximum size of a WAL record in bytes. The limit prevents a large memory allocation if a length word is damaged.
@@ -115,9 +115,6 @@ pub fn read_wal_dir(dir: &Path) -> Result<WalSummary> {
     Ok(reader.finish_wal_checks(dir))
 }
 
-/// Code and message of a [`Defect`].
-type DefectCodeAndMessage = (&'static str, String);
-
 /// The bytes of a record with its padding.
 struct PaddedRecord {
     bytes: Vec<u8>,
@@ -130,7 +127,7 @@ struct PaddedRecord {
 struct WalReader {
     wal: WalSummary,
     segment_name: String,
-    /// Whether the current segment is the newest one of the WAL. etcd repairs only the newest segment.
+    /// True if the current segment is the newest one of the WAL. etcd repairs only the newest segment.
     is_newest_segment: bool,
     /// CRC-32C of the data of all records so far. `None` if the previous segment is missing, and after an unreadable
     /// record.
