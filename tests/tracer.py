@@ -205,7 +205,7 @@ class StoppedCall:
         if text.startswith("/"):
             return text
         base = self.get_path_of_descriptor(directory)
-        return f"{base}/{text}" if text else base
+        return base if text in {"", "."} else f"{base}/{text}"
 
     def read_path(self, path: int) -> str:
         text = self.read_string(path)

@@ -20,7 +20,7 @@ use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
 use super::manifest::Manifest;
 use super::random_access::RandomAccessArchive;
 use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
-use crate::durable::open_regular_file_and_follow_links;
+use crate::durable::open_regular_file_unless_foreign_symlink;
 use crate::encryption::{DecryptedSource, Identities};
 use crate::error::{Error, Result, convert_inner_defect_or_io_error};
 use crate::progress::{Progress, ProgressStage};
@@ -357,7 +357,14 @@ fn read_database_len(database_start: &[u8]) -> Option<u64> {
 /// bbolt makes it larger in steps of 16 MiB (`DB.grow`), and before it writes a transaction.
 fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Option<Defect> {
     const MAX_EXTRA_LEN: u64 = 1 << 30;
-    let database_len = read_database_len(database_start)?;
+    let Some(database_len) = read_database_len(database_start) else {
+        // If the archive ends or is damaged in its first bytes, the extraction reports that defect.
+        let is_start_complete = database_start.len() == HEAD_LEN - TAR_BLOCK;
+        return (is_start_complete && snapshot_len > MAX_EXTRA_LEN).then(|| {
+            let message = format!("the snapshot has {snapshot_len} bytes, but no valid meta page");
+            Defect::new("snapshot-size", message).at_offset(0)
+        });
+    };
     (snapshot_len > database_len.saturating_mul(2).saturating_add(MAX_EXTRA_LEN)).then(|| {
         let message = format!("the snapshot has {snapshot_len} bytes, but its database needs only {database_len}");
         Defect::new("snapshot-size", message).at_offset(0)
@@ -366,7 +373,7 @@ fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Optio
 
 /// Opens a regular file. If the file grows later, the new bytes are ignored.
 fn open_regular_file_as_source(path: &Path) -> Result<FileSource> {
-    let file = open_regular_file_and_follow_links(path).map_err(|error| {
+    let file = open_regular_file_unless_foreign_symlink(path).map_err(|error| {
         if error.kind() != io::ErrorKind::InvalidInput {
             return Error::io("opening", path)(error);
         }

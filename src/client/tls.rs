@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use super::access::TlsOptions;
+use crate::durable::read_key_file;
 use crate::error::{Error, Result};
 
 /// Reads and checks the TLS files. Without a CA file, the client trusts the root certificates of the system.
@@ -78,7 +79,7 @@ fn parse_certificates(option_name: &str, path: &Path, pem: &[u8]) -> Result<Vec<
 }
 
 fn read_file(path: &Path, action_in_error: &'static str) -> Result<Vec<u8>> {
-    std::fs::read(path).map_err(Error::io(action_in_error, path))
+    read_key_file(path).map_err(Error::io(action_in_error, path))
 }
 
 fn unusable_tls_file_error(option_name: &str, path: &Path, reason: &str) -> Error {

@@ -42,10 +42,10 @@ pub(crate) use mounts::tests::rerun_test_with_mounted_dir;
 pub use new_file::NewFile;
 #[cfg(feature = "client")]
 pub(crate) use new_file::proc_fd_path;
-pub use pinned_dir::{
-    PinnedDir, open_regular_file_and_follow_links, open_regular_file_in, open_regular_file_unless_foreign_symlink,
-};
-pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_small_file};
+pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_foreign_symlink};
+#[cfg(feature = "client")]
+pub(crate) use small_file::read_at_most;
+pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
 pub use staged_dir::{OldDirDeletionError, StagedDir};
 pub use sync::{WritebackWriter, run_while_repeatedly_syncing_file, sync_dir};
 pub use temp_files::create_unnamed_file;

@@ -25,9 +25,21 @@
 //! | copies of `fixtures` | `restore/extras.rs` |
 //! | look-ups in an existing member: locks, log, database | `data_dir/`, `raft/wal/reader.rs` |
 //! | archives and snapshots that are written | [`NewFile`](super::NewFile) |
-//! | removal of old temporary files | `temp_files.rs` |
-//! | `initial-nodes`, `initial-state`, `--html` pages | `small_file.rs` |
-//! | repositories: files that are listed, read, created and deleted | `store/directory.rs` |
+//! | archives and snapshots that are read | `archive/snapshot_file.rs`, `snapshot/bare_database.rs` |
+//! | temporary files without a name, removal of old temporary files | `temp_files.rs` |
+//! | `initial-nodes`, `initial-state`, `--html` pages, `--textfile` | `small_file.rs` |
+//! | repositories: backups, manifests, change files and results of drills | `store/directory.rs` |
+//!
+//! These operations use ordinary paths:
+//!
+//! | what | where | why |
+//! |---|---|---|
+//! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file), `cli/_backup.py` | The path can be a pipe of the caller. The size is limited, and the content is never written to a file or a message. |
+//! | renames and deletions of `initial-nodes` and `initial-state`, the lock of their directory | `dcos/_files.py`, `dcos/_lock.py` | Only root can replace the directory, and a rename or deletion follows no link at the end of a path. |
+//! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `data_dir/inspect.rs` | They read no content and change nothing. |
+//! | the etcd that `drill` runs | `testing/_binaries.py` | Root's own environment selects it, for example `PATH`. |
+//! | temporary directories of `drill` and `backup -` | `drilling.py`, `cli/_backup.py` | Root's own `TMPDIR` selects their parent. |
+//! | snapshots that tests create | `compose.rs` | No command uses it. |
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -45,6 +57,10 @@ use rustix::process::geteuid;
 
 /// Maximum number of symbolic links in one path, as in Linux.
 const MAX_LINKS: u32 = 40;
+
+/// Flags to open a file for reading. With `NONBLOCK`, opening a named pipe does not wait for a writer. The flag has no
+/// effect on regular files.
+const READ_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 
 /// An open directory. The path from [`PinnedDir::proc_fd_path`] stays valid even if the directory is renamed.
 #[derive(Debug)]
@@ -129,32 +145,35 @@ impl AsFd for PinnedDir {
     }
 }
 
-/// Opens the regular file at `path` for reading.
+/// Opens the regular file at `path` for reading. The path can be that of an open file, such as `/dev/stdin` or
+/// `/proc/self/fd/7`, even if this file has no name.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidInput`] if it isn't a regular file, [`io::ErrorKind::PermissionDenied`] for a symbolic link
 /// that root must not follow, or the error of the system call.
 pub fn open_regular_file_unless_foreign_symlink(path: &Path) -> io::Result<File> {
-    let ResolvedPathWithOpenParent { parent, name, .. } = resolve_path_and_open_parent(path)?;
-    open_regular_file_in(&parent, &name)
+    fail_unless_regular_file(open_unless_foreign_symlink(path, READ_FLAGS, Mode::empty())?)
 }
 
 /// Opens the regular file `name` in `directory` for reading. Returns an error if `name` is a symbolic link.
 pub fn open_regular_file_in(directory: impl AsFd, name: &OsStr) -> io::Result<File> {
-    open_regular_file_with_flags(directory, name, OFlags::NOFOLLOW)
+    fail_unless_regular_file(openat(directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty())?.into())
 }
 
-/// Opens the regular file at `path` for reading, and follows all symbolic links. Only for files whose content may come
-/// from any user, such as backups.
-pub fn open_regular_file_and_follow_links(path: &Path) -> io::Result<File> {
-    open_regular_file_with_flags(CWD, path.as_os_str(), OFlags::empty())
+/// Opens `path` like the system call `open`, but root follows only symbolic links of root.
+pub(super) fn open_unless_foreign_symlink(path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
+    // Another user may have no access to the parents of the working directory, so the path is not made absolute. An
+    // empty path has no absolute form, and the kernel rejects it.
+    if !geteuid().is_root() || path.as_os_str().is_empty() {
+        return Ok(openat(CWD, path, flags, mode)?.into());
+    }
+    let ResolvedPathWithOpenParent { parent, name, .. } = resolve_path_and_open_parent(path)?;
+    // No user can replace a link in `/proc`, and only the kernel can follow it to a file without a name.
+    let flags = if is_in_proc(&parent)? { flags } else { flags | OFlags::NOFOLLOW };
+    Ok(openat(&parent, &name, flags, mode)?.into())
 }
 
-fn open_regular_file_with_flags(directory: impl AsFd, path: &OsStr, extra_flags: OFlags) -> io::Result<File> {
-    // With the flag `NONBLOCK`, opening a named pipe does not wait for a writer. The flag has no effect on regular
-    // files.
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | extra_flags;
-    let file = File::from(openat(directory, path, flags, Mode::empty())?);
+fn fail_unless_regular_file(file: File) -> io::Result<File> {
     if file.metadata()?.is_file() {
         Ok(file)
     } else {
@@ -162,10 +181,14 @@ fn open_regular_file_with_flags(directory: impl AsFd, path: &OsStr, extra_flags:
     }
 }
 
+fn is_in_proc(file: impl AsFd) -> io::Result<bool> {
+    Ok(fstatfs(file)?.f_type == PROC_SUPER_MAGIC)
+}
+
 /// A path without symbolic links, with its open parent directory.
 struct ResolvedPathWithOpenParent {
     parent: OwnedFd,
-    /// Last part of the resolved path. The file may not exist, and is not a symbolic link.
+    /// Last part of the resolved path. The file may not exist. It is a symbolic link only in `/proc`.
     name: OsString,
     /// The whole resolved path, without symbolic links.
     real_path: PathBuf,
@@ -209,18 +232,22 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenP
         if links > MAX_LINKS {
             return Err(Errno::LOOP.into());
         }
-        if geteuid().is_root() && status.st_uid != 0 {
+        let is_proc_link = is_in_proc(&found)?;
+        // In a container with a user namespace, `/proc/self` belongs to the root of the host, which has another id there.
+        if geteuid().is_root() && status.st_uid != 0 && !(is_proc_link && name == "self") {
             return Err(foreign_symlink_error(&real_path.join(&name), status.st_uid));
         }
         let target = PathBuf::from(OsString::from_vec(readlinkat(&found, "", Vec::new())?.into_bytes()));
-        if fstatfs(&found)?.f_type == PROC_SUPER_MAGIC
-            && let Ok(opened) =
-                openat(&directory, &name, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
-        {
-            // The kernel follows a link such as `/proc/self/fd/7`. So the link leads to the open directory, even if
-            // another process renames this directory at the same moment.
-            directory = opened;
+        if is_proc_link {
+            // The kernel follows a link such as `/proc/self/fd/7`. So the link leads to the open directory or file, even
+            // if another process renames it at the same moment.
             real_path.push(target);
+            match openat(&directory, &name, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) {
+                Err(Errno::NOTDIR) if rest.is_empty() => {
+                    return Ok(ResolvedPathWithOpenParent { parent: directory, name, real_path });
+                }
+                opened => directory = opened?,
+            }
             continue;
         }
         if target.is_absolute() {
@@ -322,6 +349,21 @@ mod tests {
             open_regular_file_unless_foreign_symlink(&dir.path().join("missing")).unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
+    }
+
+    #[test]
+    fn opens_a_file_without_a_name_by_its_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(7).unwrap();
+        let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        // `/dev/stdin` is such a link.
+        let link = dir.path().join("link");
+        symlink(&path, &link).unwrap();
+
+        for path in [path, link] {
+            assert_eq!(open_regular_file_unless_foreign_symlink(&path).unwrap().metadata().unwrap().len(), 7);
+        }
     }
 
     #[test]

@@ -14,6 +14,9 @@ use crate::error::{Error, Result};
 /// Maximum size in bytes of a file that `read_small_file` accepts.
 const MAX_LEN: u64 = 64 << 10;
 
+/// Maximum size in bytes of a file that `read_key_file` accepts. All root certificates of a system need less than 1 MiB.
+const MAX_KEY_FILE_LEN: u64 = 16 << 20;
+
 /// The word `new` in the name of a temporary file, `.NAME.new-RANDOM`.
 const TEMP_TAG: &str = "new";
 
@@ -35,15 +38,33 @@ pub struct FileContentAndAttributes {
 pub fn read_small_file(path: &Path) -> Result<FileContentAndAttributes> {
     let read = |file: File| {
         let metadata = file.metadata()?;
-        let mut content = Vec::new();
-        file.take(MAX_LEN + 1).read_to_end(&mut content)?;
-        if content.len() as u64 > MAX_LEN {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "larger than 64 KiB"));
-        }
+        let content = read_at_most(&file, MAX_LEN)?;
         let owner_ids = (metadata.uid(), metadata.gid());
         Ok(FileContentAndAttributes { content, permissions: metadata.mode() & 0o777, owner_ids })
     };
     open_regular_file_unless_foreign_symlink(path).and_then(read).map_err(Error::io("reading", path))
+}
+
+/// Reads a file with keys or certificates, of at most 16 MiB.
+///
+/// The file can be a pipe, as in `--identity <(COMMAND)`, and all symbolic links are followed. So the caller must not
+/// write the content to a file or a message.
+pub fn read_key_file(path: &Path) -> io::Result<Vec<u8>> {
+    read_at_most(&File::open(path)?, MAX_KEY_FILE_LEN)
+}
+
+/// Reads a file to its end. Returns [`io::ErrorKind::InvalidInput`] if it has more than `max_len` bytes.
+pub(crate) fn read_at_most(file: &File, max_len: u64) -> io::Result<Vec<u8>> {
+    let len = file.metadata()?.len();
+    if len <= max_len {
+        let mut content = Vec::with_capacity(usize::try_from(len).unwrap_or_default());
+        // A file can grow, and a pipe or a device has no length.
+        if file.take(max_len + 1).read_to_end(&mut content)? as u64 <= max_len {
+            return Ok(content);
+        }
+    }
+    let limit = if max_len < 1 << 20 { format!("{} KiB", max_len >> 10) } else { format!("{} MiB", max_len >> 20) };
+    Err(io::Error::new(io::ErrorKind::InvalidInput, format!("larger than {limit}")))
 }
 
 /// Creates the file `path`, or replaces it if it is a regular file. `owner_ids` is the user id and group id of the new
@@ -80,6 +101,7 @@ pub fn create_or_replace_file(path: &Path, content: &[u8], mode: u32, owner_ids:
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsRawFd;
     use std::os::unix::fs::symlink;
 
     use super::*;
@@ -121,5 +143,15 @@ mod tests {
         for path in [path.as_path(), Path::new("/dev/zero")] {
             assert!(matches!(read_small_file(path), Err(Error::Io { .. })));
         }
+    }
+
+    #[test]
+    fn a_key_file_can_be_a_pipe_but_not_endless() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(b"key").unwrap();
+        drop(writer);
+
+        assert_eq!(read_key_file(Path::new(&format!("/proc/self/fd/{}", reader.as_raw_fd()))).unwrap(), b"key");
+        assert_eq!(read_key_file(Path::new("/dev/zero")).unwrap_err().to_string(), "larger than 16 MiB");
     }
 }

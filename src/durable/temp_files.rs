@@ -12,9 +12,10 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{CWD, FlockOperation, Mode, OFlags, flock, major, openat};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, major};
 use rustix::io::Errno;
 
+use super::pinned_dir::{PinnedDir, open_unless_foreign_symlink};
 use crate::hex::generate_random_hex;
 
 /// Maximum length of a file name on Linux file systems, in bytes.
@@ -37,13 +38,14 @@ const MAX_ATTEMPTS: u32 = 16;
 /// an empty hidden file stays.
 ///
 /// # Errors
-/// Returns the error of the system call.
+/// [`io::ErrorKind::PermissionDenied`] for a symbolic link that root must not follow, or the error of the system call.
 pub fn create_unnamed_file(directory: &Path) -> io::Result<File> {
     if let Some(file) = try_create_unnamed_file(directory)? {
         return Ok(file);
     }
-    let (path, file) =
-        create_and_lock_temp_file(directory, &build_temp_name_prefix(OsStr::new("dcos-etcd"), "unnamed"))?;
+    let directory = PinnedDir::open(directory)?;
+    let prefix = build_temp_name_prefix(OsStr::new("dcos-etcd"), "unnamed");
+    let (path, file) = create_and_lock_temp_file(&directory.proc_fd_path(), &prefix)?;
     fs::remove_file(path)?;
     Ok(file)
 }
@@ -51,9 +53,11 @@ pub fn create_unnamed_file(directory: &Path) -> io::Result<File> {
 /// Creates a file without a name, with mode 0600. Returns `None` if the file system doesn't support `O_TMPFILE`.
 pub(super) fn try_create_unnamed_file(directory: &Path) -> io::Result<Option<File>> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    match openat(CWD, directory, flags, Mode::RUSR | Mode::WUSR) {
-        Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL) => Ok(None),
-        created => Ok(Some(created?.into())),
+    match open_unless_foreign_symlink(directory, flags, Mode::RUSR | Mode::WUSR) {
+        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL)) => {
+            Ok(None)
+        }
+        created => created.map(Some),
     }
 }
 
@@ -160,7 +164,7 @@ fn remove_temp_file_if_unlocked(path: &Path, is_removable: impl Fn(&Metadata) ->
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileExt;
+    use std::os::unix::fs::{FileExt, lchown, symlink};
 
     use super::*;
 
@@ -175,6 +179,21 @@ mod tests {
         assert_eq!(b"\0\0\0bytes", &read);
         assert_eq!(0, fs::read_dir(dir.path()).unwrap().count());
         assert!(create_unnamed_file(&dir.path().join("absent")).is_err());
+    }
+
+    #[test]
+    fn root_creates_no_unnamed_file_through_a_link_of_another_user() {
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link");
+        symlink(".", &link).unwrap();
+        assert!(create_unnamed_file(&link).is_ok());
+
+        lchown(&link, Some(65534), None).unwrap();
+
+        assert_eq!(create_unnamed_file(&link).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }
 
     #[test]

@@ -6,9 +6,7 @@ use std::path::Path;
 
 use bbolt::{Database, FileSource, ReadAt, read_newest_valid_meta};
 
-use crate::durable::{
-    find_exclusive_flock_holder_pid, open_regular_file_and_follow_links, open_regular_file_unless_foreign_symlink,
-};
+use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_foreign_symlink};
 use crate::error::{Error, Result};
 
 /// Path of the database file in the data directory of a member.
@@ -61,7 +59,7 @@ impl InodeAndTxid {
     /// Reads the device number, the inode number and the last transaction id of the database file at `path`.
     /// Returns `None` for other files, such as archives.
     pub(crate) fn read_inode_and_txid_if_database(path: &Path) -> Option<Self> {
-        let file = open_regular_file_and_follow_links(path).ok()?;
+        let file = open_regular_file_unless_foreign_symlink(path).ok()?;
         let metadata = file.metadata().ok()?;
         let meta = read_newest_valid_meta(&FileSource::new(file, metadata.len())).ok()?;
         Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })

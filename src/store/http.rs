@@ -20,6 +20,7 @@ use object_store::client::{
 use reqwest::{Certificate, Client, Request};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
+use crate::durable::read_key_file;
 use crate::error::{Error, Result, innermost_message};
 
 /// Time limit for opening a connection to an object store.
@@ -56,7 +57,7 @@ impl HttpsClient {
         let mut builder = Client::builder().http1_only().connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
         if let Some(path) = env::var_os(CA_BUNDLE).filter(|path| !path.is_empty()) {
             let path = Path::new(&path);
-            let pem = std::fs::read(path).map_err(Error::io("reading", path))?;
+            let pem = read_key_file(path).map_err(Error::io("reading", path))?;
             let certificates = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
             let no_certificate = || {
                 Error::invalid_argument(format!("{CA_BUNDLE}: {} contains no valid PEM certificate", path.display()))

@@ -141,6 +141,22 @@ fn dropping_an_unfinished_writer_does_not_block() {
 }
 
 #[test]
+fn root_follows_no_link_of_another_user_to_a_snapshot() {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let [file, link] = ["file", "link"].map(|name| dir.path().join(name));
+    std::fs::write(&file, archive(Codec::Gzip, &snapshot(512))).unwrap();
+    std::os::unix::fs::symlink(&file, &link).unwrap();
+    std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
+
+    let error = SnapshotFile::open(&link, &Identities::default()).unwrap_err();
+
+    assert!(error.to_string().contains("use the path it points to"), "{error}");
+}
+
+#[test]
 fn follows_links_and_rejects_paths_that_are_not_regular_files() {
     use rustix::fs::{CWD, FileType, Mode, mknodat};
 
