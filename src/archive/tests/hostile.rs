@@ -123,6 +123,15 @@ fn rejects_a_snapshot_that_is_much_longer_than_its_database() {
 }
 
 #[test]
+fn rejects_a_long_snapshot_without_a_meta_page() {
+    for (len, code) in [(1 << 30, "truncated"), (4 << 30, "snapshot-size")] {
+        let mut tar = TarBuilder::default().add_header(b"etcd_snapshot.db", b'0', len);
+        tar.0.resize(1 << 20, 0);
+        assert_eq!(code, defect_code(&gzip(&tar.0)));
+    }
+}
+
+#[test]
 fn reads_the_size_from_a_pax_header() {
     let snapshot = snapshot(512);
     let mut tar = TarBuilder::default().add_pax_header(&[("size", "544"), ("mtime", "1.5")]);
