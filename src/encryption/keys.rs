@@ -1,7 +1,6 @@
 //! Public and private keys, and the encryption of a file key for one public key.
 
 use std::fmt;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +10,7 @@ use ring::error::Unspecified;
 use ring::rand;
 
 use super::derive_cipher;
+use crate::durable::read_key_file;
 use crate::error::{Error, Result};
 
 /// Prefix of public keys, before the separator `1`.
@@ -68,9 +68,16 @@ impl Identities {
     /// Reads the private keys in a file that `age-keygen` has written.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file contains no private key, or an invalid line.
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file contains no private key or an invalid line, and if `path`
+    /// contains a private key.
     pub fn read_file(path: &Path) -> Result<Self> {
-        let content = fs::read(path).map_err(Error::io("reading --identity", path))?;
+        // The other errors contain the path, so they would show the key.
+        if path.to_string_lossy().contains(PRIVATE_KEY_PREFIX) {
+            return Err(Error::invalid_argument(
+                "--identity: this is a private key and not a path; write the key to a file, and give its path",
+            ));
+        }
+        let content = read_key_file(path).map_err(Error::io("reading --identity", path))?;
         str::from_utf8(&content).ok().and_then(Self::parse_lines).ok_or_else(|| {
             let message = "is not a file with private keys, as age-keygen writes it";
             Error::invalid_argument(format!("--identity: {} {message}", path.display()))

@@ -119,3 +119,11 @@ fn errors_name_the_missing_key_and_contain_no_private_key() {
         assert!(error.contains("key.txt is not a file with private keys") && !error.contains("SECRET"), "{error}");
     }
 }
+
+#[test]
+fn rejects_a_private_key_as_path_and_does_not_show_it() {
+    for text in [PRIVATE_KEY.to_owned(), format!("# public key: {PUBLIC_KEY}\n{PRIVATE_KEY}")] {
+        let message = Identities::read_file(text.as_ref()).unwrap_err().to_string();
+        assert!(message.contains("not a path") && !message.contains(PRIVATE_KEY), "{message}");
+    }
+}
