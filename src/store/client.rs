@@ -162,9 +162,16 @@ impl ObjectClient {
     }
 
     /// Reads a whole object.
-    pub(super) fn read_object(&self, url: &ObjectUrl) -> Result<Vec<u8>> {
+    pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
-        let bytes = self.run_request(async move { store.get(&name).await?.bytes().await });
+        let bytes = self.run_request(async move {
+            let answer = store.get(&name).await?;
+            if answer.meta.size > max_len {
+                let source = format!("larger than {} MiB", max_len >> 20).into();
+                return Err(object_store::Error::Generic { store: "client", source });
+            }
+            answer.bytes().await
+        });
         bytes.map(Vec::from).map_err(error_while("reading", url))
     }
 

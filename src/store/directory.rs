@@ -1,7 +1,7 @@
 //! A directory for backups: local, or in an object store.
 
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -11,9 +11,13 @@ use super::failure::error_while;
 use super::url::ObjectUrl;
 use crate::durable::{
     NewFile, PinnedDir, create_dir_and_missing_parents, create_or_replace_file,
-    open_regular_file_unless_foreign_symlink, sync_dir,
+    open_regular_file_unless_foreign_symlink, read_at_most, sync_dir,
 };
 use crate::error::{Error, Result};
+
+/// Maximum size in bytes of a file that is read into memory. The largest valid files are change files, whose content has
+/// at most 512 MiB.
+const MAX_READ_LEN: u64 = 600 << 20;
 
 /// A local directory, or all objects with a common prefix in an object store.
 ///
@@ -72,17 +76,15 @@ impl LocalOrRemoteDir {
         Ok(files)
     }
 
-    /// Reads a small file into memory.
+    /// Reads a file into memory. A file of more than 600 MiB is an error.
     pub fn read(&self, name: &str) -> Result<Vec<u8>> {
         match &self.0 {
             Location::Local(path) => {
                 let path = path.join(name);
-                let mut content = Vec::new();
                 let file = open_regular_file_unless_foreign_symlink(&path);
-                let read = file.and_then(|mut file| file.read_to_end(&mut content));
-                read.map(|_| content).map_err(Error::io("reading", &path))
+                file.and_then(|file| read_at_most(&file, MAX_READ_LEN)).map_err(Error::io("reading", &path))
             }
-            Location::Remote(url, client) => client.read_object(&url.join(name)),
+            Location::Remote(url, client) => client.read_object(&url.join(name), MAX_READ_LEN),
         }
     }
 
@@ -188,6 +190,16 @@ mod tests {
         dir.delete_if_exists("b").unwrap();
         assert!(matches!(dir.read("b"), Err(Error::Io { .. })));
         assert_eq!(dir.list().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn does_not_read_a_huge_file() {
+        let parent = tempfile::tempdir().unwrap();
+        fs::File::create(parent.path().join("huge")).unwrap().set_len(MAX_READ_LEN + 1).unwrap();
+
+        let error = LocalOrRemoteDir::at_path_or_url(parent.path()).unwrap().read("huge").map(drop).unwrap_err();
+
+        assert!(error.to_string().contains("larger than 600 MiB"), "{error}");
     }
 
     #[test]
