@@ -1,6 +1,6 @@
 //! Reads and checks a WAL directory.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use super::frame::{
     EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
 };
-use crate::durable::open_regular_file_unless_foreign_symlink;
+use crate::durable::{PinnedDir, open_regular_file_unless_foreign_symlink};
 use crate::error::{Error, Result};
 use crate::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 
@@ -149,20 +149,23 @@ impl WalReader {
     /// other extensions are ignored.
     fn list_wal_files_and_report_unusable(&mut self, dir: &Path) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(dir).map_err(Error::io("reading", dir))? {
-            let entry = entry.map_err(Error::io("reading", dir))?;
-            let name = entry.file_name().to_string_lossy().into_owned();
+        let entry_names = PinnedDir::open(dir).and_then(|dir| dir.list_entry_names());
+        for entry_name in entry_names.map_err(Error::io("reading", dir))? {
+            let name = entry_name.to_string_lossy().into_owned();
             if !name.ends_with(EXTENSION) {
                 continue;
             }
-            // A segment can be a symbolic link to a file. Special files such as pipes are not opened, because opening a
-            // pipe can block.
             if parse_sequence_and_first_index(&name).is_none() {
                 self.push_defect(Defect::new("wal-name", format!("{name}: not a valid segment name")));
-            } else if fs::metadata(entry.path()).map_err(Error::io("reading", &entry.path()))?.is_file() {
-                names.push(name);
-            } else {
-                self.push_defect(Defect::new("wal-name", format!("{name}: not a regular file")));
+                continue;
+            }
+            let path = dir.join(&name);
+            match open_regular_file_unless_foreign_symlink(&path) {
+                Ok(_) => names.push(name),
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    self.push_defect(Defect::new("wal-name", format!("{name}: not a regular file")));
+                }
+                Err(error) => return Err(Error::io("reading", &path)(error)),
             }
         }
         names.sort_unstable();

@@ -452,3 +452,18 @@ proptest! {
         prop_assert_eq!((wal.first_index, wal.last_index, wal.entries), (1, last, last));
     }
 }
+
+#[test]
+fn root_lists_no_directory_through_a_link_of_another_user() {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let link = dir.path().join("wal");
+    std::os::unix::fs::symlink(".", &link).unwrap();
+    std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
+
+    let error = read_wal_dir(&link).unwrap_err();
+
+    assert!(error.to_string().contains("is a symbolic link of user 65534"), "{error}");
+}
