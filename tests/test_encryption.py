@@ -9,7 +9,7 @@ import pytest
 
 import dcos_etcd
 from command_line import cluster_flags, run
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, make_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,6 +25,7 @@ class KeyPair:
         self.public_key = str(key.to_public())
         self.path = path
         path.write_text(f"# public key: {self.public_key}\n{self.private_key}\n")
+        path.chmod(0o600)
 
     def decrypt(self, path: Path) -> bytes:
         content: bytes = pyrage.decrypt(path.read_bytes(), [pyrage.x25519.Identity.from_str(self.private_key)])
@@ -145,3 +146,19 @@ def test_an_empty_recipients_file_is_an_error(tmp_path: Path) -> None:
     failed = run("backup", tmp_path / "backup.tar.zst", "--recipients-file", recipients)
 
     assert (failed.returncode, "contains no public key" in failed.stderr) == (2, True)
+
+
+def test_an_endless_recipients_file_is_an_error(tmp_path: Path) -> None:
+    failed = run("backup", tmp_path / "backup.tar.zst.age", "--recipients-file", "/dev/zero")
+
+    assert (failed.returncode, "larger than 16 MiB" in failed.stderr) == (2, True)
+
+
+def test_warns_if_every_user_can_read_the_identity(tmp_path: Path) -> None:
+    pair, snapshot = KeyPair(tmp_path / "key.txt"), tmp_path / "snapshot.db"
+    make_snapshot(snapshot, {"key": "value"})
+    assert run("status", snapshot, "--identity", pair.path).stderr == ""
+
+    pair.path.chmod(0o644)
+
+    assert f"run: chmod o-r {pair.path}\n" in run("status", snapshot, "--identity", pair.path).stderr

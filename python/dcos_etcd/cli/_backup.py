@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     import argparse
 
 _ARCHIVE_EXTENSIONS = (".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar")
+_MAX_RECIPIENTS_FILE_LEN = 16 << 20
 
 
 def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
@@ -88,7 +89,11 @@ def read_recipients(flags: argparse.Namespace) -> list[str]:
 
 def read_recipients_file(path: str) -> list[str]:
     """Return the public keys in a file with one key in each line. Empty lines and comments (`#`) are skipped."""
-    lines = [line.strip() for line in Path(path).read_text(encoding="utf-8").splitlines()]
+    with Path(path).open(encoding="utf-8") as file:
+        text = file.read(_MAX_RECIPIENTS_FILE_LEN + 1)
+    if len(text) > _MAX_RECIPIENTS_FILE_LEN:
+        raise UsageError(f"argument --recipients-file: {path} is larger than 16 MiB")
+    lines = [line.strip() for line in text.splitlines()]
     recipients = [line for line in lines if line and not line.startswith("#")]
     if not recipients:
         raise UsageError(f"argument --recipients-file: {path} contains no public key")

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import argparse
 import os
-import shlex
-import stat
 from getpass import getpass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_to_string_list
 from dcos_etcd.cli._etcdctl import UNSUPPORTED_VARIABLES
 from dcos_etcd.cli._flags import parse_duration_to_seconds, parse_go_boolean
-from dcos_etcd.cli._output import UsageError, print_to_stderr
+from dcos_etcd.cli._output import UsageError, warn_if_world_readable
 from dcos_etcd.models import Tls
 
 if TYPE_CHECKING:
@@ -79,19 +76,8 @@ def _build_tls(flag_values: Mapping[str, Any]) -> Tls | None:
         given, missing = ("--cert", "--key") if "cert" in files else ("--key", "--cert")
         raise UsageError(f"{given} needs {missing}")
     if "key" in files:
-        _warn_if_world_readable(files["key"])
+        warn_if_world_readable(files["key"])
     return Tls(**files) if files else None
-
-
-def _warn_if_world_readable(private_key_path: str) -> None:
-    """Print a warning if every user can read a private key. Read access for the group of the file is not checked."""
-    try:
-        mode = Path(private_key_path).stat().st_mode
-    except OSError:  # the error is reported later, when the file is opened
-        return
-    if mode & stat.S_IROTH:
-        advice = f"run: chmod o-r {shlex.quote(private_key_path)}"
-        print_to_stderr("warning", f"every user can read the private key {private_key_path}; {advice}")
 
 
 def _get_or_ask_user_and_password(user: str | None, password: str | None) -> tuple[str, str] | None:

@@ -16,6 +16,7 @@ from dcos_etcd.cli._output import (
     print_error_and_get_exit_status,
     print_to_stderr,
     redirect_to_devnull,
+    warn_if_world_readable,
 )
 from dcos_etcd.cli._parser import parse_command_line
 
@@ -92,6 +93,8 @@ def _run_command_line(arguments: Sequence[str]) -> int:
             flags = parse_command_line(arguments)
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
+            if identity := getattr(flags, "identity", None):
+                warn_if_world_readable(identity)
             with _exit_on_sigterm_and_sighup():
                 status: int = flags.run(flags)
         except SystemExit as stop:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -91,6 +92,19 @@ def print_to_stderr(label: str, message: str) -> None:
 def print_warnings_unless_quiet(warnings: Iterable[str]) -> None:
     for warning in warnings:
         print_to_stderr("warning", warning)
+
+
+def warn_if_world_readable(private_key_path: str) -> None:
+    """Print a warning if every user can read a private key. Read access for the group of the file is not checked."""
+    import shlex  # noqa: PLC0415 - `--help` does not need it
+
+    try:
+        mode = os.stat(private_key_path).st_mode  # noqa: PTH116 - an import of `pathlib` would make `--help` slower
+    except OSError:  # the error is reported later, when the file is opened
+        return
+    if stat.S_ISREG(mode) and mode & stat.S_IROTH:
+        advice = f"run: chmod o-r {shlex.quote(private_key_path)}"
+        print_to_stderr("warning", f"every user can read the private key {private_key_path}; {advice}")
 
 
 def print_failure_if_quiet(reason: str) -> None:
