@@ -54,7 +54,6 @@ TIMEOUTS = {"dial_timeout": HANG, "command_timeout": HANG}
 NOT_CALLED = {
     "dcos.is_master",
     "Repository.record_changes",
-    "Repository.record_in_background",
     *(() if os.geteuid() == 0 else ("dcos.restore",)),
 }
 """Public functions that run no task, that end only with an exception, or that need root."""
@@ -185,6 +184,17 @@ def list_functions_without_progress(targets: CallTargets) -> Calls:
     }
 
 
+def list_recordings(targets: CallTargets, on_start: Callable[[], object] | None = None) -> Calls:
+    """Lists the calls that wait for their task on another thread, where no signal handler runs."""
+
+    def record() -> None:
+        repository = dcos_etcd.Repository(targets.new_path())
+        with repository.record_in_background(endpoints=targets.endpoint, on_start=on_start):
+            pass
+
+    return {"Repository.record_in_background": record}
+
+
 def list_blocking_calls(targets: CallTargets, snapshot: dcos_etcd.Snapshot) -> Calls:
     """Lists all calls that run a task and block."""
     return {
@@ -312,6 +322,7 @@ def list_outer_calls(caller: str, targets: CallTargets, snapshot: dcos_etcd.Snap
             **list_functions_with_snapshot(dcos_etcd, targets, snapshot, inner),
             **list_functions_with_progress(dcos_etcd, targets, inner),
             **list_blocking_functions_with_progress(targets, inner),
+            **list_recordings(targets, inner),
         }
     if caller == "an awaited callback":
         coroutine_functions = {
@@ -362,6 +373,7 @@ def try_calls_with_different_files(caller: str, targets: CallTargets, outer_name
         inner_calls = {
             **list_calls_in_event_loop(targets, snapshot),
             **list_blocking_calls(targets, snapshot),
+            **list_recordings(targets),
             **list_short_reads(snapshot),
         }
         for name, call in inner_calls.items():
@@ -398,7 +410,7 @@ def main(directory: str, endpoint: str) -> None:
     start_watchdog("the preparation")
     targets = CallTargets(Path(directory), endpoint)
     with dcos_etcd.open(targets.db) as snapshot:
-        assert list_missing_functions(list_blocking_calls(targets, snapshot)) == set()
+        assert list_missing_functions(list_blocking_calls(targets, snapshot) | list_recordings(targets)) == set()
     interrupt_waits_for_tasks()
     for caller in ("a callback", "an awaited callback", *INTERRUPTIONS):
         with dcos_etcd.open(targets.db) as snapshot:

@@ -165,6 +165,7 @@ def test_a_page_replaces_the_old_file_and_follows_no_link(tmp_path: Path, monkey
         assert cli.main(["diagnostic", "--html", str(path)]) == 1
 
     assert "<title>Diagnosis of " in page.read_text(encoding="utf-8")
+    assert page.stat().st_mode & 0o777 == 0o600
     assert other_name.read_text() == "old"
     assert link.is_symlink()
 

@@ -157,10 +157,24 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
     assert statuses.count(1) >= FULL_DISKS // 2
 
 
-def test_user_of_etcd_gets_no_files_of_root(target: MasterToKill) -> None:
-    """`tests/dcos_profile/test_other_user.py` attacks the data directory. Only DC/OS has the files `initial-*`."""
+def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(target: MasterToKill) -> None:
     attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, target.reset)
 
     assert set(attack.run("link", "initial-")) == {0, 1}
+
+    target.reset()
+
+
+@pytest.mark.parametrize("trap", ["link", "directory of root"])
+def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(target: MasterToKill, trap: str) -> None:
+    def reset_with_fixtures() -> None:
+        target.reset()
+        client = f"{DATA_DIR}/fixtures/client"
+        script = f"mkdir -p {client}; echo key > {client}/key.pem; chown -R dcos_etcd: {DATA_DIR}/fixtures"
+        target.master.machine.run_checked("sh", "-c", script)
+
+    attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, reset_with_fixtures)
+
+    assert set(attack.run(trap, "default.etcd")) == {0, 1}
 
     target.reset()

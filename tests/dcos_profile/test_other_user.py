@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import sys
@@ -11,8 +12,9 @@ import pytest
 
 import dcos_etcd
 from attack import RestoreAttack
+from dcos_etcd import dcos
 from dcos_profile.master import OWNER as DCOS_OWNER
-from dcos_profile.master import FakeMaster, restore_on_master
+from dcos_profile.master import FakeMaster, FakeMesosDns, restore_on_master
 from kill_points import TracedCommand
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as two users")
@@ -80,3 +82,30 @@ def test_special_or_large_files_are_errors_and_do_not_block(
         restore_on_master(machine, archive)
 
     assert path.lstat().st_uid == DCOS_OWNER[0]
+
+
+def test_a_pipe_as_initial_nodes_does_not_block_a_diagnosis(machine: FakeMaster, mesos_dns: FakeMesosDns) -> None:
+    mesos_dns.set_masters("127.93.0.1")
+    machine.write("opt/mesosphere/bin/detect_ip", "#!/bin/sh\necho 127.93.0.1\n", 0o755)
+    os.mkfifo(machine.state_dir / "initial-nodes")
+    os.chown(machine.state_dir / "initial-nodes", *DCOS_OWNER)
+
+    found = dcos.diagnostic(root=machine.root)
+
+    assert "cluster-unreachable" in {finding.id for finding in found.findings}
+
+
+@pytest.mark.parametrize("tag", ["restore", "exchange"])
+def test_a_locked_directory_of_another_user_does_not_block_a_restore(archive: Path, tmp_path: Path, tag: str) -> None:
+    foreign = tmp_path / f".data.{tag}-{1:016x}"
+    (foreign / "member").mkdir(parents=True)
+    os.chown(foreign, USER, USER)
+    descriptor = os.open(foreign, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        dcos_etcd.restore(archive, data_dir=tmp_path / "data")
+    finally:
+        os.close(descriptor)
+
+    assert (tmp_path / "data/member/snap/db").exists()
+    assert (foreign / "member").exists()

@@ -83,6 +83,19 @@ def test_fails_if_the_unit_runs(machine: FakeMaster, archive: Path, state: str) 
 
 
 @needs_root
+def test_does_not_run_a_systemctl_on_the_path(
+    machine: FakeMaster, archive: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (machine.root / "usr/bin/systemctl").unlink()
+    machine.write("hostile/systemctl", '#!/bin/sh\n: > "$0.was-run"\n', 0o755)
+    monkeypatch.setenv("PATH", str(machine.root / "hostile"), prepend=os.pathsep)
+
+    restore_on_master(machine, archive)
+
+    assert not (machine.root / "hostile/systemctl.was-run").exists()
+
+
+@needs_root
 @pytest.mark.parametrize("state", ["inactive", "failed", "unknown", ""])
 def test_accepts_a_stopped_or_unknown_unit(machine: FakeMaster, archive: Path, state: str) -> None:
     machine.set_unit_state(state)
