@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use object_store::{GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
@@ -26,6 +26,16 @@ const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A list with fewer objects is always complete. A store may send only the first part of a longer list.
 const MIN_PAGE_LEN: usize = 1000;
+
+/// Maximum length of a frame in the body of a request, in bytes.
+const MAX_FRAME_LEN: usize = 64 << 10;
+
+/// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a request,
+/// so a large frame would time out on a slow connection.
+pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
+    let body = Bytes::from(body);
+    body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
+}
 
 /// Name, size and time of a stored file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -172,7 +182,7 @@ impl ObjectClient {
     /// network error.
     pub(super) fn create_or_replace_object(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
         let (store, name, content) = (Arc::clone(&self.store), url.object_name(), content.to_vec());
-        self.run_request(async move { store.put(&name, content.into()).await })
+        self.run_request(async move { store.put(&name, split_into_frames(content)).await })
             .map(drop)
             .map_err(error_while("writing", url))
     }
@@ -228,5 +238,20 @@ impl ObjectClient {
             modified: object.last_modified.into(),
         };
         Ok(found.map_err(error_while("listing", url))?.into_iter().map(to_file).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn splits_a_body_into_small_frames() {
+        let body: Vec<u8> = (0..=250).cycle().take(2 * MAX_FRAME_LEN + 1).collect();
+
+        let frames = split_into_frames(body.clone());
+
+        assert_eq!(frames.iter().map(Bytes::len).collect::<Vec<_>>(), [MAX_FRAME_LEN, MAX_FRAME_LEN, 1]);
+        assert_eq!(Bytes::from(frames), body);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use object_store::MultipartUpload;
 
-use super::client::{CancelOnDropRequest, ObjectClient};
+use super::client::{CancelOnDropRequest, ObjectClient, split_into_frames};
 use super::failure::{convert_to_io_error_with_advice, error_while};
 use super::url::ObjectUrl;
 use crate::error::{Error, Result};
@@ -138,7 +138,7 @@ impl ObjectUpload {
         self.wait_for_running_parts(MAX_RUNNING_PARTS - 1)?;
         let part = mem::replace(&mut self.next_part, Vec::with_capacity(PART_LEN));
         if let Some(multipart) = self.multipart.as_mut().filter(|_| !part.is_empty()) {
-            self.running_parts.push_back(self.client.start_request(multipart.put_part(part.into())));
+            self.running_parts.push_back(self.client.start_request(multipart.put_part(split_into_frames(part))));
         }
         Ok(())
     }
