@@ -86,7 +86,7 @@ def add_fake_backup(path: Path, age: timedelta, revision: int = 1) -> str:
     name = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}-r{revision}-4f2a9c"
     (path / "snapshots").mkdir(exist_ok=True)
     (path / "snapshots" / f"{name}.tar.zst").write_text("damaged")
-    (path / "snapshots" / f"{name}.json").write_text("{}")
+    (path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
     return name
 
 
@@ -200,7 +200,7 @@ def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
     for day, versions in ((1, ["old"]), (2, ["old", "new"])):
         name = f"202001{day:02}T000000Z-r{1 + len(versions)}-4f2a9c"
         make_snapshot(tmp_path / "snapshots" / f"{name}.tar.zst", {"/a": versions})
-        (tmp_path / "snapshots" / f"{name}.json").write_text("{}")
+        (tmp_path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
     path, at = tmp_path, "2020-01-01T12:00:00Z"
 
     assert run("keys", path, "--at", at, "-w", "json").stdout.startswith(

@@ -53,7 +53,7 @@ _MESSAGES_BY_PROBLEM = {
         "backup if its time is wrong"
     ),
     "not-restorable": "{name} can't be restored: {failure}",
-    "incomplete": "the archive of {name} is incomplete: copy it again, or delete this backup",
+    "incomplete": "the archive or the manifest of {name} is incomplete: copy both again, or delete this backup",
 }
 
 _MAX_RECORDING_DELAY = timedelta(minutes=10)

@@ -173,7 +173,7 @@ mod tests {
         for (name, is_complete) in backups {
             fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")), "archive").unwrap();
             if *is_complete {
-                fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.json")), "damaged").unwrap();
+                fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.json")), r#"{"archive_size": 7}"#).unwrap();
             }
         }
     }

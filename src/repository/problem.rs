@@ -25,7 +25,8 @@ pub enum BackupProblem {
     FromFuture,
     /// The last test restore has failed.
     NotRestorable,
-    /// The archive is shorter than its manifest says, for example because another program still copies it.
+    /// The archive is shorter than its manifest says, or the manifest is damaged, for example because another program
+    /// still copies them.
     Incomplete,
 }
 
@@ -67,8 +68,8 @@ impl Repository {
         Ok((backups, drills))
     }
 
-    /// Reads the manifest of a backup, and sets the problem of the backup if its archive is incomplete, or if another
-    /// process has just deleted the manifest.
+    /// Reads the manifest of a backup, and sets the problem of the backup if its archive is incomplete, if the manifest
+    /// is damaged, or if another process has just deleted the manifest.
     pub(super) fn set_problem_if_incomplete(&self, backup: &mut StoredBackup) -> Result<()> {
         /// The field of a manifest file with the size of the archive.
         #[derive(serde::Deserialize)]
@@ -77,9 +78,10 @@ impl Repository {
         }
         let is_incomplete = match self.snapshots.read(&manifest_file_name(&backup.name)) {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => true,
-            // If the manifest has no valid size, the archive is treated as complete.
+            // A copy to a full disk leaves empty files, which must not count as a backup.
             manifest => serde_json::from_slice::<ArchiveSizeInManifest>(&manifest?)
-                .is_ok_and(|found| backup.size < found.archive_size),
+                .ok()
+                .is_none_or(|found| backup.size < found.archive_size),
         };
         if is_incomplete {
             backup.problem = Some(BackupProblem::Incomplete);

@@ -254,7 +254,9 @@ mod tests {
             "holiday.tar.zst",
         ];
         for name in deleted.iter().chain(&kept) {
-            let file = File::create(snapshots.join(name)).unwrap();
+            let path = snapshots.join(name);
+            fs::write(&path, r#"{"archive_size": 0}"#).unwrap();
+            let file = File::options().write(true).open(path).unwrap();
             file.set_modified(SystemTime::now() - 2 * MIN_INCOMPLETE_AGE).unwrap();
         }
         // The archive was copied only in part.
@@ -464,6 +466,24 @@ mod tests {
         fs::remove_file(snapshots.join(format!("{}.json", names[2]))).unwrap();
         repository.set_problem_if_incomplete(&mut newest).unwrap();
         assert_eq!(newest.problem, Some(BackupProblem::Incomplete));
+    }
+
+    #[test]
+    fn does_not_count_a_backup_with_a_damaged_manifest() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshots = dir.path().join("snapshots");
+        fs::create_dir(&snapshots).unwrap();
+        for (day, manifest) in (1..).zip([r#"{"archive_size": 0}"#, "{}", r#"{"archive_si"#, ""]) {
+            let path = snapshots.join(format!("2026120{day}T000000Z-r{day}-4f2a9c"));
+            File::create(path.with_extension("tar.zst")).unwrap();
+            fs::write(path.with_extension("json"), manifest).unwrap();
+        }
+        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+
+        let report = repository.prune(&KeepRules { last: 1, ..KeepRules::default() }, false).unwrap();
+
+        let keep: Vec<String> = report.decisions.iter().map(|decision| decision.keep.join(", ")).collect();
+        assert_eq!(keep, ["newest, last", "newest", "newest", "newest"]);
     }
 
     #[derive(Debug, Clone, Copy, PartialEq)]

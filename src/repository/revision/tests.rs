@@ -26,7 +26,7 @@ fn add_backup(repository: &Path, created_at: u64, revision: i64, changes: &[KeyC
     fs::create_dir_all(&snapshots).unwrap();
     let name = generate_backup_name(created_at, revision);
     make_snapshot_and_get_last_revision(&snapshots.join(format!("{name}.tar.zst")), changes).unwrap();
-    fs::write(snapshots.join(format!("{name}.json")), "{}").unwrap();
+    fs::write(snapshots.join(format!("{name}.json")), r#"{"archive_size": 0}"#).unwrap();
 }
 
 /// Adds a backup with the given changes, which was compacted at its last revision.
@@ -42,7 +42,7 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     fs::create_dir_all(&snapshots).unwrap();
     let backup = snapshots.join(generate_backup_name(created_at, revision));
     fs::copy(&compacted.path, backup.with_extension("tar.zst")).unwrap();
-    fs::write(backup.with_extension("json"), "{}").unwrap();
+    fs::write(backup.with_extension("json"), r#"{"archive_size": 0}"#).unwrap();
 }
 
 /// Returns a change file with the changes from `first_revision` on. `all_changes` begins with revision 2.
