@@ -58,14 +58,42 @@ impl Repository {
     /// must be read. If a manifest can't be read, the archive is treated as complete.
     pub fn check_newest_backups_and_read_drills(&self) -> Result<(Vec<StoredBackup>, Vec<DrillResult>)> {
         let (mut backups, drills) = (self.list_unchecked_backups()?, self.read_drill_results()?);
-        set_problems_except_incomplete(&mut backups, &drills);
+        self.set_problems_of_newest_backups(&mut backups, &drills);
+        Ok((backups, drills))
+    }
+
+    /// Returns an error if the last of the `backups` is incomplete, or if its last test restore has failed. Files that
+    /// can't be read are ignored, because they must not prevent a restore.
+    ///
+    /// An older backup is not chosen instead, because the members of a cluster could then get different backups.
+    pub(super) fn refuse_bad_newest_backup(&self, backups: &mut [StoredBackup]) -> Result<()> {
+        self.set_problems_of_newest_backups(backups, &self.read_drill_results().unwrap_or_default());
+        let Some(newest) = backups.last() else { return Ok(()) };
+        let problem = match newest.problem {
+            Some(BackupProblem::Incomplete) => "its archive or its manifest is incomplete",
+            Some(BackupProblem::NotRestorable) => "its last test restore has failed",
+            Some(BackupProblem::FromFuture) | None => return Ok(()),
+        };
+        let advice = backups.iter().rfind(|backup| backup.problem.is_none()).map_or_else(
+            || "There is no older good backup".to_owned(),
+            |good| format!("Pass the path of the newest good backup instead: {}", good.path.display()),
+        );
+        Err(Error::invalid_argument(format!(
+            "the newest backup is not used, because {problem}. To use it anyway, pass its path {} instead of the \
+             repository. {advice}",
+            newest.path.display()
+        )))
+    }
+
+    /// Sets the problems of the backups. Checks the archives of the newest ones, until a good backup is found.
+    fn set_problems_of_newest_backups(&self, backups: &mut [StoredBackup], drills: &[DrillResult]) {
+        set_problems_except_incomplete(backups, drills);
         for backup in backups.iter_mut().rev() {
             let _ = self.set_problem_if_incomplete(backup);
             if backup.problem.is_none() {
                 break;
             }
         }
-        Ok((backups, drills))
     }
 
     /// Reads the manifest of a backup, and sets the problem of the backup if its archive is incomplete, if the manifest
