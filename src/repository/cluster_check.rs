@@ -6,6 +6,8 @@
 //! A restored cluster has a new id, and its backups must continue without a new setting. So a new id is accepted with a
 //! warning if the old and the new cluster have a member in common.
 
+use std::cell::OnceCell;
+use std::io;
 use std::net::IpAddr;
 
 use serde::Deserialize;
@@ -79,15 +81,26 @@ fn do_clusters_alternate(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMember
     matches!(ids.as_slice(), [newest, second, third, ..] if *second == new.cluster_id && third == newest)
 }
 
+/// Returns the warning for a list or a manifest that can't be read. A missing file needs no warning: the repository is
+/// new, or `prune` has just deleted the backup.
+fn warn_that_check_was_not_possible(error: &Error) -> Option<String> {
+    let is_missing = matches!(error, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound);
+    (!is_missing).then(|| format!("can't check whether this repository contains backups of another cluster: {error}"))
+}
+
 impl Repository {
     /// Checks whether a backup of the cluster `new` may be added. Returns warnings: the repository may contain a backup that
     /// is newer than the clock of this machine, or the cluster may have been restored.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If the
-    /// stored backups can't be read, there is no error, because the key of an object store may only allow to write.
+    /// stored backups can't be read, there is only a warning, because this check must not prevent a backup.
     pub fn check_new_backup(&self, new: &ClusterIdAndMembers, allow_other_cluster: bool) -> Result<Vec<String>> {
-        let backups = self.list_unchecked_backups().unwrap_or_default();
+        let backups = match self.list_unchecked_backups() {
+            Ok(backups) => backups,
+            Err(_) if allow_other_cluster => return Ok(Vec::new()),
+            Err(error) => return Ok(warn_that_check_was_not_possible(&error).into_iter().collect()),
+        };
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
         let clock_warning = is_from_future(newest.created_at).then(|| {
             format!(
@@ -101,7 +114,14 @@ impl Repository {
         Ok(clock_warning.into_iter().chain(cluster_warning).collect())
     }
 
-    /// Returns an error if the newest backup is of another cluster, and a warning if the cluster may have been restored.
+    fn read_cluster_in_manifest(&self, backup: &StoredBackup) -> Result<ClusterIdAndMembers> {
+        let name = manifest_file_name(&backup.name);
+        serde_json::from_slice(&self.snapshots.read(&name)?)
+            .map_err(|error| Error::io("reading", &self.snapshots.path_or_url_of(&name))(error.into()))
+    }
+
+    /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
+    /// restored, or if the newest manifest can't be read.
     fn refuse_other_cluster_or_find_warning(
         &self,
         new: &ClusterIdAndMembers,
@@ -112,13 +132,19 @@ impl Repository {
         }
         // Otherwise a backup from the future would stay the newest one forever, even after the cluster was replaced.
         let backups = backups.iter().rev().filter(|backup| !is_from_future(backup.created_at));
+        let warning_about_manifest = OnceCell::new();
         let mut stored = backups.take(MAX_COMPARED_BACKUPS).filter_map(|backup| {
-            let manifest = self.snapshots.read(&manifest_file_name(&backup.name)).ok()?;
-            let cluster = serde_json::from_slice::<ClusterIdAndMembers>(&manifest).ok()?;
+            let read = self.read_cluster_in_manifest(backup);
+            if let Some(warning) = read.as_ref().err().and_then(warn_that_check_was_not_possible) {
+                warning_about_manifest.get_or_init(|| warning);
+            }
+            let cluster = read.ok()?;
             (cluster.cluster_id != UNKNOWN_CLUSTER_ID).then_some(cluster)
         });
         // The other manifests are read only if the cluster has another id.
-        let Some(newest) = stored.next().filter(|newest| newest.cluster_id != new.cluster_id) else { return Ok(None) };
+        let Some(newest) = stored.next().filter(|newest| newest.cluster_id != new.cluster_id) else {
+            return Ok(warning_about_manifest.get().cloned());
+        };
         let (old_id, new_id) = (newest.cluster_id.clone(), &new.cluster_id);
         let has_common_member = newest.may_have_common_member(new);
         let old_cluster = newest.id_and_member_names();
@@ -236,6 +262,28 @@ mod tests {
         let warnings = Repository::at_path_or_url(dir.path()).unwrap().check_new_backup(&new, false).unwrap();
 
         assert_eq!(warnings.len(), 1, "{warnings:?}");
+    }
+
+    #[test]
+    fn warns_if_the_check_is_not_possible() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, new) = (dir.path().join("repository"), cluster("a1", &[]));
+        let snapshots = path.join("snapshots");
+        let count_warnings = || {
+            let warnings = Repository::at_path_or_url(&path).unwrap().check_new_backup(&new, false).unwrap();
+            assert!(warnings.iter().all(|warning| warning.starts_with("can't check whether")), "{warnings:?}");
+            warnings.len()
+        };
+        assert_eq!(count_warnings(), 0);
+
+        fs::create_dir_all(&snapshots).unwrap();
+        add_backup(&snapshots, "20261217T000000Z", &new);
+        fs::write(snapshots.join("20261217T000000Z-r10-4f2a9c.json"), "damaged").unwrap();
+        assert_eq!(count_warnings(), 1);
+
+        fs::remove_dir_all(&snapshots).unwrap();
+        fs::write(&snapshots, "").unwrap();
+        assert_eq!(count_warnings(), 1);
     }
 
     #[test]
