@@ -70,7 +70,15 @@ def test_repeats_failed_requests(
 
 @pytest.mark.parametrize(
     ("failed_request", "fault"),
-    [(START, 403), (PART, 403), (PART, "truncate"), (PART, "damage"), (COMPLETE, 403), (MANIFEST, 403)],
+    [
+        (START, 403),
+        (PART, 403),
+        (PART, "truncate"),
+        (PART, "damage"),
+        (COMPLETE, 403),
+        (MANIFEST, 403),
+        (MANIFEST, "damage"),
+    ],
 )
 def test_a_failed_backup_is_not_listed(
     object_store: S3Server,

@@ -23,8 +23,8 @@ mod prune;
 mod retention;
 mod revision;
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::Serialize;
 
@@ -157,12 +157,25 @@ impl Repository {
     }
 
     /// Writes the manifest of a backup whose archive is complete. The backup is listed from now on.
+    ///
+    /// # Errors
+    /// [`Error::Io`], also if the store returns another manifest than was sent. Then the manifest is deleted.
     pub fn add_manifest(&self, archive_path: &Path, archive_size: u64, manifest: &Manifest) -> Result<()> {
         let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
         let backup_name = file_name.split_once('.').map_or(&*file_name, |(name, _)| name);
         let text = serde_json::to_vec_pretty(&StoredManifest { archive_size, manifest })
             .map_err(|error| Error::io("describing", archive_path)(error.into()))?;
-        self.snapshots.create(&manifest_file_name(backup_name), &text)
+        let name = manifest_file_name(backup_name);
+        self.snapshots.create(&name, &text)?;
+        // A manifest that can't be read is accepted, because the store has confirmed the write.
+        if self.snapshots.read(&name).is_ok_and(|stored| stored != text) {
+            // If the deletion fails, `check` reports a manifest that is not valid.
+            let _ = self.snapshots.delete_if_exists(&name);
+            let message =
+                "the store has other data than was sent; try again, and check the server if this happens again";
+            return Err(Error::io("checking", &self.snapshots.path_or_url_of(&name))(io::Error::other(message)));
+        }
+        Ok(())
     }
 }
 
