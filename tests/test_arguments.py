@@ -21,6 +21,17 @@ def test_rejects_invalid_timeouts(name: str, timeout: Any) -> None:
         dcos_etcd.member_list(ENDPOINT, **{name: timeout})
 
 
+def test_accepts_only_file_urls_with_a_local_path(tmp_path: Path) -> None:
+    path = tmp_path / "a#b.db"
+    make_snapshot(path, {"/a": "1"})
+
+    for start in ("file:", "file://", "file://localhost"):
+        assert dcos_etcd.status(f"{start}{tmp_path}/a%23b.db") == dcos_etcd.status(path)
+    for url, message in (("file://backups/etcd/", "host"), (f"file://{path}", "fragment"), ("file:///a?b", "query")):
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
+            dcos_etcd.Repository(url).list()
+
+
 @pytest.mark.parametrize("value", ["5", -1, 1.5, 1 << 64])
 def test_rejects_invalid_numbers(tmp_path: Path, value: Any) -> None:
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="bump_revision"):

@@ -47,9 +47,17 @@ def convert_snapshot_path(path_or_url: StrPath) -> str:
     text = os.fspath(path_or_url)
     if not text.startswith("file:/"):
         return text
-    from urllib.parse import unquote, urlsplit  # noqa: PLC0415 - rarely needed, and the command line starts faster
+    from urllib.parse import unquote  # noqa: PLC0415 - rarely needed, and the command line starts faster
 
-    return unquote(urlsplit(text).path)
+    path = text.removeprefix("file:")
+    if path.startswith("//"):
+        host, slash, rest = path[2:].partition("/")
+        if host.lower() not in ("", "localhost"):
+            raise InvalidArgumentError("a file URL can't have a host: write three slashes, as in file:///var/backups/")
+        path = slash + rest
+    if "?" in path or "#" in path:
+        raise InvalidArgumentError("a file URL can't have a query or a fragment: write %3F for ?, and %23 for #")
+    return unquote(path)
 
 
 def convert_identity_path(identity: StrPath | None) -> str | None:
