@@ -232,6 +232,11 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     rules = (ROOT / "deploy" / "backup-etcd.rules.yaml").read_text()
     assert set(re.findall(r"dcos_etcd_\w+", rules)) <= names
 
+    (tmp_path / "drills").touch()  # the repository can't be read
+    assert check() == 1
+    values = dict(re.findall(r"^dcos_etcd_repository_(\w+)\{.* (\d+)$", metrics.read_text(), re.MULTILINE))
+    assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms"], "1")
+
 
 def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     repository.backup(**cluster.access)

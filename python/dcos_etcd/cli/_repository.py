@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -100,36 +101,48 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
 @report_result_to_ping_url
 def run_check(flags: argparse.Namespace) -> int:
     repository = Repository(flags.path)
-    check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
+    try:
+        check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
+    except Exception:
+        # Otherwise the metrics of the last check would still say that there is no problem.
+        with suppress(OSError):
+            _write_metrics_if_requested(flags.textfile, repository.path, None)
+        raise
     _print_result(check, flags)
     if check.alarms:
         flags.failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
         print_failure_if_quiet(flags.failure)
-    if flags.textfile is not None:
-        metrics = format_metrics(repository.path, check, time.time())
-        # The exporter of Prometheus usually runs as another user.
-        _core.replace_file(flags.textfile, metrics.encode(), mode=0o644, owner=None)
+    _write_metrics_if_requested(flags.textfile, repository.path, check)
     return DONE if check.healthy else FAILED
 
 
-def format_metrics(repository_path: str, check: RepositoryCheck, now: float) -> str:
-    """Format the result of a check in the text format of Prometheus."""
+def _write_metrics_if_requested(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
+    if textfile is not None:
+        metrics = format_metrics(repository_path, check, time.time())
+        # The exporter of Prometheus usually runs as another user.
+        _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
+
+
+def format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
+    """Format the result of a check in the text format of Prometheus. `None` is a failed check, which is one alarm."""
+    newest, last_drill = (check.newest, check.last_drill) if check else (None, None)
+    saved_until = check.changes_saved_until if check else None
     metrics = {
         "check_timestamp_seconds": ("Time of the last check.", int(now)),
-        "alarms": ("Number of problems that the last check found.", len(check.alarms)),
-        "backups": ("Number of complete backups.", check.backups),
-        "size_bytes": ("Size of all backups.", check.total_size),
+        "alarms": ("Number of problems that the last check found.", len(check.alarms) if check else 1),
+        "backups": ("Number of complete backups.", check.backups if check else None),
+        "size_bytes": ("Size of all backups.", check.total_size if check else None),
         "newest_backup_timestamp_seconds": (
             "Time of the newest good backup.",
-            check.newest and int(check.newest.created_at.timestamp()),
+            newest and int(newest.created_at.timestamp()),
         ),
         "last_drill_timestamp_seconds": (
             "Time of the last successful test restore.",
-            check.last_drill and int(check.last_drill.finished_at.timestamp()),
+            last_drill and int(last_drill.finished_at.timestamp()),
         ),
         "changes_saved_until_timestamp_seconds": (
             "Time until which all changes are recorded.",
-            check.changes_saved_until and int(check.changes_saved_until.timestamp()),
+            saved_until and int(saved_until.timestamp()),
         ),
     }
     label = json.dumps(repository_path, ensure_ascii=False)
