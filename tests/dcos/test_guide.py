@@ -24,10 +24,11 @@ MASTERS_BY_COMMENT: dict[str, Callable[[DcosTestBed], list[Master]]] = {
 def read_steps() -> list[tuple[str, str]]:
     """Return the first line and the commands of each block of the guide.
 
-    The first line says on which masters to run it.
+    The first line says on which masters to run it. The masters can't reach an object store, so a file replaces the
+    bucket. `dcos_profile/test_live.py` tests the bucket.
     """
     texts = [block.text.replace("/root/", f"{BACKUPS}/") for block in read_code_blocks(GUIDE) if block.is_remote]
-    return [(text.partition("\n")[0], text) for text in texts]
+    return [(text.partition("\n")[0], text.replace("s3://backups/etcd/", ARCHIVE)) for text in texts]
 
 
 def prepare_installation(master: Master) -> None:

@@ -5,15 +5,19 @@ from __future__ import annotations
 import json
 import shutil
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
 import dcos_etcd
-from dcos_etcd import Finding, dcos
+from dcos_etcd import Finding, cli, dcos
 from dcos_etcd.dcos import _diagnostic, _local_master
 from dcos_etcd.testing import Cluster, ClusterFactory
 from dcos_profile.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from gateway import connect
+
+if TYPE_CHECKING:
+    from object_stores import ObjectStore
 
 
 @pytest.fixture
@@ -39,6 +43,33 @@ def test_backup_uses_this_master_if_the_leader_fails(master: tuple[FakeMaster, C
     assert dcos_etcd.verify(tmp_path / "etcd.tar.gz").status.total_key == 1
     with pytest.raises(dcos_etcd.ArchiveExistsError):
         dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root)
+
+
+@needs_root
+def test_backs_up_to_a_bucket_on_one_master_and_restores_all_masters(
+    master: tuple[FakeMaster, Cluster],
+    object_store: ObjectStore,
+    mesos_dns: FakeMesosDns,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    machine, _ = master
+    monkeypatch.delenv("http_proxy")
+    url = f"{object_store.url}/{tmp_path.name}/"
+
+    def run_on_master(command: str, machine: FakeMaster) -> dict[str, object]:
+        assert cli.main([command, url, f"--root={machine.root}", "-w", "json"]) == 0
+        return dict(json.loads(capsys.readouterr().out))
+
+    backup = run_on_master("backup", machine)
+    mesos_dns.set_masters(*MASTERS)
+    restores = [run_on_master("restore", FakeMaster(tmp_path / address, address)) for address in MASTERS]
+
+    assert {(report["path"], report["cluster_id"]) for report in restores} == {
+        (backup["path"], restores[0]["cluster_id"])
+    }
+    assert len({report["member_id"] for report in restores}) == len(MASTERS)
 
 
 def test_backup_fails_if_no_etcd_runs(machine: FakeMaster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

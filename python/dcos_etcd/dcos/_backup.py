@@ -24,7 +24,7 @@ def backup(
     """Back up etcd from the leading master, or from this master if the leading one can't be used.
 
     Args:
-        path: The archive to create. It must not exist.
+        path: The archive to create, which must not exist, or a repository such as `s3://backups/etcd/`.
         root: A prefix for all DC/OS paths.
         options: Other arguments of `dcos_etcd.backup`, such as `max_rate` and `progress`. Endpoints and certificates
             can't be changed.

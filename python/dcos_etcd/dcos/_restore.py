@@ -66,7 +66,7 @@ def restore(
     """Restore etcd on this master. Restore every master from the same archive, then start etcd on all of them.
 
     Args:
-        path: Any snapshot that `verify` accepts.
+        path: Any snapshot that `verify` accepts, or a repository such as `s3://backups/etcd/`.
         masters: Addresses of all masters. With `None` they come from Mesos-DNS, or from `initial-nodes` if it fails.
         discard_old: Delete the old data directory at the end, instead of keeping it under a dated name. This is an
             error if the archive is in this directory.
