@@ -143,6 +143,26 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     assert dcos_etcd.Repository(tmp_path).check().healthy
 
 
+@pytest.mark.parametrize(
+    ("ranges", "is_healthy"),
+    [([], True), (["r11-r20"], True), (["r12-r20"], False), (["r11-r20", "r5-r15"], False)],
+    ids=["idle cluster", "all changes", "missing change", "restored cluster"],
+)
+def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: list[str], *, is_healthy: bool) -> None:
+    now = datetime.now(timezone.utc)
+    add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
+    (tmp_path / "changes").mkdir()
+    status = {"saved_until": int(now.timestamp()), "last_revision": 20}
+    (tmp_path / "changes" / "recording-status.json").write_text(json.dumps(status))
+    for number, revisions in enumerate(ranges, 1):
+        time = f"{now - timedelta(hours=5 - number):%Y%m%dT%H%M%SZ}"
+        (tmp_path / "changes" / f"{time}-{time}.{revisions}.{0:016x}-{number:016x}.zst").touch()
+
+    alarms = dcos_etcd.Repository(tmp_path).check(max_age=timedelta(hours=2)).alarms
+
+    assert [alarm.id for alarm in alarms] == ([] if is_healthy else ["backup-too-old"])
+
+
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
     (tmp_path / "changes").mkdir()

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
-    from dcos_etcd.models import Tls
+    from dcos_etcd.models import StoredBackup, Tls
 
     P = ParamSpec("P")
 
@@ -110,7 +110,8 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
     """Check the age of the backups, the results of test restores, and whether changes are still recorded.
 
     Args:
-        max_age: The maximum age of the newest good backup, in seconds or as `timedelta`. `None` means no limit.
+        max_age: The maximum age of the newest saved data, in seconds or as `timedelta`. This data is the newest good
+            backup, with the changes that were recorded after it without a gap. `None` means no limit.
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
     """
     max_ages = [
@@ -142,6 +143,19 @@ def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[Reposi
     ]
 
 
+def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
+    """Return the time of a backup, or the time until which all changes after it are recorded."""
+    # If nothing was recorded after the backup, the cluster has not changed until `changes_saved_until`.
+    recorded_later = [changes for changes in listed.changes if changes.ended_at > backup.created_at]
+    if recorded_later:
+        last = recorded_later[-1]
+        # After a restore, a cluster uses old revisions again. So an earlier range after the backup means a gap.
+        has_gap = any(changes.ended_at < last.started_at for changes in recorded_later)
+        if has_gap or not last.first_revision - 1 <= backup.revision <= last.last_revision:
+            return backup.created_at
+    return max(backup.created_at, listed.changes_saved_until or backup.created_at)
+
+
 def _build_repository_check(
     listed: BackupList,
     now: datetime,
@@ -164,7 +178,7 @@ def _build_repository_check(
         alarms.append(
             RepositoryAlarm(id="no-backup", message="there is no good backup: run 'dcos-etcdctl backup REPO/'")
         )
-    elif max_age is not None and now - newest.created_at > max_age:
+    elif max_age is not None and now - _find_time_of_newest_saved_data(listed, newest) > max_age:
         message = f"the newest good backup is {format_age(now - newest.created_at)} old: check the job that backs up"
         alarms.append(RepositoryAlarm(id="backup-too-old", message=message))
     if max_drill_age is not None and (last_drill is None or now - last_drill.finished_at > max_drill_age):

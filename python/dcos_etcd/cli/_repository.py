@@ -86,7 +86,7 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
     _add_repository_argument(parser)
     duration = parse_duration_to_seconds
     parser.add_argument(
-        "--max-age", metavar="DURATION", type=duration, help="fail if the newest good backup is older, such as 2h"
+        "--max-age", metavar="DURATION", type=duration, help="fail if the newest saved data is older, such as 2h"
     )
     parser.add_argument(
         "--max-drill-age", metavar="DURATION", type=duration, help="fail if the last successful 'drill' is older"
