@@ -81,6 +81,7 @@ DAMAGES: dict[str, Damage] = {
     "malformed revision": put_entry(b"key", b"\x01", b""),
     "malformed value": put_entry(b"key", encode_revision(LAST_REVISION + 1), b"\x0a"),
     "additional key": put_entry(b"key", encode_revision(LAST_REVISION), b"\x0a\x01x\x10\x04\x18\x04\x20\x01"),
+    "changed old value": put_entry(b"key", encode_revision(3), b"\x0a\x02/b\x10\x03\x18\x03\x20\x01\x2a\x01x"),
     "lost key": delete_last_revision,
     "malformed lease": put_entry(b"lease", bytes(8), b"\x08"),
     "malformed user": put_entry(b"authUsers", b"user", b"\x0a"),
@@ -116,9 +117,10 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
     with ThreadPoolExecutor(10) as threads:
         failures = dict(zip(DAMAGES, threads.map(find_failure, DAMAGES.values()), strict=True))
 
-    assert len(failures) == 20
+    assert len(failures) == 21
     assert [name for name, failure in failures.items() if failure is None] == []
     assert "database space exceeded" in str(failures["alarm NOSPACE"])
+    assert "has the hash" in str(failures["changed old value"])
     assert "3.99.0" in str(failures["storage version of a later etcd"])
 
 

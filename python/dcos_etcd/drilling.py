@@ -38,7 +38,7 @@ from dcos_etcd.exceptions import (
     RequestRefusedError,
     RestoredDataError,
 )
-from dcos_etcd.models import BackupList, DrillResult
+from dcos_etcd.models import BackupList, DrillResult, HashKv
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.putting_back import put_back
 
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
+    from dcos_etcd.models import Diagnosis
     from dcos_etcd.testing import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["random"] | None
@@ -57,6 +58,9 @@ _DIRECTORY_PREFIX = "dcos-etcd-drill-"
 
 _MAX_TEST_SECONDS = 24 * 3600
 """If the directory of a test restore is older, the test was killed."""
+
+_HASH_TIMEOUT = 60.0
+"""Seconds in which a member must compute the hash of its key space."""
 
 
 class _RestoredClusterError(EtcdError):
@@ -115,8 +119,8 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     """Test whether the newest complete backup can be restored, and store the result in the repository.
 
     The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
-    The test compares the keys of each server with the backup, and writes a new key. The etcd program is searched as
-    described in `dcos_etcd.testing.EtcdBinaries.find`.
+    The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
+    searched as described in `dcos_etcd.testing.EtcdBinaries.find`.
 
     With `at` or `revision`, the data that `record_changes` has recorded is tested instead, as it was at this moment.
 
@@ -338,9 +342,13 @@ async def _drill_and_get_revision(
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             await runner.run_task(restore(**arguments))
         await runner.start_cluster(cluster)
+        # The hashes are requested first, because the revision changes as soon as a lease expires.
+        diagnose = get_task_creator(api.diagnose)
+        diagnosis = await runner.run_task(diagnose(cluster.endpoints, command_timeout=_HASH_TIMEOUT))
         with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
                 await _compare_keys_of_members(runner, cluster, snapshot)
+                await _compare_hashes_of_members(runner, diagnosis, snapshot, cluster.binaries.version)
                 await _write_and_read_key(runner, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
@@ -363,6 +371,27 @@ async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, sn
         if not compared.equal:
             raise _RestoredClusterError(
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
+            )
+
+
+async def _compare_hashes_of_members(
+    runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
+) -> None:
+    """Raise `_RestoredClusterError` if a member has another hash than the snapshot. It also covers old revisions."""
+    # At the revision of a compaction, the result depends on the version of etcd and on when it has compacted.
+    hashes = [
+        (member.name, member.hash_kv)
+        for member in diagnosis.endpoints
+        if member.hash_kv and member.hash_kv.compact_revision < member.hash_kv.revision == snapshot.revision
+    ]
+    if not hashes:
+        return
+    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=etcd_version)
+    expected = await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, HashKv)))
+    for name, found in hashes:
+        if found.compact_revision == expected.compact_revision and found.hash != expected.hash:
+            raise _RestoredClusterError(
+                f"the key space of {name} has the hash {found.hash}, but that of the backup has {expected.hash}"
             )
 
 
