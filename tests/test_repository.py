@@ -268,6 +268,15 @@ def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository
     assert repository.check(max_drill_age=3600).healthy
 
 
+def test_drill_of_one_archive_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
+    archive = repository.backup(**cluster.access).path
+
+    result = drill_backup_and_store_result(archive, members=1)
+
+    listed = repository.list()
+    assert (listed.drills, result.backup, result.failure) == ((result,), listed.snapshots[0].name, None)
+
+
 def test_drill_stores_no_result_if_the_test_is_not_possible(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -279,7 +288,7 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
 
     with monkeypatch.context() as patch:
         patch.setattr(EtcdBinaries, "find", find)
-        with pytest.raises(dcos_etcd.EtcdError, match="no result was stored: no etcd"):
+        with pytest.raises(dcos_etcd.EtcdError, match=r"verified offline, but no server was started, .*: no etcd"):
             repository.drill()
         (tmp_path / "damaged.tar.zst").write_bytes(b"damaged")
         assert drill_backup_and_store_result(tmp_path / "damaged.tar.zst").failure

@@ -22,6 +22,7 @@ from dcos_etcd._arguments import (
     convert_identity_path,
     convert_snapshot_path,
     convert_to_unix_seconds,
+    get_local_path,
     is_directory_path,
 )
 from dcos_etcd._formats import to_json_value
@@ -175,13 +176,15 @@ async def drill_with_runner_and_store_result(
     check_integer("members", members, minimum=1)
     if at == "random" and revision is not None:
         raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
-    in_repository = is_directory_path(path)
-    if in_repository:
-        core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(path))
-        list_task = StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
-        source = choose_drill_source(path, await runner.run_task(list_task), at, revision)
+    repository: StrPath | None = None
+    if is_directory_path(path):
+        repository = path
+        source = choose_drill_source(path, await runner.run_task(_create_task_to_list_backups(path)), at, revision)
     elif at == "random":
         raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
+    elif revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
+        repository, name = found
+        source = _DrillSource(path, name, at)
     else:
         source = _DrillSource(path, Path(path).name, at, revision)
     started, failure = time.monotonic(), None
@@ -205,15 +208,20 @@ async def drill_with_runner_and_store_result(
             revision = await runner.run_task(_create_task_to_find_revision_at(source, identity))
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
-        raise EtcdError(f"{source.name} was not tested with etcd, and no result was stored: {reason}") from error
+        outcome = (
+            "was restored and verified offline, but no server was started"
+            if isinstance(error, BinariesNotFoundError)
+            else "was not tested with etcd"
+        )
+        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
     backup, seconds = source.backup, round(time.monotonic() - started, 3)
-    if not in_repository:
+    if repository is None:
         now = datetime.now(timezone.utc).replace(microsecond=0)
         return DrillResult(
             backup=backup, revision=revision, finished_at=now, seconds=seconds, members=members, failure=failure
         )
     core_task = _core.add_drill_result(
-        convert_snapshot_path(path),
+        convert_snapshot_path(repository),
         backup=backup,
         revision=revision,
         seconds=seconds,
@@ -221,6 +229,25 @@ async def drill_with_runner_and_store_result(
         failure=failure,
     )
     return await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult)))
+
+
+def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
+    core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
+    return StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
+
+
+async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: StrPath) -> tuple[str, str] | None:
+    """Return the repository that lists an archive, and the name of the backup. Return `None` for other files."""
+    local_path = get_local_path(archive)
+    directory, _, file_name = os.fspath(local_path.absolute() if local_path else archive).rpartition("/")
+    if not directory.endswith("/snapshots"):
+        return None
+    repository = directory.removesuffix("snapshots")
+    try:
+        listed = await runner.run_task(_create_task_to_list_backups(repository))
+    except PermissionError:  # the user may only read this archive
+        return None
+    return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
 def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, revision: int | None) -> _DrillSource:
