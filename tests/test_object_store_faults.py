@@ -46,7 +46,7 @@ def back_up_and_check_list(repository: dcos_etcd.Repository, cluster: Cluster) -
     assert {backup.path for backup in repository.list().snapshots} == {*before, path}
 
 
-@pytest.mark.parametrize("fault", [503, "lose answer"])
+@pytest.mark.parametrize("fault", [500, 503, "lose answer"])
 def test_repeats_failed_requests(
     object_store: S3Server,
     repository: dcos_etcd.Repository,
