@@ -40,7 +40,8 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
 
 def read_commands(unit: str, repository: Path) -> list[list[str]]:
     """Returns the arguments of each `dcos-etcdctl` in a systemd unit."""
-    found = re.findall(r"^ExecStart=/usr/local/bin/dcos-etcdctl (.*)", (DEPLOY / unit).read_text(), re.MULTILINE)
+    text = (DEPLOY / unit).read_text().replace("/var/lib/node_exporter", str(repository))
+    found = re.findall(r"^Exec\w+=-?/usr/local/bin/dcos-etcdctl (.*)", text, re.MULTILINE)
     return [shlex.split(arguments.replace("${REPOSITORY}", f"{repository}/")) for arguments in found]
 
 
@@ -67,6 +68,7 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
 
     # The newest backup of each day is kept.
     assert [path.name[:16] for path in sorted(snapshots.glob("*.tar.zst"))[:-1]] == ["20200101T010000Z"]
+    assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
 
 
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
