@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import _thread
+import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import cycle, islice
 from pathlib import Path
 from queue import SimpleQueue
 
@@ -155,7 +157,8 @@ def test_a_killed_backup_is_not_listed(
 ) -> None:
     """Between two of these requests, the object store does not change."""
     command = [sys.executable, "-m", "dcos_etcd", "backup", repository.path, *cluster_flags(cluster.access)]
-    for change in (START, PART, COMPLETE, MANIFEST):
+    kills = int(os.environ.get("DCOS_ETCD_TEST_FAULTS", "4"))
+    for change in islice(cycle((START, PART, COMPLETE, MANIFEST)), kills):
         before = repository.list().snapshots
 
         kill_backup_at_request(object_store, command, change)

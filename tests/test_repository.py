@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import tempfile
 from collections.abc import Iterator
@@ -333,8 +334,9 @@ def test_drill_finds_damage_without_starting_servers(
     archive = dcos_etcd.Repository(tmp_path).backup(**cluster.access).path
     content = archive.read_bytes()
     monkeypatch.setattr(Cluster, "start", lambda _cluster: pytest.fail("a server was started"))
-    for place in range(20):
-        position = place * (len(content) - 1) // 19
+    places = int(os.environ.get("DCOS_ETCD_TEST_FAULTS", "20"))
+    for place in range(places):
+        position = place * (len(content) - 1) // max(places - 1, 1)
         archive.write_bytes(content[:position] + bytes([content[position] ^ 0xFF]) + content[position + 1 :])
 
         with pytest.raises(dcos_etcd.SnapshotError):
