@@ -174,19 +174,7 @@ async def drill_with_runner_and_store_result(
     )
 
     check_integer("members", members, minimum=1)
-    if at == "random" and revision is not None:
-        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
-    repository: StrPath | None = None
-    if is_directory_path(path):
-        repository = path
-        source = choose_drill_source(path, await runner.run_task(_create_task_to_list_backups(path)), at, revision)
-    elif at == "random":
-        raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
-    elif revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
-        repository, name = found
-        source = _DrillSource(path, name, at)
-    else:
-        source = _DrillSource(path, Path(path).name, at, revision)
+    repository, source = await _choose_repository_and_source(runner, path, at, revision)
     started, failure = time.monotonic(), None
     try:
         revision = await _drill_and_get_revision(runner, source, members, identity, progress)
@@ -231,6 +219,23 @@ async def drill_with_runner_and_store_result(
     return await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult)))
 
 
+async def _choose_repository_and_source(
+    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None
+) -> tuple[StrPath | None, _DrillSource]:
+    """Return the repository in which the result is stored, if there is one, and the data to test."""
+    if at == "random" and revision is not None:
+        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
+    if is_directory_path(path):
+        listed = await runner.run_task(_create_task_to_list_backups(path))
+        return path, choose_drill_source(path, listed, at, revision)
+    if at == "random":
+        raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
+    if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
+        repository, name = found
+        return repository, _DrillSource(path, name, at)
+    return None, _DrillSource(path, Path(path).name, at, revision)
+
+
 def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
     core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
     return StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
@@ -245,7 +250,7 @@ async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: 
     repository = directory.removesuffix("snapshots")
     try:
         listed = await runner.run_task(_create_task_to_list_backups(repository))
-    except PermissionError:  # the user may only read this archive
+    except OSError:  # for example, the user may only read this archive
         return None
     return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
 
