@@ -191,7 +191,7 @@ REPORTS: dict[str, Any] = {
     "backups": BackupList(
         snapshots=(STORED_BACKUP,),
         drills=(FAILED_DRILL,),
-        changes=(RECORDED_CHANGES,),
+        spans=(RECORDED_CHANGES,),
         changes_saved_until=RECORDED_CHANGES.ended_at,
     ),
     "drill": FAILED_DRILL,

@@ -292,7 +292,7 @@ def kill_recorder_repeatedly(cluster: Cluster, repository: Path, dice: random.Ra
         process.join()
         revision = dice.randint(compacted_at + 1, last_revision)
         history.hashes[revision] = hash_kv(open_connection(cluster.members[0].peer_url), revision)
-        recorded = max((changes.last_revision for changes in archive.list().changes), default=0)
+        recorded = max((changes.last_revision for changes in archive.list().spans), default=0)
         if dice.random() < 0.3 and recorded > compacted_at + 100:
             # The next recorder compares the last recorded revisions with the cluster.
             gateway.compact(recorded - 50)
@@ -310,7 +310,7 @@ def compare_revision(repository: Path, etcd_version: str, history: ClusterHistor
         with dcos_etcd.open(repository, revision=revision, at=history.ended_at) as snapshot:
             found = snapshot.hash_kv(etcd_version=etcd_version)
     except dcos_etcd.EtcdError as error:
-        ranges = dcos_etcd.Repository(repository).list().changes
+        ranges = dcos_etcd.Repository(repository).list().spans
         if not any(recorded.first_revision <= revision <= recorded.last_revision for recorded in ranges):
             return "not recorded, because a compaction was earlier"
         print(f"revision {revision} until {history.ended_at} can't be restored: {error!r}")
@@ -363,7 +363,7 @@ def main() -> int:
                 histories = system.histories
                 print(f"events: {dict(system.events)}")
         ranges = [
-            (found.first_revision, found.last_revision) for found in dcos_etcd.Repository(repository).list().changes
+            (found.first_revision, found.last_revision) for found in dcos_etcd.Repository(repository).list().spans
         ]
         hidden = [str(path) for path in repository.resolve().rglob(".*")]
         print(f"recorded revisions: {ranges}\ntemporary files: {hidden}", flush=True)

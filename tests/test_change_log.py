@@ -197,7 +197,7 @@ def test_records_until_the_block_ends(scratch: Path) -> None:
         gateway = connect(cluster, leader.client_url)
         with repository.record_in_background(endpoints=[member.client_url for member in followers], max_delay=0.1):
             first = gateway.put(b"key", b"first")
-            wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().changes))
+            wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
                 assert snapshot["key"].value == b"first"
             # The last changes are saved, although the recorder has to connect to another member.

@@ -179,7 +179,7 @@ def test_chooses_random_revision_after_backup() -> None:
     # The cluster was restored after four hours. It has used the revisions 30 to 50 again.
     recorded = (changes(0, 4, 10, 60), changes(5, 6, 30, 50))
     listed = BackupList(
-        snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), changes=recorded, changes_saved_until=None
+        snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), spans=recorded, changes_saved_until=None
     )
 
     moments = [choose_drill_source("repository", listed, "random", None) for _ in range(500)]
@@ -190,7 +190,7 @@ def test_chooses_random_revision_after_backup() -> None:
     assert {at for _, at in found} == {old, new}
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit --revision"):
         drill_backup_and_store_result("repository", at="random", revision=7)
-    without_changes = BackupList(snapshots=listed.snapshots, drills=(), changes=(), changes_saved_until=None)
+    without_changes = BackupList(snapshots=listed.snapshots, drills=(), spans=(), changes_saved_until=None)
     assert choose_drill_source("repository", without_changes, "random", None).backup == "5"
     assert choose_drill_source("repository", without_changes, start + timedelta(hours=4), None).backup == "3"
     assert choose_drill_source("repository", listed, start + timedelta(hours=4), None).backup is None

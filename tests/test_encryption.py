@@ -76,7 +76,7 @@ def test_recorded_changes_are_encrypted(cluster: Cluster, scratch: Path) -> None
     with repository.record_in_background(recipients=pair.public_key, **cluster.access):
         cluster.etcdctl("put", "recorded", "secret")
 
-    revision = repository.list().changes[-1].last_revision
+    revision = repository.list().spans[-1].last_revision
     with repository.open(revision=revision, identity=pair.path) as snapshot:
         assert snapshot["recorded"].value == b"secret"
     with pytest.raises(dcos_etcd.EtcdError, match="encrypted"):

@@ -114,7 +114,7 @@ def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
         )
         for backup in backups.snapshots
     )
-    ranges = _merge_overlapping_recorded_ranges(backups.changes)
+    ranges = _merge_overlapping_recorded_ranges(backups.spans)
     ends = [one.ended_at for one in ranges]
     if ends and backups.changes_saved_until:
         # After the last recorded change, the cluster may not have changed for a long time.

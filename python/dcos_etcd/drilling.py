@@ -261,7 +261,7 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
         if moment := _choose_random_recorded_moment(path, listed):
             return moment
         at = None
-    if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.changes)):
+    if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.spans)):
         # With a fixed time, all members are restored from the same backup, even if a new backup appears. One second is
         # added, because the time is rounded down, and the newest changes must be included.
         return _DrillSource(path, at=at or datetime.now(timezone.utc) + timedelta(seconds=1), revision=revision)
@@ -276,7 +276,7 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     """Choose a random revision that was recorded after a backup. Return `None` if there is none."""
     moments: list[tuple[range, datetime]] = []
     previous_end = datetime.min.replace(tzinfo=timezone.utc)
-    for changes in listed.changes:
+    for changes in listed.spans:
         first, last = changes.first_revision, changes.last_revision
         # After a restore, a cluster uses old revisions again. So the time of the backup must fit too.
         start = min(previous_end, changes.started_at)

@@ -139,14 +139,14 @@ def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[Reposi
         )
         for revision, drill in last_drills.items()
         if drill.failure
-        and any(changes.first_revision <= revision <= changes.last_revision for changes in listed.changes)
+        and any(changes.first_revision <= revision <= changes.last_revision for changes in listed.spans)
     ]
 
 
 def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
     """Return the time of a backup, or the time until which all changes after it are recorded."""
     # If nothing was recorded after the backup, the cluster has not changed until `changes_saved_until`.
-    recorded_later = [changes for changes in listed.changes if changes.ended_at > backup.created_at]
+    recorded_later = [changes for changes in listed.spans if changes.ended_at > backup.created_at]
     if recorded_later:
         last = recorded_later[-1]
         # After a restore, a cluster uses old revisions again. So an earlier range after the backup means a gap.

@@ -24,11 +24,11 @@ pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask 
         let status = ChangeLog::at_path_or_url(&path)?.read_status()?;
         Ok((backups, drills, repository.list_recorded_revision_ranges()?, status))
     };
-    PyStartableTask::from_blocking_function(work, |py, (backups, drills, changes, status)| {
+    PyStartableTask::from_blocking_function(work, |py, (backups, drills, spans, status)| {
         let dict = PyDict::new(py);
         dict.set_item("snapshots", backups_to_list(py, &backups)?)?;
         dict.set_item("drills", report_to_dict(py, &drills)?)?;
-        dict.set_item("changes", report_to_dict(py, &changes)?)?;
+        dict.set_item("spans", report_to_dict(py, &spans)?)?;
         dict.set_item("changes_saved_until", status.map(|status| format_rfc3339(status.saved_until)))?;
         Ok(dict.into_any())
     })

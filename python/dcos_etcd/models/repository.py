@@ -83,7 +83,7 @@ class BackupList(ReportDisplay):
     Attributes:
         snapshots: All complete backups. The oldest backup is the first.
         drills: The results of all test restores. The oldest result is the first.
-        changes: The recorded ranges of revisions. The oldest range is the first. Between two ranges, changes can be
+        spans: The recorded ranges of revisions. The oldest range is the first. Between two ranges, changes can be
             missing. After each restore of the cluster, a new range begins.
         changes_saved_until: The time until which all changes are recorded. `None` if changes were never recorded. While
             `Repository.record_changes` runs, the time is at most a few minutes old, even if the cluster does not
@@ -92,7 +92,7 @@ class BackupList(ReportDisplay):
 
     snapshots: tuple[StoredBackup, ...]
     drills: tuple[DrillResult, ...]
-    changes: tuple[RecordedRevisionRange, ...]
+    spans: tuple[RecordedRevisionRange, ...]
     changes_saved_until: datetime | None
 
 
