@@ -81,6 +81,7 @@ DAMAGES: dict[str, Damage] = {
     "malformed revision": put_entry(b"key", b"\x01", b""),
     "malformed value": put_entry(b"key", encode_revision(LAST_REVISION + 1), b"\x0a"),
     "additional key": put_entry(b"key", encode_revision(LAST_REVISION), b"\x0a\x01x\x10\x04\x18\x04\x20\x01"),
+    "changed old value": put_entry(b"key", encode_revision(3), b"\x0a\x02/b\x10\x03\x18\x03\x20\x01\x2a\x01x"),
     "lost key": delete_last_revision,
     "malformed lease": put_entry(b"lease", bytes(8), b"\x08"),
     "malformed user": put_entry(b"authUsers", b"user", b"\x0a"),
@@ -116,9 +117,10 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
     with ThreadPoolExecutor(10) as threads:
         failures = dict(zip(DAMAGES, threads.map(find_failure, DAMAGES.values()), strict=True))
 
-    assert len(failures) == 20
+    assert len(failures) == 21
     assert [name for name, failure in failures.items() if failure is None] == []
     assert "database space exceeded" in str(failures["alarm NOSPACE"])
+    assert "has the hash" in str(failures["changed old value"])
     assert "3.99.0" in str(failures["storage version of a later etcd"])
 
 
@@ -181,7 +183,7 @@ def test_chooses_random_revision_after_backup() -> None:
     # The cluster was restored after four hours. It has used the revisions 30 to 50 again.
     recorded = (changes(0, 4, 10, 60), changes(5, 6, 30, 50))
     listed = BackupList(
-        snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), changes=recorded, changes_saved_until=None
+        snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), spans=recorded, changes_saved_until=None
     )
 
     moments = [choose_drill_source("repository", listed, "random", None) for _ in range(500)]
@@ -192,7 +194,7 @@ def test_chooses_random_revision_after_backup() -> None:
     assert {at for _, at in found} == {old, new}
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit --revision"):
         drill_backup_and_store_result("repository", at="random", revision=7)
-    without_changes = BackupList(snapshots=listed.snapshots, drills=(), changes=(), changes_saved_until=None)
+    without_changes = BackupList(snapshots=listed.snapshots, drills=(), spans=(), changes_saved_until=None)
     assert choose_drill_source("repository", without_changes, "random", None).backup == "5"
     assert choose_drill_source("repository", without_changes, start + timedelta(hours=4), None).backup == "3"
     assert choose_drill_source("repository", listed, start + timedelta(hours=4), None).backup is None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import _thread
+import os
 import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from itertools import cycle, islice
 from pathlib import Path
 from queue import SimpleQueue
 
@@ -46,7 +48,7 @@ def back_up_and_check_list(repository: dcos_etcd.Repository, cluster: Cluster) -
     assert {backup.path for backup in repository.list().snapshots} == {*before, path}
 
 
-@pytest.mark.parametrize("fault", [503, "lose answer"])
+@pytest.mark.parametrize("fault", [500, 503, "lose answer"])
 def test_repeats_failed_requests(
     object_store: S3Server,
     repository: dcos_etcd.Repository,
@@ -70,7 +72,15 @@ def test_repeats_failed_requests(
 
 @pytest.mark.parametrize(
     ("failed_request", "fault"),
-    [(START, 403), (PART, 403), (PART, "truncate"), (PART, "damage"), (COMPLETE, 403), (MANIFEST, 403)],
+    [
+        (START, 403),
+        (PART, 403),
+        (PART, "truncate"),
+        (PART, "damage"),
+        (COMPLETE, 403),
+        (MANIFEST, 403),
+        (MANIFEST, "damage"),
+    ],
 )
 def test_a_failed_backup_is_not_listed(
     object_store: S3Server,
@@ -147,7 +157,8 @@ def test_a_killed_backup_is_not_listed(
 ) -> None:
     """Between two of these requests, the object store does not change."""
     command = [sys.executable, "-m", "dcos_etcd", "backup", repository.path, *cluster_flags(cluster.access)]
-    for change in (START, PART, COMPLETE, MANIFEST):
+    kills = int(os.environ.get("DCOS_ETCD_TEST_FAULTS", "4"))
+    for change in islice(cycle((START, PART, COMPLETE, MANIFEST)), kills):
         before = repository.list().snapshots
 
         kill_backup_at_request(object_store, command, change)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import tempfile
 from collections.abc import Iterator
@@ -86,7 +87,7 @@ def add_fake_backup(path: Path, age: timedelta, revision: int = 1) -> str:
     name = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}-r{revision}-4f2a9c"
     (path / "snapshots").mkdir(exist_ok=True)
     (path / "snapshots" / f"{name}.tar.zst").write_text("damaged")
-    (path / "snapshots" / f"{name}.json").write_text("{}")
+    (path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
     return name
 
 
@@ -143,6 +144,26 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     assert dcos_etcd.Repository(tmp_path).check().healthy
 
 
+@pytest.mark.parametrize(
+    ("ranges", "is_healthy"),
+    [([], True), (["r11-r20"], True), (["r12-r20"], False), (["r11-r20", "r5-r15"], False)],
+    ids=["idle cluster", "all changes", "missing change", "restored cluster"],
+)
+def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: list[str], *, is_healthy: bool) -> None:
+    now = datetime.now(timezone.utc)
+    add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
+    (tmp_path / "changes").mkdir()
+    status = {"saved_until": int(now.timestamp()), "last_revision": 20}
+    (tmp_path / "changes" / "recording-status.json").write_text(json.dumps(status))
+    for number, revisions in enumerate(ranges, 1):
+        time = f"{now - timedelta(hours=5 - number):%Y%m%dT%H%M%SZ}"
+        (tmp_path / "changes" / f"{time}-{time}.{revisions}.{0:016x}-{number:016x}.zst").touch()
+
+    alarms = dcos_etcd.Repository(tmp_path).check(max_age=timedelta(hours=2)).alarms
+
+    assert [alarm.id for alarm in alarms] == ([] if is_healthy else ["backup-too-old"])
+
+
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
     (tmp_path / "changes").mkdir()
@@ -154,7 +175,10 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
 
     backups = dcos_etcd.Repository(tmp_path).list()
 
-    assert len(backups.changes) == 4
+    assert len(backups.spans) == 4
+    printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
+    assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
+    assert list(printed["spans"][0]) == ["first_revision", "last_revision", "started_at", "ended_at"]
     # The cluster was restored before the last range.
     assert re.findall(r"T(\d\d):00:00Z .*T(\d\d):00:00Z +(\d+ to \d+)", str(backups)) == [
         ("01", "07", "2 to 95"),
@@ -201,7 +225,7 @@ def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
     for day, versions in ((1, ["old"]), (2, ["old", "new"])):
         name = f"202001{day:02}T000000Z-r{1 + len(versions)}-4f2a9c"
         make_snapshot(tmp_path / "snapshots" / f"{name}.tar.zst", {"/a": versions})
-        (tmp_path / "snapshots" / f"{name}.json").write_text("{}")
+        (tmp_path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
     path, at = tmp_path, "2020-01-01T12:00:00Z"
 
     assert run("keys", path, "--at", at, "-w", "json").stdout.startswith(
@@ -233,6 +257,11 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     rules = (ROOT / "deploy" / "backup-etcd.rules.yaml").read_text()
     assert set(re.findall(r"dcos_etcd_\w+", rules)) <= names
 
+    (tmp_path / "drills").touch()  # the repository can't be read
+    assert check() == 1
+    values = dict(re.findall(r"^dcos_etcd_repository_(\w+)\{.* (\d+)$", metrics.read_text(), re.MULTILINE))
+    assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms"], "1")
+
 
 def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     repository.backup(**cluster.access)
@@ -242,6 +271,15 @@ def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository
     assert (good.members, good.failure) == (2, None)
     assert repository.list().drills == (good,)
     assert repository.check(max_drill_age=3600).healthy
+
+
+def test_drill_of_one_archive_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
+    archive = repository.backup(**cluster.access).path
+
+    result = drill_backup_and_store_result(archive, members=1)
+
+    listed = repository.list()
+    assert (listed.drills, result.backup, result.failure) == ((result,), listed.snapshots[0].name, None)
 
 
 def test_drill_stores_no_result_if_the_test_is_not_possible(
@@ -255,7 +293,7 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
 
     with monkeypatch.context() as patch:
         patch.setattr(EtcdBinaries, "find", find)
-        with pytest.raises(dcos_etcd.EtcdError, match="no result was stored: no etcd"):
+        with pytest.raises(dcos_etcd.EtcdError, match=r"verified offline, but no server was started, .*: no etcd"):
             repository.drill()
         (tmp_path / "damaged.tar.zst").write_bytes(b"damaged")
         assert drill_backup_and_store_result(tmp_path / "damaged.tar.zst").failure
@@ -300,8 +338,9 @@ def test_drill_finds_damage_without_starting_servers(
     archive = dcos_etcd.Repository(tmp_path).backup(**cluster.access).path
     content = archive.read_bytes()
     monkeypatch.setattr(Cluster, "start", lambda _cluster: pytest.fail("a server was started"))
-    for place in range(20):
-        position = place * (len(content) - 1) // 19
+    places = int(os.environ.get("DCOS_ETCD_TEST_FAULTS", "20"))
+    for place in range(places):
+        position = place * (len(content) - 1) // max(places - 1, 1)
         archive.write_bytes(content[:position] + bytes([content[position] ^ 0xFF]) + content[position + 1 :])
 
         with pytest.raises(dcos_etcd.SnapshotError):

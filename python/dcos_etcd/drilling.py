@@ -22,6 +22,7 @@ from dcos_etcd._arguments import (
     convert_identity_path,
     convert_snapshot_path,
     convert_to_unix_seconds,
+    get_local_path,
     is_directory_path,
 )
 from dcos_etcd._formats import to_json_value
@@ -38,7 +39,7 @@ from dcos_etcd.exceptions import (
     RequestRefusedError,
     RestoredDataError,
 )
-from dcos_etcd.models import BackupList, DrillResult
+from dcos_etcd.models import BackupList, DrillResult, HashKv
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.putting_back import put_back
 
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
+    from dcos_etcd.models import Diagnosis
     from dcos_etcd.testing import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["random"] | None
@@ -57,6 +59,9 @@ _DIRECTORY_PREFIX = "dcos-etcd-drill-"
 
 _MAX_TEST_SECONDS = 24 * 3600
 """If the directory of a test restore is older, the test was killed."""
+
+_HASH_TIMEOUT = 60.0
+"""Seconds in which a member must compute the hash of its key space."""
 
 
 class _RestoredClusterError(EtcdError):
@@ -115,8 +120,8 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     """Test whether the newest complete backup can be restored, and store the result in the repository.
 
     The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
-    The test compares the keys of each server with the backup, and writes a new key. The etcd program is searched as
-    described in `dcos_etcd.testing.EtcdBinaries.find`.
+    The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
+    searched as described in `dcos_etcd.testing.EtcdBinaries.find`.
 
     With `at` or `revision`, the data that `record_changes` has recorded is tested instead, as it was at this moment.
 
@@ -169,17 +174,7 @@ async def drill_with_runner_and_store_result(
     )
 
     check_integer("members", members, minimum=1)
-    if at == "random" and revision is not None:
-        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
-    in_repository = is_directory_path(path)
-    if in_repository:
-        core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(path))
-        list_task = StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
-        source = choose_drill_source(path, await runner.run_task(list_task), at, revision)
-    elif at == "random":
-        raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
-    else:
-        source = _DrillSource(path, Path(path).name, at, revision)
+    repository, source = await _choose_repository_and_source(runner, path, at, revision)
     started, failure = time.monotonic(), None
     try:
         revision = await _drill_and_get_revision(runner, source, members, identity, progress)
@@ -201,15 +196,20 @@ async def drill_with_runner_and_store_result(
             revision = await runner.run_task(_create_task_to_find_revision_at(source, identity))
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
-        raise EtcdError(f"{source.name} was not tested with etcd, and no result was stored: {reason}") from error
+        outcome = (
+            "was restored and verified offline, but no server was started"
+            if isinstance(error, BinariesNotFoundError)
+            else "was not tested with etcd"
+        )
+        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
     backup, seconds = source.backup, round(time.monotonic() - started, 3)
-    if not in_repository:
+    if repository is None:
         now = datetime.now(timezone.utc).replace(microsecond=0)
         return DrillResult(
             backup=backup, revision=revision, finished_at=now, seconds=seconds, members=members, failure=failure
         )
     core_task = _core.add_drill_result(
-        convert_snapshot_path(path),
+        convert_snapshot_path(repository),
         backup=backup,
         revision=revision,
         seconds=seconds,
@@ -219,13 +219,49 @@ async def drill_with_runner_and_store_result(
     return await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult)))
 
 
+async def _choose_repository_and_source(
+    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None
+) -> tuple[StrPath | None, _DrillSource]:
+    """Return the repository in which the result is stored, if there is one, and the data to test."""
+    if at == "random" and revision is not None:
+        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
+    if is_directory_path(path):
+        listed = await runner.run_task(_create_task_to_list_backups(path))
+        return path, choose_drill_source(path, listed, at, revision)
+    if at == "random":
+        raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
+    if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
+        repository, name = found
+        return repository, _DrillSource(path, name, at)
+    return None, _DrillSource(path, Path(path).name, at, revision)
+
+
+def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
+    core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
+    return StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
+
+
+async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: StrPath) -> tuple[str, str] | None:
+    """Return the repository that lists an archive, and the name of the backup. Return `None` for other files."""
+    local_path = get_local_path(archive)
+    directory, _, file_name = os.fspath(local_path.absolute() if local_path else archive).rpartition("/")
+    if not directory.endswith("/snapshots"):
+        return None
+    repository = directory.removesuffix("snapshots")
+    try:
+        listed = await runner.run_task(_create_task_to_list_backups(repository))
+    except OSError:  # for example, the user may only read this archive
+        return None
+    return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
+
+
 def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, revision: int | None) -> _DrillSource:
     """Choose the newest complete backup, or the recorded data of a moment."""
     if at == "random":
         if moment := _choose_random_recorded_moment(path, listed):
             return moment
         at = None
-    if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.changes)):
+    if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.spans)):
         # With a fixed time, all members are restored from the same backup, even if a new backup appears. One second is
         # added, because the time is rounded down, and the newest changes must be included.
         return _DrillSource(path, at=at or datetime.now(timezone.utc) + timedelta(seconds=1), revision=revision)
@@ -240,7 +276,7 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     """Choose a random revision that was recorded after a backup. Return `None` if there is none."""
     moments: list[tuple[range, datetime]] = []
     previous_end = datetime.min.replace(tzinfo=timezone.utc)
-    for changes in listed.changes:
+    for changes in listed.spans:
         first, last = changes.first_revision, changes.last_revision
         # After a restore, a cluster uses old revisions again. So the time of the backup must fit too.
         start = min(previous_end, changes.started_at)
@@ -338,9 +374,13 @@ async def _drill_and_get_revision(
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             await runner.run_task(restore(**arguments))
         await runner.start_cluster(cluster)
+        # The hashes are requested first, because the revision changes as soon as a lease expires.
+        diagnose = get_task_creator(api.diagnose)
+        diagnosis = await runner.run_task(diagnose(cluster.endpoints, command_timeout=_HASH_TIMEOUT))
         with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
                 await _compare_keys_of_members(runner, cluster, snapshot)
+                await _compare_hashes_of_members(runner, diagnosis, snapshot, cluster.binaries.version)
                 await _write_and_read_key(runner, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
@@ -363,6 +403,27 @@ async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, sn
         if not compared.equal:
             raise _RestoredClusterError(
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
+            )
+
+
+async def _compare_hashes_of_members(
+    runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
+) -> None:
+    """Raise `_RestoredClusterError` if a member has another hash than the snapshot. It also covers old revisions."""
+    # At the revision of a compaction, the result depends on the version of etcd and on when it has compacted.
+    hashes = [
+        (member.name, member.hash_kv)
+        for member in diagnosis.endpoints
+        if member.hash_kv and member.hash_kv.compact_revision < member.hash_kv.revision == snapshot.revision
+    ]
+    if not hashes:
+        return
+    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=etcd_version)
+    expected = await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, HashKv)))
+    for name, found in hashes:
+        if found.compact_revision == expected.compact_revision and found.hash != expected.hash:
+            raise _RestoredClusterError(
+                f"the key space of {name} has the hash {found.hash}, but that of the backup has {expected.hash}"
             )
 
 

@@ -23,8 +23,8 @@ mod prune;
 mod retention;
 mod revision;
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::Serialize;
 
@@ -106,7 +106,8 @@ impl Repository {
     ///
     /// # Errors
     /// [`Error::NotASnapshot`] if there is no complete backup. [`Error::InvalidArgument`] if all backups are later than
-    /// `at`, and if the newest backup is from the future.
+    /// `at`, and if the newest backup is from the future. Without `revision`, also if the newest backup is incomplete, or
+    /// if its last test restore has failed.
     pub fn find_backup(&self, at: Option<u64>, revision: Option<i64>) -> Result<StoredBackup> {
         let mut backups = self.list_unchecked_backups()?;
         if let (Some(at), Some(oldest)) = (at, backups.first()) {
@@ -119,6 +120,9 @@ impl Repository {
                 )));
             }
             backups.retain(|backup| backup.created_at <= at);
+        }
+        if revision.is_none() {
+            self.refuse_bad_newest_backup(&mut backups)?;
         }
         let newest = backups.pop().ok_or_else(|| Error::NotASnapshot {
             path: self.path.clone(),
@@ -153,12 +157,25 @@ impl Repository {
     }
 
     /// Writes the manifest of a backup whose archive is complete. The backup is listed from now on.
+    ///
+    /// # Errors
+    /// [`Error::Io`], also if the store returns another manifest than was sent. Then the manifest is deleted.
     pub fn add_manifest(&self, archive_path: &Path, archive_size: u64, manifest: &Manifest) -> Result<()> {
         let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
         let backup_name = file_name.split_once('.').map_or(&*file_name, |(name, _)| name);
         let text = serde_json::to_vec_pretty(&StoredManifest { archive_size, manifest })
             .map_err(|error| Error::io("describing", archive_path)(error.into()))?;
-        self.snapshots.create(&manifest_file_name(backup_name), &text)
+        let name = manifest_file_name(backup_name);
+        self.snapshots.create(&name, &text)?;
+        // A manifest that can't be read is accepted, because the store has confirmed the write.
+        if self.snapshots.read(&name).is_ok_and(|stored| stored != text) {
+            // If the deletion fails, `check` reports a manifest that is not valid.
+            let _ = self.snapshots.delete_if_exists(&name);
+            let message =
+                "the store has other data than was sent; try again, and check the server if this happens again";
+            return Err(Error::io("checking", &self.snapshots.path_or_url_of(&name))(io::Error::other(message)));
+        }
+        Ok(())
     }
 }
 
@@ -173,7 +190,7 @@ mod tests {
         for (name, is_complete) in backups {
             fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")), "archive").unwrap();
             if *is_complete {
-                fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.json")), "damaged").unwrap();
+                fs::write(path.join(SNAPSHOT_DIR).join(format!("{name}.json")), r#"{"archive_size": 7}"#).unwrap();
             }
         }
     }
@@ -246,6 +263,32 @@ mod tests {
         let error = find_newest_backup(dir.path()).unwrap_err().to_string();
 
         assert!(error.contains("99990101T000000Z-r20-4f2a9c is from the future"), "{error}");
+    }
+
+    #[test]
+    fn refuses_a_bad_newest_backup_and_names_a_good_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let names = ["20261217T060000Z-r10-4f2a9c", "20261217T070000Z-r20-4f2a9c"];
+        add_backups(dir.path(), &names.map(|name| (name, true)));
+        let [good, bad] = names.map(|name| dir.path().join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")));
+        let check_error = |problem: &str| {
+            let error = find_newest_backup(dir.path()).unwrap_err().to_string();
+            assert!(error.contains(problem) && error.contains(bad.to_str().unwrap()), "{error}");
+            assert!(error.ends_with(good.to_str().unwrap()), "{error}");
+        };
+
+        let (backup, failure) = (Some(names[1].to_owned()), Some("damaged".to_owned()));
+        let drill = DrillResult { backup, revision: None, finished_at: 1, seconds: 1.0, members: 3, failure };
+        Repository::at_path_or_url(dir.path()).unwrap().add_drill_result(&drill).unwrap();
+        check_error("its last test restore has failed");
+
+        // The results of test restores can't be listed.
+        fs::remove_dir_all(dir.path().join("drills")).unwrap();
+        fs::write(dir.path().join("drills"), "").unwrap();
+        assert_eq!(find_newest_backup(dir.path()).unwrap().path, bad);
+
+        fs::write(&bad, "arch").unwrap();
+        check_error("is incomplete");
     }
 
     #[test]
