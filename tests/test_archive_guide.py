@@ -38,7 +38,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
 
         def is_recorded(revision: int) -> bool:
             listed = repository.list()
-            return bool(listed.snapshots) and any(recorded.last_revision >= revision for recorded in listed.changes)
+            return bool(listed.snapshots) and any(recorded.last_revision >= revision for recorded in listed.spans)
 
         [record] = read_commands("Record all changes", real)
         with subprocess.Popen([sys.executable, "-m", "dcos_etcd", *record]) as recorder:

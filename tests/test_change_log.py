@@ -168,7 +168,7 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
             wait_until(lambda: read_value(repository, new_end) == b"new 9")
             recorder.stop()
 
-    assert dcos_etcd.Repository(repository).list().changes[-1].start_reason == "cluster-restored"
+    assert dcos_etcd.Repository(repository).list().spans[-1].start_reason == "cluster-restored"
     assert read_value(repository, new_end + 1) == b"old 50"
     assert read_value(repository, old_end) == b"old 59"
     # This revision is in no backup.

@@ -25,7 +25,7 @@ def count_backups(repository: Path) -> int:
 
 
 def list_start_reasons(repository: Path) -> list[str]:
-    return [recorded.start_reason for recorded in dcos_etcd.Repository(repository).list().changes]
+    return [recorded.start_reason for recorded in dcos_etcd.Repository(repository).list().spans]
 
 
 def test_finds_a_restored_cluster_with_the_same_id_and_higher_revision(scratch: Path) -> None:
@@ -194,7 +194,7 @@ def test_recording_status_advances_without_changes(scratch: Path) -> None:
         saved_until = repository.check().changes_saved_until
         assert saved_until
         with record(scratch / "backups", cluster.endpoints):
-            wait_until(lambda: (repository.list().changes_saved_until or saved_until) > saved_until)
+            wait_until(lambda: (repository.list().spans_saved_until or saved_until) > saved_until)
 
 
 def test_restart_fails_without_first_backup(scratch: Path) -> None:

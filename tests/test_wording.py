@@ -24,13 +24,6 @@ TYPE_DEFINITION = re.compile(
 )
 BANNED_FIRST_WORD = re.compile(r"(What|Who|Whoever|Whose|Where|Whether)\b")
 
-NOT_YET_REWORDED = (
-    "Whether at least one change is in the backup and in the change files.",
-    "Whether the change deletes a key.",
-    "Whether changes are recorded. Until then, the recorder is cancelled at once.",
-)
-"""First lines in `src/change_log` and `src/change_recorder` that still break the rule."""
-
 
 def find_source_files(pattern: str, *directories: str) -> list[Path]:
     """Returns the matching files in the directories, without the build output of Cargo."""
@@ -70,7 +63,6 @@ def test_doc_comments_do_not_begin_with_a_banned_word() -> None:
         for pattern, read in (("*.rs", read_first_doc_lines), ("*.py", read_docstrings), ("*.pyi", read_docstrings))
         for path in find_source_files(pattern, *SOURCE_DIRECTORIES)
         for text in read(path)
-        if text not in NOT_YET_REWORDED
     ]
 
     assert [f"{path}: {text[:80]}" for path, text in comments if BANNED_FIRST_WORD.match(text)] == []

@@ -13,7 +13,7 @@ pub(super) struct BackupComparison<'a> {
     /// Keys whose last compared change is not in the backup. A compaction removes a put only if its key was changed again
     /// before the compaction. If a key is left at the end, the backup belongs to another history.
     keys_with_removed_change: BTreeSet<Vec<u8>>,
-    /// Whether at least one change is in the backup and in the change files.
+    /// True if at least one change is in the backup and in the change files.
     has_common_change: bool,
 }
 

@@ -141,7 +141,7 @@ pub struct ChangeFile {
 /// A put or a deletion in a change file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordedChange<'a> {
-    /// Whether the change deletes a key.
+    /// True if the change deletes a key.
     pub is_deletion: bool,
     /// The value that etcd stores for the change in bucket `key`.
     pub stored_value: &'a [u8],

@@ -284,7 +284,7 @@ impl BackupWithChanges<'_> {
                         self.add_entry(states, entry)?;
                     }
                     entry_count += 1;
-                    if states.remains_after_compaction(entry_count - 1) {
+                    if states.is_kept_by_compaction(entry_count - 1) {
                         writer.write_entry(&entry.at.to_bytes(), entry.stored_value).map_err(write_error)?;
                     }
                     Ok(())

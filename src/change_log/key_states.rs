@@ -94,7 +94,7 @@ impl KeyStates {
 
     /// Returns whether an entry remains after the compaction. The entries are numbered in the order in which they were
     /// added, starting with 0.
-    pub(super) fn remains_after_compaction(&self, entry_number: u64) -> bool {
+    pub(super) fn is_kept_by_compaction(&self, entry_number: u64) -> bool {
         let word = usize::try_from(entry_number / 64).ok().and_then(|word| self.remaining.get(word));
         word.is_some_and(|word| word & 1 << (entry_number % 64) != 0)
     }
@@ -136,7 +136,7 @@ mod tests {
             states.check_and_add_entry(at, &kv).unwrap();
         }
 
-        let remaining: Vec<u64> = (0..9).filter(|entry| states.remains_after_compaction(*entry)).collect();
+        let remaining: Vec<u64> = (0..9).filter(|entry| states.is_kept_by_compaction(*entry)).collect();
 
         assert_eq!(remaining, [1, 4, 5, 6]);
         assert_eq!(Vec::from_iter(states.leases_of_live_keys()), [2]);

@@ -23,7 +23,7 @@ pub(super) struct Cancelled;
 pub(super) struct DelayedCancellation {
     progress: Arc<dyn Progress>,
     on_start: StartFunction,
-    /// Whether changes are recorded. Until then, the recorder is cancelled at once.
+    /// True if changes are recorded. Until then, the recorder is cancelled at once.
     has_started: AtomicBool,
     requested_at: OnceLock<Instant>,
 }

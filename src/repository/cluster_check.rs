@@ -51,15 +51,15 @@ impl ClusterIdAndMembers {
 
     /// Returns whether a member of both clusters has the same name or peer URL. Also returns true if the members of one
     /// cluster are unknown.
-    fn may_have_common_member(&self, other: &Self) -> bool {
+    fn can_have_common_member(&self, other: &Self) -> bool {
         self.members.is_empty()
             || other.members.is_empty()
-            || self.members.iter().any(|a| other.members.iter().any(|b| have_same_unique_name_or_url(a, b)))
+            || self.members.iter().any(|a| other.members.iter().any(|b| has_same_unique_name_or_url(a, b)))
     }
 }
 
 /// Ignores the default name and loopback URLs, because members of different clusters can have them.
-fn have_same_unique_name_or_url(a: &ClusterMemberInManifest, b: &ClusterMemberInManifest) -> bool {
+fn has_same_unique_name_or_url(a: &ClusterMemberInManifest, b: &ClusterMemberInManifest) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
     has_same_name || a.peer_urls.iter().any(|url| !is_loopback_url(url) && b.peer_urls.contains(url))
 }
@@ -75,7 +75,7 @@ fn is_loopback_url(url: &str) -> bool {
 /// `stored` are the clusters of the newest backups, newest first. A cluster gets the id of an older backup again if the
 /// administrator goes back to the old data directories, or restores the same snapshot again. So a single return to an old id
 /// is accepted.
-fn do_clusters_alternate(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMembers]) -> bool {
+fn has_alternating_clusters(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMembers]) -> bool {
     let mut ids: Vec<&str> = stored.iter().map(|cluster| cluster.cluster_id.as_str()).collect();
     ids.dedup();
     matches!(ids.as_slice(), [newest, second, third, ..] if *second == new.cluster_id && third == newest)
@@ -146,9 +146,10 @@ impl Repository {
             return Ok(warning_about_manifest.get().cloned());
         };
         let (old_id, new_id) = (newest.cluster_id.clone(), &new.cluster_id);
-        let has_common_member = newest.may_have_common_member(new);
+        let has_common_member = newest.can_have_common_member(new);
         let old_cluster = newest.id_and_member_names();
-        if has_common_member && !do_clusters_alternate(new, &[newest].into_iter().chain(stored).collect::<Vec<_>>()) {
+        if has_common_member && !has_alternating_clusters(new, &[newest].into_iter().chain(stored).collect::<Vec<_>>())
+        {
             return Ok(Some(format!(
                 "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal after \
                  a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' don't \
