@@ -194,7 +194,7 @@ def test_recording_status_advances_without_changes(scratch: Path) -> None:
         saved_until = repository.check().changes_saved_until
         assert saved_until
         with record(scratch / "backups", cluster.endpoints):
-            wait_until(lambda: (repository.list().spans_saved_until or saved_until) > saved_until)
+            wait_until(lambda: (repository.list().changes_saved_until or saved_until) > saved_until)
 
 
 def test_restart_fails_without_first_backup(scratch: Path) -> None:
