@@ -177,6 +177,11 @@ impl HistoryPosition {
         (self.has_backup && self.has_new_status).then_some(status)
     }
 
+    /// Forgets the changes after an earlier position of the same history.
+    pub(super) fn go_back_to(&mut self, earlier: Self) {
+        *self = Self { has_backup: self.has_backup, ..earlier };
+    }
+
     /// Stores that the recording status will be written.
     pub(super) fn set_status_queued(&mut self) {
         self.has_new_status = false;

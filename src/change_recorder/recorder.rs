@@ -72,6 +72,8 @@ struct UnfinishedFile {
     lease_ids: BTreeSet<i64>,
     /// Time of the last change as Unix time in milliseconds.
     last_arrival: u64,
+    /// End of the recorded changes before this file.
+    position_before: HistoryPosition,
 }
 
 /// Revisions that were written before the watch started, and were not recorded yet. The watch receives them late.
@@ -449,6 +451,7 @@ impl Recorder {
             started_at: Instant::now(),
             lease_ids: BTreeSet::new(),
             last_arrival: now,
+            position_before: position.clone(),
         });
         position.add_next_revision(&encoded);
         open.file.append_encoded_revision(&encoded);
@@ -472,7 +475,7 @@ impl Recorder {
     /// Without a connection, the times to live of its leases are requested later, and stored in the next file.
     async fn complete_and_queue_unfinished_file(&mut self, connection: Option<&Connection>) -> RecordingResult<()> {
         let (Some(open), Some(position)) = (self.unfinished_file.take(), &mut self.position) else { return Ok(()) };
-        let UnfinishedFile { mut file, lease_ids, last_arrival, .. } = open;
+        let UnfinishedFile { mut file, lease_ids, last_arrival, position_before, .. } = open;
         let (header, previous_id) = (&mut file.header, position.last_file_id);
         header.compactions.extend(Some(position.compaction).filter(|compaction| compaction.revision > 0));
         self.lease_ids_without_ttl.extend(lease_ids);
@@ -485,7 +488,13 @@ impl Recorder {
         let UnrecordedRevisionsBeforeWatch { late, can_lack_deletions } = self.before_watch;
         if header.first_revision <= late.last {
             header.late.push(late);
-            if can_lack_deletions && last_compaction.is_none_or(|compacted| compacted >= late.first) {
+            if can_lack_deletions && last_compaction.is_none() {
+                // The changes can't be checked now, so the next connection receives them again.
+                position.go_back_to(position_before);
+                (self.new_hashes, self.hash) = (Vec::new(), None);
+                return Err(ConnectionEndReason::Reconnect("the last compaction is unknown; reconnecting".to_owned()));
+            }
+            if can_lack_deletions && last_compaction >= Some(late.first) {
                 let message = "a compaction may have removed deletions before they were received".to_owned();
                 return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
             }
