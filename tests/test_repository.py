@@ -164,6 +164,44 @@ def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: lis
     assert [alarm.id for alarm in alarms] == ([] if is_healthy else ["backup-too-old"])
 
 
+def test_check_finds_missing_backups_although_changes_are_recorded(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(days=2))
+    (tmp_path / "changes").mkdir()
+    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": 20}
+    (tmp_path / "changes" / "recording-status.json").write_text(json.dumps(status))
+
+    assert [alarm.id for alarm in dcos_etcd.Repository(tmp_path).check(max_age=7200).alarms] == ["backup-too-old"]
+
+
+def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -> None:
+    repository = dcos_etcd.Repository(tmp_path / "backups")
+    with repository.record_in_background(**cluster.access):
+        cluster.put("key", "recorded")
+    repository.backup(**cluster.access)
+    good, bad = repository.list().snapshots
+    drills = tmp_path / "backups" / "drills"
+    drills.mkdir()
+
+    def add_failed_drill(backup: dcos_etcd.StoredBackup) -> None:
+        result = {"backup": backup.name, "seconds": 1, "members": 3, "failure": "etcd has crashed"}
+        (drills / f"{backup.created_at:%Y%m%dT%H%M%SZ}-{backup.name[-6:]}.json").write_text(json.dumps(result))
+
+    add_failed_drill(bad)
+    advice = f"pass --revision {bad.revision}. The newest good backup is {good.path}"
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"its last test restore has failed.*{re.escape(advice)}"):
+        repository.restore(data_dir=tmp_path / "refused")
+
+    add_failed_drill(good)
+    report = repository.restore(revision=bad.revision, data_dir=tmp_path / "restored")
+    assert any("although its last test restore has failed" in warning for warning in report.warnings)
+
+    os.truncate(bad.path, 100)
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="its archive or its manifest is incomplete"):
+        repository.restore(data_dir=tmp_path / "refused")
+    with pytest.raises(dcos_etcd.SnapshotError):
+        dcos_etcd.verify(repository.path)
+
+
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
     (tmp_path / "changes").mkdir()
@@ -178,7 +216,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     assert len(backups.spans) == 4
     printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
     assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
-    assert list(printed["spans"][0]) == ["first_revision", "last_revision", "started_at", "ended_at"]
+    assert list(printed["spans"][0]) == ["first_revision", "last_revision", "started_at", "ended_at", "start_reason"]
     # The cluster was restored before the last range.
     assert re.findall(r"T(\d\d):00:00Z .*T(\d\d):00:00Z +(\d+ to \d+)", str(backups)) == [
         ("01", "07", "2 to 95"),

@@ -106,8 +106,8 @@ impl MoveHooks for MoveHooksInPython<'_> {
 
 /// Returns the newest recorded changes of a repository, for a warning if the restored backup does not contain them.
 ///
-/// Returns `None` if no warning is needed: for a snapshot file, for a chosen revision, and if changes are added to the
-/// backup.
+/// Returns `None` in three cases that need no warning: the restore uses no repository, a revision was chosen, or
+/// recorded changes are already applied to the backup.
 fn find_newest_changes_for_warning(
     repository_path: &Path,
     at: Option<u64>,
@@ -129,7 +129,8 @@ fn warn_if_newer_changes_were_recorded(
         Ok(changes) => changes.filter(|changes| changes.last_revision > restored_revision)?,
         Err(error) => return Some(format!("the recorded changes after this backup can't be listed: {error}")),
     };
-    // A server that has lost writes may have sent the backup. Or the cluster has gone back to an older revision.
+    // Changes can have a higher revision than the backup although they were recorded before it. Then either the backup
+    // came from a server that had lost writes, or the cluster went back to an older revision.
     let (order, advice) = if ended_at < backup.created_at {
         (", before this backup", "Unless the cluster was restored in between")
     } else {
@@ -140,6 +141,23 @@ fn warn_if_newer_changes_were_recorded(
         "this backup ends at revision {restored_revision}, but changes were recorded up to revision {last_revision} \
          ({time}){order}. {advice}, restore every member with --revision {last_revision}"
     ))
+}
+
+/// Checks the backup that was chosen in a repository. If it is known to be bad, returns an error, or only a warning if
+/// `revision` or the recorded changes select the data.
+fn refuse_or_warn_about_bad_backup(
+    repository_path: &Path,
+    at: Option<u64>,
+    revision: Option<i64>,
+    snapshot: &SnapshotFileAtRevision,
+) -> Result<Option<String>> {
+    let Some(backup) = &snapshot.backup else { return Ok(None) };
+    let repository = Repository::at_path_or_url(repository_path)?;
+    let Some(problem) = repository.describe_problem_of_backup(backup) else { return Ok(None) };
+    if revision.is_none() && snapshot.revision.is_none() && snapshot.built_file.is_none() {
+        return Err(repository.bad_backup_error(backup, problem, at));
+    }
+    Ok(Some(format!("the data comes from the backup {}, although {problem}; see 'dcos-etcdctl list'", backup.name)))
 }
 
 #[pyfunction]
@@ -158,7 +176,9 @@ pub(super) fn restore_snapshot(
             options.check_options_and_dirs(&repository_or_file)?;
         }
         let snapshot = find_or_build_snapshot(&repository_or_file, at, revision, &options.identities, reporter)?;
-        // The derived token prevents that members with different data form one cluster. A given token does not.
+        let warning_about_backup = refuse_or_warn_about_bad_backup(&repository_or_file, at, revision, &snapshot)?;
+        // Members that restore different data from a repository must not form one cluster. A cluster token that is
+        // derived from the data prevents this, but a token from the user does not.
         if snapshot.backup.is_some() && !options.derive_token && options.bootstrap.initial_cluster.contains(',') {
             if snapshot.built_file.is_none() {
                 return Err(Error::invalid_argument(format!(
@@ -169,10 +189,12 @@ pub(super) fn restore_snapshot(
             }
             options.derive_token = true;
         }
-        // No request is sent after the restore, because a slow one would delay a finished restore.
+        // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a
+        // finished restore.
         let newest_changes = find_newest_changes_for_warning(&repository_or_file, at, &snapshot);
         options.rewrite.revision = snapshot.revision;
-        // A built database has no SHA-256. The hashes of its backup and of its change files were checked.
+        // A database that was built from a backup and change files has no SHA-256 to check. The hashes of the backup
+        // and the change files were already checked.
         options.skip_hash_check |= snapshot.built_file.is_some();
         let mut report = if calls_hooks_around_move {
             crate::restore::restore_with_hooks(&snapshot.path, &options, reporter, &MoveHooksInPython(reporter))?
@@ -180,6 +202,7 @@ pub(super) fn restore_snapshot(
             crate::restore::restore(&snapshot.path, &options, reporter)?
         };
         let Some(backup) = &snapshot.backup else { return Ok(report) };
+        report.warnings.extend(warning_about_backup);
         report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
         if snapshot.built_file.is_some() {
             report.warnings.retain(|warning| warning != UNCHECKED_HASH_WARNING);

@@ -40,7 +40,7 @@ pub struct DrillResult {
     pub failure: Option<String>,
 }
 
-/// Returns the names of the backups whose last test restore has failed. The oldest of the `results` is the first.
+/// Returns the names of the backups whose last test restore has failed. `results` must be sorted oldest first.
 ///
 /// Tests of a recorded revision are ignored, because they can also fail if only the changes are damaged.
 pub(super) fn find_backups_whose_last_drill_failed<'a>(
@@ -64,15 +64,17 @@ impl Repository {
 
     /// Reads the results of all test restores. The oldest result is the first. Damaged and unknown files are ignored.
     pub fn read_drill_results(&self) -> Result<Vec<DrillResult>> {
-        Ok(self.read_drill_files()?.into_iter().map(|(_, result)| result).collect())
+        Ok(self.read_drill_files_since(0)?.into_iter().map(|(_, result)| result).collect())
     }
 
-    /// Does the work of [`Repository::read_drill_results`], and also returns the file name of each result.
-    pub(super) fn read_drill_files(&self) -> Result<Vec<(String, DrillResult)>> {
+    /// Reads the results of the test restores that ended at `unix_seconds` or later, with their file names. The oldest
+    /// result is the first. Damaged and unknown files are ignored.
+    pub(super) fn read_drill_files_since(&self, unix_seconds: u64) -> Result<Vec<(String, DrillResult)>> {
         let dir = LocalOrRemoteDir::at_path_or_url(&self.path.join(DRILL_DIR))?;
         let mut files = Vec::new();
         for file in dir.list()? {
-            let Some(finished_at) = file.name.strip_suffix(EXTENSION).and_then(parse_end_time_of_drill) else {
+            let finished_at = file.name.strip_suffix(EXTENSION).and_then(parse_end_time_of_drill);
+let Some(finished_at) = finished_at.filter(|finished_at| *finished_at >= unix_seconds) else {
                 continue;
             };
             let text = match dir.read(&file.name) {
@@ -87,8 +89,8 @@ impl Repository {
         Ok(files)
     }
 
-    /// Deletes the results that are old at the time `now` (Unix time in seconds), and that `check` does not need. The oldest
-    /// of the `files` is the first.
+    /// Deletes the results of test restores that are more than 30 days old, unless `check` needs them. `now` is a Unix
+    /// time in seconds. `files` must be sorted oldest first.
     ///
     /// `check` needs the last successful result, and the last result of each backup and revision that still exists.
     /// `is_data_stored` returns whether the tested data exists.
@@ -147,7 +149,7 @@ mod tests {
             repository.add_drill_result(&result).unwrap();
         }
         let delete_and_list = |now| -> Vec<u64> {
-            let files = repository.read_drill_files().unwrap();
+            let files = repository.read_drill_files_since(0).unwrap();
             let is_data_stored = |result: &DrillResult| result.backup.as_deref() == Some("kept");
             repository.delete_old_unneeded_drill_results(&files, now, is_data_stored).unwrap();
             repository.read_drill_results().unwrap().iter().map(|result| result.finished_at).collect()

@@ -106,8 +106,7 @@ impl Repository {
     ///
     /// # Errors
     /// [`Error::NotASnapshot`] if there is no complete backup. [`Error::InvalidArgument`] if all backups are later than
-    /// `at`, and if the newest backup is from the future. Without `revision`, also if the newest backup is incomplete, or
-    /// if its last test restore has failed.
+    /// `at`, and if the newest backup is from the future.
     pub fn find_backup(&self, at: Option<u64>, revision: Option<i64>) -> Result<StoredBackup> {
         let mut backups = self.list_unchecked_backups()?;
         if let (Some(at), Some(oldest)) = (at, backups.first()) {
@@ -120,9 +119,6 @@ impl Repository {
                 )));
             }
             backups.retain(|backup| backup.created_at <= at);
-        }
-        if revision.is_none() {
-            self.refuse_bad_newest_backup(&mut backups)?;
         }
         let newest = backups.pop().ok_or_else(|| Error::NotASnapshot {
             path: self.path.clone(),
@@ -263,32 +259,6 @@ mod tests {
         let error = find_newest_backup(dir.path()).unwrap_err().to_string();
 
         assert!(error.contains("99990101T000000Z-r20-4f2a9c is from the future"), "{error}");
-    }
-
-    #[test]
-    fn refuses_a_bad_newest_backup_and_names_a_good_one() {
-        let dir = tempfile::tempdir().unwrap();
-        let names = ["20261217T060000Z-r10-4f2a9c", "20261217T070000Z-r20-4f2a9c"];
-        add_backups(dir.path(), &names.map(|name| (name, true)));
-        let [good, bad] = names.map(|name| dir.path().join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")));
-        let check_error = |problem: &str| {
-            let error = find_newest_backup(dir.path()).unwrap_err().to_string();
-            assert!(error.contains(problem) && error.contains(bad.to_str().unwrap()), "{error}");
-            assert!(error.ends_with(good.to_str().unwrap()), "{error}");
-        };
-
-        let (backup, failure) = (Some(names[1].to_owned()), Some("damaged".to_owned()));
-        let drill = DrillResult { backup, revision: None, finished_at: 1, seconds: 1.0, members: 3, failure };
-        Repository::at_path_or_url(dir.path()).unwrap().add_drill_result(&drill).unwrap();
-        check_error("its last test restore has failed");
-
-        // The results of test restores can't be listed.
-        fs::remove_dir_all(dir.path().join("drills")).unwrap();
-        fs::write(dir.path().join("drills"), "").unwrap();
-        assert_eq!(find_newest_backup(dir.path()).unwrap().path, bad);
-
-        fs::write(&bad, "arch").unwrap();
-        check_error("is incomplete");
     }
 
     #[test]

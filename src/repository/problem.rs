@@ -26,7 +26,7 @@ pub enum BackupProblem {
     /// The last test restore has failed.
     NotRestorable,
     /// The archive is shorter than its manifest says, or the manifest is damaged, for example because another program
-    /// still copies them.
+    /// is still copying the backup.
     Incomplete,
 }
 
@@ -51,49 +51,59 @@ pub(super) fn set_problems_except_incomplete<'a>(
 }
 
 impl Repository {
-    /// Lists all backups that have an archive and a manifest, with their problems, and the results of all test restores.
-    /// The oldest is the first.
+    /// Lists all backups that have an archive and a manifest, with their problems, and the results of all test
+    /// restores. Both lists are sorted oldest first.
     ///
-    /// Only the archives of the newest backups are checked, until a good backup is found, because the manifest of each
-    /// must be read. If a manifest can't be read, the archive is treated as complete.
+    /// Checking an archive needs a read of its manifest. So the check begins with the newest backup, and stops at the
+    /// first good one. If a manifest can't be read, the archive is treated as complete.
     pub fn check_newest_backups_and_read_drills(&self) -> Result<(Vec<StoredBackup>, Vec<DrillResult>)> {
         let (mut backups, drills) = (self.list_unchecked_backups()?, self.read_drill_results()?);
-        self.set_problems_of_newest_backups(&mut backups, &drills);
-        Ok((backups, drills))
-    }
-
-    /// Returns an error if the last of the `backups` is incomplete, or if its last test restore has failed. Files that
-    /// can't be read are ignored, because they must not prevent a restore.
-    ///
-    /// An older backup is not chosen instead, because the members of a cluster could then get different backups.
-    pub(super) fn refuse_bad_newest_backup(&self, backups: &mut [StoredBackup]) -> Result<()> {
-        self.set_problems_of_newest_backups(backups, &self.read_drill_results().unwrap_or_default());
-        let Some(newest) = backups.last() else { return Ok(()) };
-        let problem = match newest.problem {
-            Some(BackupProblem::Incomplete) => "its archive or its manifest is incomplete",
-            Some(BackupProblem::NotRestorable) => "its last test restore has failed",
-            Some(BackupProblem::FromFuture) | None => return Ok(()),
-        };
-        let advice = backups.iter().rfind(|backup| backup.problem.is_none()).map_or_else(
-            || "There is no older good backup".to_owned(),
-            |good| format!("Pass the path of the newest good backup instead: {}", good.path.display()),
-        );
-        Err(Error::invalid_argument(format!(
-            "the newest backup is not used, because {problem}. To use it anyway, pass its path {} instead of the \
-             repository. {advice}",
-            newest.path.display()
-        )))
-    }
-
-    /// Sets the problems of the backups. Checks the archives of the newest ones, until a good backup is found.
-    fn set_problems_of_newest_backups(&self, backups: &mut [StoredBackup], drills: &[DrillResult]) {
-        set_problems_except_incomplete(backups, drills);
+        set_problems_except_incomplete(&mut backups, &drills);
         for backup in backups.iter_mut().rev() {
             let _ = self.set_problem_if_incomplete(backup);
             if backup.problem.is_none() {
                 break;
             }
         }
+        Ok((backups, drills))
+    }
+
+    /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed. Files that
+    /// can't be read are ignored, because they must not prevent a restore.
+    pub fn describe_problem_of_backup(&self, backup: &StoredBackup) -> Option<&'static str> {
+        let drills = self.read_drill_files_since(backup.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
+        let mut checked = backup.clone();
+        let results = drills.iter().flatten().map(|(_, result)| result);
+        set_problems_except_incomplete(std::slice::from_mut(&mut checked), results);
+        let _ = self.set_problem_if_incomplete(&mut checked);
+        match checked.problem? {
+            BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
+            BackupProblem::NotRestorable => Some("its last test restore has failed"),
+            BackupProblem::FromFuture => None,
+        }
+    }
+
+    /// Creates the error that refuses to restore a backup with a `problem`, and names the alternatives. `at` is the wanted
+    /// time as Unix time in seconds.
+    ///
+    /// No older backup is chosen automatically, because the members of a cluster could then get different backups.
+    pub fn bad_backup_error(&self, bad: &StoredBackup, problem: &str, at: Option<u64>) -> Error {
+        let (backups, _) = self.check_newest_backups_and_read_drills().unwrap_or_default();
+        let good = backups.iter().rfind(|backup| backup.problem.is_none() && backup.created_at <= bad.created_at);
+        let advice = match (good, self.find_newest_changes_if_restorable(at)) {
+            (Some(good), Ok(Some(changes))) if changes.last_revision > good.revision => format!(
+                "To restore all recorded changes, pass --revision {}. The newest good backup is {}",
+                changes.last_revision,
+                good.path.display()
+            ),
+            (Some(good), _) => format!("Pass the path of the newest good backup instead: {}", good.path.display()),
+            (None, _) => "There is no older good backup".to_owned(),
+        };
+        Error::invalid_argument(format!(
+            "the newest backup is not used, because {problem}. To use it anyway, pass its path {} instead of the \
+             repository. {advice}",
+            bad.path.display()
+        ))
     }
 
     /// Reads the manifest of a backup, and sets the problem of the backup if its archive is incomplete, if the manifest

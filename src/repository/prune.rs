@@ -15,8 +15,8 @@ use crate::error::Result;
 /// Minimum age of a manifest without an archive before it is deleted. Another program may still copy the archive.
 const MIN_INCOMPLETE_AGE: Duration = Duration::from_hours(24);
 
-/// Minimum age of a merged file with changes before the small files with the same changes are deleted. A restore, or a
-/// recorder that has just started, may have listed the files before the merged one existed.
+/// Minimum age of a merged change file before the small files that it replaces are deleted. A restore, or a recorder
+/// that has just started, may have listed the files before the merged one existed.
 const MIN_MERGED_FILE_AGE: Duration = Duration::from_mins(10);
 
 /// A backup, and the rules that keep it.
@@ -58,12 +58,12 @@ impl Repository {
     /// Does the work of [`Repository::prune`]. The age of manifests without an archive is their age at the time `now`.
     fn prune_at(&self, rules: &KeepRules, dry_run: bool, now: SystemTime) -> Result<PruneReport> {
         let BackupsAndOrphanedManifests { mut backups, incomplete } = self.list_backups_and_orphaned_manifests()?;
-        let drills = self.read_drill_files()?;
+        let drills = self.read_drill_files_since(0)?;
         set_problems_except_incomplete(&mut backups, drills.iter().map(|(_, result)| result));
         let mut checked_names = BTreeSet::new();
         let mut keep = loop {
             let keep = rules.find_rules_for_backups(&backups)?;
-            // Only the archives of kept backups are checked, because the manifest of each must be read. If one of them is
+            // Checking an archive needs a read of its manifest, so only kept backups are checked. If one of them is
             // incomplete, the rules keep other backups, which are checked next.
             let checked_before = checked_names.len();
             for (backup, _) in backups.iter_mut().zip(&keep).filter(|(_, rules)| !rules.is_empty()) {
@@ -128,8 +128,8 @@ fn find_files_superseded_by_old_files(
     Ok(files.superseded_files().filter(|file| superseded_by_old_files.contains(file)).copied().collect())
 }
 
-/// Returns the files with recorded changes that are only needed to go back to a revision after a deleted backup. The
-/// changes after a backup are kept with this backup, until the next backup without a problem.
+/// Returns the change files that no kept backup needs. A kept backup needs the changes in the range from itself to the
+/// next backup without a problem.
 ///
 /// A file is kept if its times or its revisions are in this range. So no needed file is deleted if a clock was wrong.
 fn find_unneeded_change_files(files: &ChangeFileList, decisions: &[PruneDecision]) -> Vec<ChangeFileName> {
@@ -165,8 +165,9 @@ fn find_kept_time_ranges(decisions: &[PruneDecision]) -> Vec<(u64, u64)> {
 
 /// Returns the files with the revisions from each kept backup to the next good backup.
 ///
-/// After a restore, a cluster uses old revisions again. So a backup counts only for the history that was recorded when it
-/// was taken. If there is none, a clock was wrong. Then the backup counts for all histories with its revision.
+/// After a restore, a cluster uses old revisions again. So a backup keeps only files of the history that was being
+/// recorded when the backup was taken. If no history matches its time, a clock was wrong. Then the backup keeps files
+/// of all histories that contain its revision.
 fn find_files_in_kept_revision_ranges(files: &ChangeFileList, decisions: &[PruneDecision]) -> BTreeSet<ChangeFileName> {
     // Two recorders can continue the same file. Then the files before it belong to both histories.
     let sequences = files.split_at_gaps_newest_first();
@@ -193,8 +194,9 @@ fn find_files_in_kept_revision_ranges(files: &ChangeFileList, decisions: &[Prune
         let (mut next_good_revision, mut next_good_revision_of_any_time) = (i64::MAX, i64::MAX);
         for (PruneDecision { backup, keep }, is_clock_wrong) in backups.into_iter().rev() {
             if !keep.is_empty() {
-                // The range is longer at both ends. A restore compares the last changes before the backup with it. The first
-                // change after the range shows until when the cluster had the last revision.
+                // The kept range begins before the backup, because a restore compares the backup with its last recorded
+                // changes. It ends one revision after the next good backup, because that change shows when the revision
+                // before it ended.
                 let start = backup.revision + 1 - COMPARED_REVISIONS;
                 let next = if *is_clock_wrong { next_good_revision_of_any_time } else { next_good_revision };
                 let newest = history.partition_point(|file| file.first_revision > next.saturating_add(1));
