@@ -9,7 +9,7 @@ import secrets
 import shutil
 import tempfile
 import time
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from functools import partial
@@ -58,14 +58,14 @@ R = TypeVar("R")
 _DIRECTORY_PREFIX = "dcos-etcd-drill-"
 
 _MAX_TEST_SECONDS = 24 * 3600
-"""If the directory of a test restore is older, the test was killed."""
+"""The age in seconds after which the directory of a test restore counts as left over from a killed test."""
 
 _HASH_TIMEOUT = 60.0
 """Seconds in which a member must compute the hash of its key space."""
 
 
 class _RestoredClusterError(EtcdError):
-    """The cluster of a test restore has other keys than the tested data, or rejects requests."""
+    """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
 
 
 class DrillTaskRunner:
@@ -203,20 +203,15 @@ async def drill_with_runner_and_store_result(
         )
         raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
     backup, seconds = source.backup, round(time.monotonic() - started, 3)
-    if repository is None:
-        now = datetime.now(timezone.utc).replace(microsecond=0)
-        return DrillResult(
-            backup=backup, revision=revision, finished_at=now, seconds=seconds, members=members, failure=failure
-        )
-    core_task = _core.add_drill_result(
-        convert_snapshot_path(repository),
-        backup=backup,
-        revision=revision,
-        seconds=seconds,
-        members=members,
-        failure=failure,
-    )
-    return await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult)))
+    result: dict[str, Any] = {"backup": backup, "revision": revision, "seconds": seconds, "members": members}
+    if repository is not None:
+        core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
+        # The user may only have the right to read the single archive whose path was given.
+        with suppress(OSError) if repository != path else nullcontext():
+            return await runner.run_task(
+                StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult))
+            )
+    return DrillResult(finished_at=datetime.now(timezone.utc).replace(microsecond=0), failure=failure, **result)
 
 
 async def _choose_repository_and_source(
@@ -278,7 +273,7 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     previous_end = datetime.min.replace(tzinfo=timezone.utc)
     for changes in listed.spans:
         first, last = changes.first_revision, changes.last_revision
-        # After a restore, a cluster uses old revisions again. So the time of the backup must fit too.
+        # A backup must match the recorded range in both revision and time, because a restored cluster reuses revisions.
         start = min(previous_end, changes.started_at)
         backup_revisions = [
             backup.revision
@@ -311,7 +306,7 @@ def _summarize_error_with_log(error: Exception) -> str:
         return first_line
     reason = log[-1]
     for line in log:
-        # A panic is followed by the stack of the server.
+        # After a panic, the last log line is part of a stack trace, and not the reason.
         if line.startswith("panic: "):
             reason = line
         elif line.startswith('{"level":"fatal"'):
@@ -321,7 +316,7 @@ def _summarize_error_with_log(error: Exception) -> str:
 
 
 async def _fail_unless_empty_cluster_starts(runner: DrillTaskRunner, name: str, member_count: int) -> None:
-    """Raise `EtcdError` if servers without data do not start either, because then the backup is not the cause."""
+    """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
 
     try:
@@ -367,7 +362,7 @@ async def _drill_and_get_revision(
             flags = ["--quota-backend-bytes=-1"]
             cluster = stack.enter_context(closing(Cluster(member_count, directory=directory, extra_args=flags)))
         except BinariesNotFoundError:
-            # Without etcd, the restore still finds every damage that `verify` finds.
+            # Even if etcd is not installed, the restore finds all damage that `verify` finds.
             await runner.run_task(restore(data_dir=Path(directory, "m1")))
             raise
         for member in cluster.members:
@@ -393,9 +388,9 @@ async def _drill_and_get_revision(
 
 
 async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot) -> None:
-    """Raise `_RestoredClusterError` if a member has other keys than the snapshot."""
+    """Raise `_RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
-        # Later revisions may delete keys whose lease has expired.
+        # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
         comparison = get_task_creator(compare)(
             snapshot, [member.client_url], revision_b=snapshot.revision, only_keys=True, limit=0
         )
@@ -409,8 +404,8 @@ async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, sn
 async def _compare_hashes_of_members(
     runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
 ) -> None:
-    """Raise `_RestoredClusterError` if a member has another hash than the snapshot. It also covers old revisions."""
-    # At the revision of a compaction, the result depends on the version of etcd and on when it has compacted.
+    """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
+    # A hash at the compacted revision is skipped, because it depends on the etcd version and on when etcd compacted.
     hashes = [
         (member.name, member.hash_kv)
         for member in diagnosis.endpoints

@@ -59,6 +59,9 @@ _MESSAGES_BY_PROBLEM = {
 _MAX_RECORDING_DELAY = timedelta(minutes=10)
 """The time after which a change must be recorded. It is long, because the clocks of the machines can differ."""
 
+_MAX_TIME_WITHOUT_BACKUP = timedelta(days=1)
+"""The time for which recorded changes count instead of a new backup. They contain no users and roles."""
+
 _RECORDING_STATUS_FILE = "changes/recording-status.json"
 """The file in a repository that a recorder replaces every minute."""
 
@@ -149,11 +152,13 @@ def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) ->
     recorded_later = [changes for changes in listed.spans if changes.ended_at > backup.created_at]
     if recorded_later:
         last = recorded_later[-1]
-        # After a restore, a cluster uses old revisions again. So an earlier range after the backup means a gap.
+        # Gaps are detected by time, because a restored cluster reuses revisions. There is a gap if a range ended
+        # between the backup and the start of the last range.
         has_gap = any(changes.ended_at < last.started_at for changes in recorded_later)
         if has_gap or not last.first_revision - 1 <= backup.revision <= last.last_revision:
             return backup.created_at
-    return max(backup.created_at, listed.changes_saved_until or backup.created_at)
+    saved_until = max(backup.created_at, listed.changes_saved_until or backup.created_at)
+    return min(saved_until, backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
 
 
 def _build_repository_check(
@@ -169,7 +174,7 @@ def _build_repository_check(
     last_failures = {drill.backup: drill.failure for drill in listed.drills}
     alarms: list[RepositoryAlarm] = []
     for backup in listed.snapshots:
-        # If the clock of this machine is wrong, many backups can be from the future. One alarm is enough.
+        # Only the newest backup gets the alarm for a time in the future, because a wrong clock can affect many backups.
         if backup.problem and (backup.problem != "from-future" or backup is listed.snapshots[-1]):
             message = _MESSAGES_BY_PROBLEM[backup.problem]
             message = message.format(name=backup.name, failure=last_failures.get(backup.name))
