@@ -171,7 +171,8 @@ pub enum Error {
     RevisionNotRestorable {
         /// The error message. It names the nearest revisions that can be restored.
         message: String,
-        /// [`Error::Compacted`], [`Error::FutureRevision`] or [`Error::Corrupt`]. Python gets the same exception.
+        /// The underlying error, which decides the type of the Python exception: [`Error::Compacted`],
+        /// [`Error::FutureRevision`] or [`Error::Corrupt`].
         cause: Box<Error>,
     },
 
@@ -292,8 +293,8 @@ impl Error {
         move |source| Self::Io { action: failed_action, path: resolve_proc_fd_path(&path), source }
     }
 
-    /// Replaces the path in an [`Error::Io`]. Other errors stay unchanged. Some functions get only an open file,
-    /// without its path.
+    /// Replaces the path in an [`Error::Io`], for errors from functions that get an open file but not its path. Other
+    /// errors stay unchanged.
     pub(crate) fn replace_io_error_path(self, path: &Path) -> Self {
         match self {
             Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },

@@ -192,8 +192,8 @@ pub struct EndpointFacts {
     /// Alarms of all members, as this endpoint returned them.
     #[serde(skip)]
     pub cluster_alarms: Vec<Alarm>,
-    /// Status samples of this server and another one with the same member id, which prove that these are two servers.
-    /// Empty if no other server has the same member id.
+    /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
+    /// id. Empty if no other server has this member id.
     #[serde(skip)]
     pub duplicate_id_proof: Vec<EndpointTermIndexAndRevision>,
 }

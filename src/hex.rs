@@ -21,8 +21,8 @@ pub fn hex_id(id: u64) -> String {
 /// Returns `digit_count` random hexadecimal digits for a unique name. `digit_count` is at most 16.
 #[must_use]
 pub fn generate_random_hex(digit_count: usize) -> String {
-    // Each `RandomState` of the standard library hashes with different random keys, so the hash is a random number. The
-    // process id is hashed, because a forked process has the same random keys.
+    // Each `RandomState` of the standard library hashes with different random keys, so the hash is a random number. A
+    // forked process inherits these keys, so the process id is hashed to give it different numbers.
     let random = RandomState::new().hash_one(std::process::id());
     format!("{random:016x}").chars().take(digit_count).collect()
 }

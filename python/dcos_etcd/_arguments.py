@@ -71,7 +71,7 @@ def get_local_path(path_or_url: StrPath) -> Path | None:
 
 
 def is_directory_path(path: StrPath) -> bool:
-    """Return whether a path or URL ends with a slash or is a local directory, so that it can be a repository."""
+    """Return whether a path or URL can be a repository: it ends with a slash, or it is a local directory."""
     return os.fspath(path).endswith("/") or Path(convert_snapshot_path(path)).is_dir()
 
 
@@ -153,7 +153,7 @@ def encode_keys(argument_name: str, keys: Key | Iterable[Key]) -> list[bytes]:
 
 
 def check_revision(revision: int, argument_name: str = "revision") -> int:
-    """Check a revision. 0 is rejected, because this package uses `None` for the newest revision, and not 0 as etcd."""
+    """Check a revision. 0 is rejected: etcd uses it for the newest revision, but this package uses `None`."""
     return check_integer(argument_name, revision, minimum=1)
 
 

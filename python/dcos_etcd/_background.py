@@ -23,7 +23,7 @@ class _TaskThread:
 
     Attributes:
         error: The exception with which the task has ended, or `None`.
-        has_started_or_ended: Set after the event `started` of the task, and at its end.
+        has_started_or_ended: Set when the task sends the event `started`, and when the task ends.
     """
 
     def __init__(self, task: StartableTask[None]) -> None:
@@ -31,8 +31,8 @@ class _TaskThread:
         self.has_started_or_ended = threading.Event()
         self._on_start = task.handlers["started"]
         self._task = replace(task, handlers={**task.handlers, "started": self._handle_start})
-        # At the end of the program, Python waits for all threads except daemon threads, and then calls the functions of
-        # `atexit`. So only a daemon thread can be stopped there. This is needed if the `with` block never ends.
+        # If the `with` block never ends, an `atexit` handler stops the thread. It must be a daemon thread, because
+        # Python waits for all other threads before it calls `atexit` handlers.
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
         atexit.register(self.stop)
@@ -59,10 +59,10 @@ class _TaskThread:
 
 @contextmanager
 def run_task_during_with_block(task: StartableTask[None], *, message_if_not_finished_in_time: str) -> Generator[None]:
-    """Run a task on another thread. The `with` block begins after the event `started`, and its end cancels the task.
+    """Run a task on another thread during a `with` block.
 
-    If the task fails, the end of the block raises its exception. If the block has raised an exception itself, that one
-    gets a note about the failed task instead.
+    The block begins after the task has sent the event `started`. Leaving the block cancels the task, and raises the
+    task's exception if it has failed. If the block fails too, the block's exception is raised, with a note on the task.
 
     Raises:
         EtcdError: The cancelled task could not complete its work in time. The message is
@@ -80,7 +80,7 @@ def run_task_during_with_block(task: StartableTask[None], *, message_if_not_fini
         raise
     thread.stop()
     if isinstance(thread.error, KeyboardInterrupt):
-        # The core raises it for a cancelled task.
+        # The Rust core raises `KeyboardInterrupt` for a cancelled task.
         raise EtcdError(message_if_not_finished_in_time)
     if thread.error is not None:
         raise thread.error

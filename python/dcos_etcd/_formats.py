@@ -43,8 +43,8 @@ def escape_as_text_or_base64(key_or_value: bytes) -> str:
     r"""Convert a key or value to one line of text. Different bytes always give different text.
 
     In UTF-8 text, only control characters are replaced by escapes such as `\x1b`. Bytes that are not UTF-8 text are
-    written as `base64:` with their base64 encoding. The backslashes of a text are doubled if it also contains control
-    characters, or if all its backslashes look like escapes.
+    written as `base64:` with their base64 encoding. Backslashes are doubled if they could be mistaken for escapes:
+    if the text contains control characters, or if all its backslashes look like escapes.
     """
     try:
         text = key_or_value.decode()
@@ -59,7 +59,7 @@ def escape_as_text_or_base64(key_or_value: bytes) -> str:
 
 
 def add_connection_variables(advice: str, endpoints_variable: str, credential_variables: str) -> str:
-    """Add shell variables to the commands in an advice that connect to a cluster.
+    """Add connection variables to each advised command that connects to a cluster.
 
     Args:
         advice: The advice. A line that begins with two spaces contains commands.

@@ -39,7 +39,7 @@ class StartableTask(Generic[R]):
         core_task: The task of the Rust core.
         build_result: Converts the data that the core returns to the result for the caller.
         progress: The argument `progress` of the caller.
-        handlers: The functions that handle the other events of the task, by the name of the event. `None` ignores it.
+        handlers: The handler for each event other than `progress`, by event name. `None` ignores the event.
         completion_note: Says what the task has created. It is added to an exception that is raised after the task is
             complete, for example by a signal.
     """
@@ -131,5 +131,5 @@ def _find_stack_level_outside_package() -> int:
 
 
 def _is_code_of_this_package(module_globals: Mapping[str, Any]) -> bool:
-    # The globals of code that is run with `exec` can have no `__name__`.
+    # `__name__` may be missing from the globals of code that is run with `exec`.
     return str(module_globals.get("__name__", "")).startswith("dcos_etcd.")

@@ -227,7 +227,7 @@ def _find_compared_parts_and_differences(
 def _clear_incomparable_metadata_fields(
     metadata: ClusterMetadata, member_ids_without_client_urls: set[str]
 ) -> ClusterMetadata:
-    """Remove the metadata that only a snapshot or only a live cluster reports, so that it is not a difference.
+    """Clear the fields that snapshots and live clusters do not both report, so that they cause no difference.
 
     The client URLs of the members in `member_ids_without_client_urls` are removed too.
     """

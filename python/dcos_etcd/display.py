@@ -113,7 +113,7 @@ def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
         return PrintableReport("Backups", (FieldList((), "no complete backup"),))
     now = datetime.now(timezone.utc)
     last_drills = {drill.backup: drill for drill in backups.drills}
-    # A name contains the time and the revision, so they need no columns.
+    # The table has no columns for the time and the revision, because the name of a backup contains both.
     columns = ("NAME", "AGE", "SIZE", "NOTES")
     rows = (
         (
@@ -127,7 +127,7 @@ def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
     ranges = _merge_overlapping_recorded_ranges(backups.spans)
     ends = [one.ended_at for one in ranges]
     if ends and backups.changes_saved_until:
-        # After the last recorded change, the cluster may not have changed for a long time.
+        # Extend the last range to `changes_saved_until`: the cluster may have been idle since its last change.
         ends[-1] = max(ends[-1], backups.changes_saved_until)
     changes = (
         (to_json_value(one.started_at), to_json_value(end), f"{one.first_revision} to {one.last_revision}")
@@ -218,7 +218,7 @@ def _build_printable_prune_report(report: PruneReport) -> PrintableReport:
         )
         for decision in report.decisions
     )
-    # The rules are in the last column, because only this column is wrapped on a terminal. So no name is broken.
+    # A terminal table wraps only its last column. The keep rules go there, so that backup names stay on one line.
     columns = ("NAME", "SIZE", "KEPT BY")
     deleted = [decision.backup.size for decision in report.decisions if not decision.keep]
     summary = [

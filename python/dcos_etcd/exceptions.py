@@ -168,7 +168,7 @@ class RestoreDestinationNotEmptyError(EtcdError, FileExistsError):
 
 
 class DataDirInUseError(EtcdError, OSError):
-    """An etcd or another restore is using the data directory that was to be replaced. Nothing was changed.
+    """A restore can't replace the data directory, because etcd or another restore is using it. Nothing was changed.
 
     Attributes:
         path: The directory or the locked file. It is also in `filename`; `errno` is `EBUSY`.
@@ -272,7 +272,8 @@ class SnapshotClosedError(SnapshotError):
 class SnapshotWarning(UserWarning):
     """A file can be read, but it is not a normal snapshot.
 
-    The file is the database of a member, one of its two meta pages is damaged, or it had to be decompressed first.
+    There are three possible reasons: the file is the database of a member, one of its two meta pages is damaged, or
+    the file had to be decompressed first.
     """
 
 

@@ -46,7 +46,7 @@ def plot_used_space(
 def _plot_used_bytes_by_prefix(stats: SnapshotStats, ax: Axes | None, max_prefix_bars: int) -> Axes:
     prefixes = sort_prefixes_by_size(stats)
     if len(prefixes) == max_prefix_bars + 1:
-        # If the last bar, which shows all other prefixes, would show only one prefix, this prefix gets its own bar.
+        # A single prefix beyond the limit gets its own bar, instead of a summary bar for the remaining prefixes.
         max_prefix_bars += 1
     labels = [
         _shorten_and_escape_label(escape_as_text_or_base64(group.prefix) or "(none)")

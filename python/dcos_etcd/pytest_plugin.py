@@ -254,7 +254,7 @@ def restored_etcd(etcd_cluster: ClusterFactory) -> RestoredFactory:
 
 @pytest.fixture
 def etcd_state_snapshot() -> str | os.PathLike[str] | Keys:
-    """The keys in `etcd_state` at the start of a test: none. Override it with a snapshot file or a dict of keys."""
+    """The initial keys of `etcd_state`, by default none. Override this fixture to return a snapshot file or a dict."""
     return {}
 
 

@@ -227,7 +227,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             prefix: Return only keys that begin with this prefix. It can't be combined with `start` and `end`.
             start: The first key. `None` starts at the first key of the snapshot.
             end: The end of the range (exclusive). `None`, or one NUL byte as in etcd, means that there is no end.
-            revision: Another revision than that of this object. Unlike in etcd, 0 is not allowed.
+            revision: The revision to use instead of this object's revision. Unlike in etcd, 0 is not allowed.
             limit: The maximum number of entries. 0 and `None` return all.
             keys_only: Return entries without values. Their leases are included.
         """
@@ -252,7 +252,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         """Compute the hash of the key space at the revision of this object, like `etcdctl endpoint hashkv --rev`.
 
         Args:
-            revision: Another revision than that of this object.
+            revision: The revision to use instead of this object's revision.
             etcd_version: The etcd version whose hash is computed. Versions before 3.4.34 and 3.5.16 include a deletion
                 at the last compacted revision, if a later version has kept it. Versions before 3.4.27 and 3.5.10 can't
                 compute the hash at the last compacted revision. `None` computes the hash of all later versions.
@@ -468,9 +468,10 @@ class Snapshot(SnapshotAtRevision):
 def convert_snapshot_for_core(
     snapshot: StrPath | SnapshotAtRevision, at: datetime | None, identity: StrPath | None, at_name: str = "at"
 ) -> _core.SnapshotReader | tuple[str, int | None, str | None]:
-    """Convert a snapshot to the open snapshot of the core, or to its path, the time and the identity file.
+    """Convert a snapshot argument for the Rust core.
 
-    Errors contain `at_name`, the name of the argument with the time.
+    An open snapshot becomes its core reader. A path becomes the tuple (path, Unix time, identity file).
+    Error messages call the argument `at` by the name `at_name`.
     """
     if not isinstance(snapshot, SnapshotAtRevision):
         return convert_snapshot_path(snapshot), convert_to_unix_seconds(at_name, at), convert_identity_path(identity)
@@ -482,7 +483,7 @@ def convert_snapshot_for_core(
 def get_requested_or_view_revision(
     argument_name: str, requested_revision: int | None, snapshot_or_endpoints: object
 ) -> int | None:
-    """Return the requested revision, or else that of a `SnapshotAtRevision`. `None` means the newest revision."""
+    """Return the requested revision. The default is the revision of an open snapshot, else `None` for the newest."""
     if requested_revision is not None:
         return check_revision(requested_revision, argument_name)
     return snapshot_or_endpoints.revision if isinstance(snapshot_or_endpoints, SnapshotAtRevision) else None

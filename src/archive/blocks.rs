@@ -19,8 +19,8 @@ use super::layout::{
 use super::manifest::{self, BlockTable, Manifest};
 use super::tar_header;
 
-/// Maximum uncompressed length of a block in bytes. The limit protects the memory from forged archives. The archives of
-/// this program have blocks of 1 MiB.
+/// Maximum uncompressed length of a block in bytes. The limit prevents a forged archive from causing a huge allocation.
+/// The archives of this program have blocks of 1 MiB.
 const MAX_BLOCK_LEN: u64 = 4 << 20;
 
 /// Length in bytes of the data in the footer of an archive: the file offset of the manifest and a BLAKE3 hash.
@@ -28,8 +28,8 @@ const FOOTER_DATA_LEN: usize = 8 + blake3::OUT_LEN;
 
 /// Positions and hashes of the compressed blocks of an archive.
 ///
-/// Block 0 contains only the tar header of the snapshot. So the snapshot starts at the start of block 1. The blocks of the
-/// table with the key revisions follow in the same way: first its tar header, then its content.
+/// Block 0 contains only the tar header of the snapshot. The snapshot itself begins with block 1. The key revision
+/// table follows the snapshot: one block with its tar header, then the blocks with its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BlockIndex {
     codec: Codec,
@@ -140,19 +140,18 @@ impl BlockIndex {
         self.table.blake3.len()
     }
 
-    /// Returns the length in bytes of the table with the newest revisions of each key, 0 if the archive has no such table.
+    /// Returns the length of the key revision table in bytes, or 0 if the archive has no such table.
     pub(super) fn key_revisions_len(&self) -> u64 {
         self.table.key_revisions_size
     }
 
-    /// Returns the numbers of the blocks that contain the table with the newest revisions of each key.
+    /// Returns the numbers of the blocks that contain the key revision table.
     pub(super) fn key_revision_blocks(&self) -> Range<usize> {
         let tar_header = usize::try_from(self.count_compressed_blocks(self.snapshot_len())).unwrap_or(usize::MAX);
         tar_header.saturating_add(1)..self.block_count()
     }
 
-    /// Returns the number of the block that contains the byte at `table_offset` of the table with the newest revisions
-    /// of each key.
+    /// Returns the number of the block that contains the byte at `table_offset` of the key revision table.
     pub(super) fn find_key_revision_block(&self, table_offset: u64) -> usize {
         let blocks_before = usize::try_from(table_offset / self.table.size).unwrap_or(usize::MAX);
         self.key_revision_blocks().start.saturating_add(blocks_before)
@@ -165,7 +164,7 @@ impl BlockIndex {
         (usize::try_from(before).unwrap_or(usize::MAX).saturating_add(1), before * self.table.size)
     }
 
-    /// Returns the number of bytes of the table with the newest revisions of each key that a block contains.
+    /// Returns how many bytes of the key revision table are stored in block `block_number`.
     pub(super) fn key_revisions_len_in_block(&self, block_number: usize) -> usize {
         let blocks_before = block_number.saturating_sub(self.key_revision_blocks().start) as u64;
         let rest = self.key_revisions_len().saturating_sub(blocks_before.saturating_mul(self.table.size));
@@ -225,8 +224,8 @@ impl BlockIndex {
         usize::try_from(len).unwrap_or_default()
     }
 
-    /// Returns the number of compressed blocks of a tar entry: one for its tar header, and those with its content,
-    /// which is filled up to whole tar blocks.
+    /// Returns the number of compressed blocks of a tar entry: one block for the tar header, plus the blocks for the
+    /// content. The content is padded to a multiple of 512 bytes.
     fn count_compressed_blocks(&self, entry_len: u64) -> u64 {
         1 + entry_len.next_multiple_of(TAR_BLOCK_U64).div_ceil(self.table.size)
     }

@@ -62,7 +62,8 @@ impl SnapshotFileFormat {
     /// gzip archive, like the old DC/OS tool.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for other extensions, also for the extension `.age` of an encrypted file.
+    /// [`Error::InvalidArgument`] for an unknown extension. The extension `.age` of an encrypted file counts as
+    /// unknown.
     pub fn choose_format_by_file_name(path: &Path) -> Result<Self> {
         const EXTENSIONS: [(&str, Codec, bool); 6] = [
             (".tar.gz", Codec::Gzip, true),

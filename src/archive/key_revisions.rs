@@ -1,4 +1,5 @@
-//! Table with one or more revisions of each key. A reader needs it to find the newest entry of a key.
+//! The key revision table, which lists the newest revisions of each key. A reader uses it to find the newest entry of a
+//! key.
 //!
 //! The entries of a snapshot are sorted by revision and not by key. With this table, a reader finds a single key without
 //! reading the whole snapshot. The table is the tar entry `key_revisions.bin` of an archive.
@@ -6,7 +7,7 @@
 /// Length of a [`KeyHashAndRevision`] in the table, in bytes.
 pub(super) const RECORD_LEN: usize = 16;
 
-/// Maximum number of records that are in memory while a snapshot is received. They need 64 MiB.
+/// Maximum number of records of the key revision table that are kept in memory during a backup (64 MiB).
 const MAX_RECORDS: usize = 4 << 20;
 
 /// Maximum length of the table in bytes.
@@ -44,10 +45,10 @@ pub(super) fn hash_key(key: &[u8]) -> u64 {
 
 /// Collects the newest revisions of each key while a snapshot is received.
 ///
-/// The highest revision of a key may not be in the snapshot, because free pages are received too. They contain entries
-/// that a compaction has deleted, and entries that etcd wrote while it sent the snapshot. Also, two keys can have the same
-/// hash. So the table contains all revisions of a key since the start of the backup, and the highest one before. If some
-/// of these revisions are in the snapshot, the highest of them is the newest entry of the key.
+/// One revision per key is not enough, because the highest received revision may come from a free page, which is not
+/// part of the snapshot. Free pages contain compacted entries, and entries that etcd wrote during the backup. Two keys
+/// can also have the same hash. So the collector keeps every revision after the start of the backup, and the last
+/// revision up to the start. A reader picks the highest listed revision that the snapshot really contains.
 #[derive(Debug)]
 pub struct KeyRevisionCollector {
     /// Records of the received entries. A key can occur several times until the records are sorted.
@@ -84,17 +85,17 @@ impl KeyRevisionCollector {
     }
 
     /// Returns the records of the table, sorted by hash and revision. `keep_all_after_revision` must be the revision of
-    /// etcd when the backup started. For each key, the table has all later revisions, and the highest one of the
-    /// others. The list is empty if there were too many keys.
+    /// etcd when the backup started. For each key, the table lists every revision after the start of the backup, and
+    /// the last revision up to the start. The list is empty if there were too many keys.
     pub(super) fn into_sorted_records(mut self, keep_all_after_revision: i64) -> Vec<KeyHashAndRevision> {
-        // If revisions were removed before, the highest revision before the start of the backup may be missing. Then only
-        // the highest revision of each key can be used.
+        // If records were already dropped to save memory, a key may lack its last revision before the start of the
+        // backup. In that case, the table gets only the highest revision of each key.
         self.sort_and_drop_old_revisions(if self.has_removed_revisions { i64::MAX } else { keep_all_after_revision });
         self.records
     }
 
-    /// Sorts the records. For each key, keeps all revisions after `keep_all_after_revision`, and the highest one of the
-    /// others.
+    /// Sorts the records. For each key, keeps every revision after `keep_all_after_revision`, and the last revision up
+    /// to `keep_all_after_revision`.
     fn sort_and_drop_old_revisions(&mut self, keep_all_after_revision: i64) {
         self.records.sort_unstable();
         self.records.dedup_by(|next, kept| {

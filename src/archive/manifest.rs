@@ -57,7 +57,7 @@ pub struct ClusterMemberInManifest {
     pub id: String,
     /// Name of the etcd member. Empty if the member has never started.
     pub name: String,
-    /// URLs for the other members.
+    /// Peer URLs, at which other etcd members reach this member.
     pub peer_urls: Vec<String>,
     /// URLs for clients.
     pub client_urls: Vec<String>,
@@ -82,11 +82,11 @@ impl From<Member> for ClusterMemberInManifest {
 pub(super) struct BlockTable {
     /// Length of the snapshot in bytes, including the SHA-256 at its end.
     pub(super) snapshot_size: u64,
-    /// Length in bytes of the table with the newest revisions of each key. 0 if the archive has no such table.
+    /// Length of the key revision table (`key_revisions.bin`) in bytes. 0 if the archive has no such table.
     #[serde(default)]
     pub(super) key_revisions_size: u64,
-    /// Uncompressed length of a block in bytes. The first block of a tar entry has only the tar header, and its last
-    /// block can be shorter.
+    /// Uncompressed length of a block in bytes. Two blocks of each tar entry can be shorter: the first block, which has
+    /// only the tar header, and the last block.
     pub(super) size: u64,
     /// File offsets of all blocks, followed by the file offset of the compressed manifest.
     pub(super) offsets: Vec<u64>,

@@ -35,16 +35,16 @@ impl RandomAccessArchive {
         Self { source, index, cache: Mutex::default() }
     }
 
-    /// Returns whether the archive has a table with the newest revisions of each key.
+    /// Returns whether the archive has a key revision table, which lists the newest revisions of each key.
     #[must_use]
     pub fn has_key_revisions(&self) -> bool {
         self.index.key_revisions_len() > 0
     }
 
-    /// Returns the main revisions at which the newest entry of `key` can be, lowest first. They are in the table with
-    /// the newest revisions of each key. Nearly always reads only one block.
+    /// Looks up `key` in the key revision table. Returns the candidates for the main revision of its newest entry,
+    /// lowest first. The lookup nearly always reads only one block.
     ///
-    /// The newest entry is at the highest of these revisions at which the snapshot contains an entry of the key: see
+    /// The caller must pick the highest candidate at which the snapshot really has an entry of the key: see
     /// [`KeyRevisionCollector`](super::KeyRevisionCollector). If the list is empty, the snapshot has no entry of the
     /// key.
     ///
@@ -53,7 +53,8 @@ impl RandomAccessArchive {
     pub fn find_possible_newest_revisions(&self, key: &[u8]) -> io::Result<Vec<i64>> {
         let (key_hash, table_len) = (hash_key(key), self.index.key_revisions_len());
         let mut candidates = self.index.key_revision_blocks();
-        // The table is sorted by hash, and hashes are evenly distributed. So the position of a hash is nearly known.
+        // The table is sorted by hash, and hashes are evenly distributed. So the position of a hash in the table can be
+        // estimated from its value.
         let expected_offset = (u128::from(key_hash) * u128::from(table_len)) >> u64::BITS;
         let expected_offset = u64::try_from(expected_offset).unwrap_or_default();
         let mut block_number = self.index.find_key_revision_block(expected_offset);

@@ -54,7 +54,7 @@ pub struct SnapshotFile {
     blocks: Option<(Manifest, BlockIndex)>,
 }
 
-/// Format, lengths, hashes and manifest of a snapshot file whose database was extracted or is uncompressed.
+/// Format, lengths, hashes and manifest of a snapshot file. For an archive, they are known only after the extraction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SnapshotFileInfo {
     /// Format of the file.
@@ -74,8 +74,8 @@ pub struct SnapshotFileInfo {
 }
 
 impl SnapshotFileInfo {
-    /// Returns a warning if the archive has no footer, but the release that wrote the manifest adds a footer to every
-    /// compressed archive.
+    /// Returns a warning if a compressed archive has lost its footer. Every compressed archive with manifest version 2
+    /// or later is written with a footer.
     #[must_use]
     pub fn lost_footer_warning(&self) -> Option<&'static str> {
         let wrote_footer = self.manifest.as_ref().is_some_and(|manifest| manifest.format_version >= 2);
@@ -178,8 +178,8 @@ impl SnapshotFile {
     ///
     /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other
     /// files are extracted by one thread, which checks no hash. Then `sha256` in the result is `None`, and the caller
-    /// must compute the SHA-256. So that the caller can hash the database while it is extracted, `hashable_len` gets
-    /// the length of the extracted part again and again, and at last the length of the database.
+    /// must compute the SHA-256. The caller can hash the database during the extraction: the number of extracted bytes
+    /// is repeatedly sent to `hashable_len`, and the last number is the length of the database.
     ///
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the compression, the tar or a block is damaged;
@@ -201,8 +201,8 @@ impl SnapshotFile {
         let (database_len, trailer) = read_database_len_and_sha256(target, snapshot_len)
             .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
             .map_err(Error::io("writing the database of", &self.path))?;
-        // All block hashes were correct, so the SHA-256 from etcd is correct too and is not computed again: the backup
-        // made the block hashes from the same bytes that it compared with this SHA-256.
+        // The backup has verified etcd's SHA-256, and has computed the block hashes from the verified bytes. So if all
+        // block hashes match, the SHA-256 matches too and is not computed again.
         let sha256 = trailer.filter(|_| self.blocks.is_some());
         if sha256.is_none() {
             send_hashable_len(hashable_len, database_len);
@@ -266,7 +266,8 @@ impl SnapshotFile {
         let sink: &mut EntrySink<'_> = &mut |bytes| {
             target.write_all_at(bytes, written).map_err(Error::io("writing the database of", &self.path))?;
             written += bytes.len() as u64;
-            // The SHA-256 at the end of the snapshot is shorter than a page, so it is not in this part.
+            // The length is rounded down to a multiple of 512 bytes, so that etcd's 32-byte SHA-256 at the end of the
+            // snapshot is never hashed.
             send_hashable_len(hashable_len, written - written % PAGE_UNIT);
             Ok(())
         };
@@ -355,11 +356,12 @@ fn read_database_len(database_start: &[u8]) -> Option<u64> {
 /// snapshot could fill the disk.
 ///
 /// A snapshot from etcd has exactly the length of the database. The database file of a member can be longer, because
-/// bbolt makes it larger in steps of 16 MiB (`DB.grow`), and before it writes a transaction.
+/// bbolt enlarges the file in advance, in steps of 16 MiB (`DB.grow`), before it writes a transaction.
 fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Option<Defect> {
     const MAX_EXTRA_LEN: u64 = 1 << 30;
     let Some(database_len) = read_database_len(database_start) else {
-        // If the archive ends or is damaged in its first bytes, the extraction reports that defect.
+        // If the start of the archive is truncated or can't be decompressed, no defect is returned here, because the
+        // extraction reports it later.
         let is_start_complete = database_start.len() == HEAD_LEN - TAR_BLOCK;
         return (is_start_complete && snapshot_len > MAX_EXTRA_LEN).then(|| {
             let message = format!("the snapshot has {snapshot_len} bytes, but no valid meta page");

@@ -17,8 +17,8 @@ pub(super) struct TarHeader {
     pub(super) entry_type: EntryType,
 }
 
-/// Creates the tar header of a regular file with owner root and mode 0600. The header has the GNU format, which allows
-/// files over 8 GiB.
+/// Creates the tar header of a regular file that belongs to the user `root` and has mode 0600. The header has the GNU
+/// format, which allows files over 8 GiB.
 pub(super) fn render_tar_header(name: &str, size: u64, mtime: u64) -> io::Result<TarBlock> {
     let mut header = Header::new_gnu();
     header.set_path(name)?;

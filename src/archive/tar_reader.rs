@@ -19,8 +19,8 @@ const MAX_PAX_LEN: u64 = 1 << 20;
 /// Maximum number of headers in a tar archive. A snapshot archive needs at most six.
 const MAX_HEADERS: u32 = 64;
 
-/// Maximum number of zero bytes after the end marker of a tar archive. Tar tools fill the last record with zero bytes,
-/// but a record is much shorter.
+/// Maximum number of zero bytes after the end marker of a tar archive. Tar tools pad an archive with zero bytes, but
+/// their padding is much shorter than this limit.
 const MAX_PADDING_LEN: u64 = 16 << 20;
 
 /// Callback that receives the bytes of a tar entry, in order.
@@ -69,7 +69,7 @@ pub(super) fn read_snapshot_tar(
             let parsed = manifest::parse_manifest(&text);
             manifest = Some(parsed.map_err(|defect| reader.new_corrupt_error(defect.code, defect.message, offset))?);
         } else if header.entry_type.is_file() && name == KEY_REVISIONS_ENTRY.as_bytes() && !has_key_revisions {
-            // The table is not needed, because the whole snapshot is read.
+            // The key revision table is skipped, because only random access needs it.
             fail_if_entry_is_too_long(reader, &header, key_revisions::MAX_LEN)?;
             copy_entry(reader, &header, &mut |_| Ok(()))?;
             has_key_revisions = true;
@@ -112,8 +112,8 @@ fn parse_pax_size(records: &[u8]) -> std::result::Result<Option<u64>, String> {
     Ok(size)
 }
 
-/// Creates the error for a tar entry that no backup writes, or that is the second of its kind.
-/// `is_snapshot_archive` is true if a snapshot or a manifest comes before the entry. Then the archive is damaged or forged.
+/// Creates the error for a tar entry that is unknown or occurs twice. `is_snapshot_archive` is true if a snapshot or a
+/// manifest comes before the entry. Then the archive is damaged or forged.
 fn unexpected_tar_entry_error(
     reader: &DecompressedReader<'_>,
     is_snapshot_archive: bool,

@@ -18,7 +18,7 @@ pub struct ArchiveWriter<W: Write> {
     /// Number of bytes of the snapshot that were not written to the archive yet.
     remaining_len: u64,
     snapshot_len: u64,
-    /// Length in bytes of the table with the newest revisions of each key, 0 if it was not written.
+    /// Length of the key revision table in bytes, or 0 if the table was not written.
     key_revisions_len: u64,
     mtime: u64,
 }
@@ -60,12 +60,11 @@ impl<W: Write> ArchiveWriter<W> {
         Ok(())
     }
 
-    /// Writes the table with the newest revisions of each key, so that a reader finds a key without reading the whole
-    /// snapshot. It must be called after the last bytes of the snapshot were written. Writes nothing if there were
-    /// too many keys.
+    /// Writes the key revision table, with which a reader finds a key without reading the whole snapshot. Call this
+    /// after the whole snapshot was written. Writes nothing if the snapshot has too many keys for the table.
     ///
-    /// `keep_all_after_revision` must be the revision of etcd when the backup started. For each key, the table has all
-    /// later revisions, and the highest one of the others.
+    /// `keep_all_after_revision` must be the revision of etcd when the backup started. For each key, the table lists
+    /// every revision after the start of the backup, and the last revision up to the start.
     pub fn write_key_revisions(
         &mut self,
         key_revisions: KeyRevisionCollector,

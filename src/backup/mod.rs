@@ -34,18 +34,19 @@ use crate::threads::{CancelFlag, run_despite_cancellation};
 /// writer thread less often.
 const MIN_MESSAGE_BYTES: usize = 256 << 10;
 
-/// The progress callback is called after this number of received bytes, or earlier after [`PROGRESS_INTERVAL`].
+/// Number of received bytes after which the progress callback is called again. In a slow download,
+/// [`PROGRESS_INTERVAL`] causes earlier calls.
 const PROGRESS_STEP_BYTES: u64 = 1 << 20;
 
 /// Maximum time between two calls of the progress callback. The callback can cancel the backup.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Maximum time that a cancelled backup waits until the writer thread has deleted the incomplete archive. If the archive
-/// may already have its name, the backup waits without a time limit.
+/// Maximum time that a cancelled backup waits until the writer thread has deleted the incomplete archive. The limit
+/// does not apply once the thread has begun to give the complete archive its final name.
 const MAX_CLEANUP_TIME: Duration = Duration::from_secs(5);
 
-/// After a pause, a backup with a rate limit reads faster, to make up for at most this time. Without this maximum, the
-/// download would exceed the rate limit for a long time after a long pause.
+/// Maximum lost time that a backup with a rate limit makes up for, by reading faster after a pause. Without this
+/// maximum, the download would exceed the rate limit for a long time after a long pause.
 const MAX_CATCH_UP: Duration = Duration::from_millis(100);
 
 /// Options of a backup.
@@ -204,8 +205,8 @@ impl BackupDestination {
 /// Chooses the format of a new file by its name. With `as_database`, the file is always a plain database.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] for an unknown extension. Also if the file is encrypted and its name does not end with
-/// `.age`, or the other way round.
+/// [`Error::InvalidArgument`] for an unknown extension. The same error if the name of an encrypted file does not end
+/// with `.age`, or if the name of an unencrypted file does.
 fn choose_file_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFileFormat> {
     let has_age_extension = path.extension().is_some_and(|extension| extension == encryption::EXTENSION);
     let message = match (has_age_extension, options.recipients.is_empty()) {
@@ -245,7 +246,7 @@ impl SharedBackupState {
         }
     }
 
-    /// The writer thread must call this function before it gives the archive its name.
+    /// Records that the archive is about to get its final name. The writer thread must call this function first.
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the backup is cancelled.
@@ -258,9 +259,9 @@ impl SharedBackupState {
 
     /// Cancels the backup, and returns how long the caller must wait for the result of the writer thread.
     ///
-    /// If the archive may already have its name, only this result shows whether the archive exists. Syncing its
-    /// directory, or an answer of the object store, can take long, so there is no time limit. Otherwise no archive can
-    /// appear after the cancellation.
+    /// If the thread has begun to give the archive its final name, the wait is unlimited: only the result shows whether
+    /// the archive exists, and the disk or object store can be slow. If the thread has not begun, the wait is short,
+    /// because no archive can appear any more.
     fn cancel_and_get_max_wait(&self) -> Duration {
         self.is_cancelled.store(true, Ordering::SeqCst);
         if self.is_commit_started.load(Ordering::SeqCst) { Duration::MAX } else { MAX_CLEANUP_TIME }

@@ -1,6 +1,7 @@
 //! Finds the newest revision in a snapshot, and the newest revision of each key, while the snapshot is received.
 //!
-//! A backup can't always read its own file: it may be encrypted, or most of it is already in an object store.
+//! The revisions can't always be read from the written file afterwards, because the file may be encrypted, or already
+//! uploaded to an object store.
 
 use bbolt::StreamedEntryFinder;
 
@@ -36,8 +37,8 @@ impl NewestRevisionFinder {
 
     /// Returns the revision at which the received database ends, or `None` if the database can't be read.
     ///
-    /// Free pages are ignored. If the sender applies newer writes while it sends the snapshot, it writes them to free
-    /// pages, and the received file contains some of them. But they are not in the database.
+    /// Free pages are ignored. They can contain writes that the member applied while it sent the snapshot, and those
+    /// writes are not part of the snapshot.
     fn find_newest_revision_if_readable(&self) -> Option<i64> {
         let mut meta = MetaBucketContents::default();
         for (name, value) in self.entries.find_inline_entries(buckets::META)? {
@@ -67,8 +68,8 @@ impl NewestRevisionFinder {
         ))
     }
 
-    /// Returns the newest revision of each key. Returns `None` if it is not needed, or if a key may have a newer revision,
-    /// because a part of the database can't be read.
+    /// Returns the newest revision of each key. Returns `None` if these revisions were not collected. Also returns
+    /// `None` if a part of the database can't be read, because that part may contain newer revisions.
     pub(super) fn into_key_revisions_if_complete(self) -> Option<KeyRevisionCollector> {
         self.key_revisions.filter(|_| self.entries.has_valid_tree_of_examined_bucket())
     }

@@ -148,8 +148,8 @@ async fn connect_and_record_health(
     let connection = Box::pin(connector.connect(endpoint)).await?;
     let (status, read) = tokio::join!(connection.status(), connection.check_health_by_reading_key(true));
     let mut unhealthy_reason = read.err();
-    // Without a leader, etcd issues no auth token, and rejects requests that need one. The endpoint is still used in
-    // this case, because a client certificate may be enough for the snapshot.
+    // Without a leader, etcd issues no auth token, and rejects requests that need a token. An endpoint that issued no
+    // token is still used, because a client certificate may be enough for the snapshot.
     if let Some(failure) = &unhealthy_reason
         && connection.login_unavailable_reason().is_none()
     {

@@ -10,8 +10,9 @@ use crate::snapshot::VerifiedSnapshot;
 /// Compares the last revisions of a backup with the same revisions in the change files.
 pub(super) struct BackupComparison<'a> {
     backup: &'a VerifiedSnapshot,
-    /// Keys whose last compared change is not in the backup. A compaction removes a put only if its key was changed again
-    /// before the compaction. If a key is left at the end, the backup belongs to another history.
+    /// Keys whose last compared change is not in the backup. A compaction removes a put only if its key was changed
+    /// again before the compaction. So if this set is not empty after the last change, the backup belongs to another
+    /// history.
     keys_with_removed_change: BTreeSet<Vec<u8>>,
     /// True if at least one change is in the backup and in the change files.
     has_common_change: bool,
@@ -23,8 +24,8 @@ impl<'a> BackupComparison<'a> {
     }
 
     /// Compares the next recorded change with the backup. Each change must be passed once, in order of revision.
-    /// Returns false if the backup has another change at this revision, or none although no compaction can have removed
-    /// it.
+    /// Returns false if the backup has a different change at this revision, or if it lacks a change that is newer than
+    /// its last compaction.
     pub(super) fn add_change_and_check_fit(&mut self, at: RevisionKey, stored_value: &[u8]) -> Result<bool, Defect> {
         let database = self.backup.database();
         let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(false) };
@@ -52,8 +53,8 @@ impl<'a> BackupComparison<'a> {
 
     /// Returns whether the backup belongs to the recorded history, after all changes up to its end were compared.
     ///
-    /// If no change could be compared, the cluster ids must be equal. They are not compared otherwise, because a restored
-    /// cluster has a new id, but the same changes until the restore.
+    /// If no change could be compared, the cluster ids must be equal. Otherwise the ids are ignored, because a restored
+    /// cluster has a new id, although its changes before the restore are the same.
     pub(super) fn has_same_history(&self, recorded_cluster_id: &str) -> bool {
         let has_equal_id = || self.backup.manifest().is_none_or(|manifest| manifest.cluster_id == recorded_cluster_id);
         self.keys_with_removed_change.is_empty() && (self.has_common_change || has_equal_id())

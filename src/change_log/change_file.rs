@@ -40,10 +40,10 @@ pub struct ChangeFileHeader {
     pub last_revision: i64,
     /// BLAKE3 of the compressed revisions, as hexadecimal text.
     pub blake3: String,
-    /// Revisions, and the Unix time in milliseconds at which each of them was received. The revisions between two items
-    /// were received less than 100 ms after the first of both.
+    /// Pairs of a revision and the Unix time in milliseconds at which it was received. A revision that is not listed
+    /// was received less than 100 ms after the previous listed one.
     pub arrivals: Vec<(i64, u64)>,
-    /// Revisions that were received late. They can also be in the files before and after this one.
+    /// Ranges of revisions that were written while the recorder was disconnected. A range can span several files.
     pub late: Vec<RevisionsWrittenWhileDisconnected>,
     /// Leases of the keys in the file: the id, and the granted time to live in seconds. The time is 0 if the lease had
     /// already expired.
@@ -61,7 +61,7 @@ impl ChangeFileHeader {
         let last = self.arrivals.iter().rposition(|(_, arrival)| *arrival <= unix_millis);
         let next = self.arrivals.get(last.map_or(0, |last| last + 1));
         match last.and_then(|last| self.arrivals.get(last)) {
-            // The revisions between two items can be up to 100 ms later than the first of both.
+            // A revision that is not in `arrivals` was received up to 100 ms after the previous listed one.
             Some((revision, arrival)) if arrival + ARRIVAL_STEP > unix_millis => *revision,
             _ => next.map_or(self.last_revision, |(next_revision, _)| next_revision - 1),
         }
@@ -86,8 +86,8 @@ impl ChangeFileHeader {
     }
 }
 
-/// Adds the times to live of leases, and replaces known ones. If the new time is 0, because the lease has expired, a
-/// known time is kept.
+/// Copies the TTLs of leases from `new_ttls` to `known_ttls`. A new TTL of 0 means that the lease has expired, and does
+/// not replace a known TTL.
 pub(super) fn add_lease_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTreeMap<i64, i64>) {
     for (id, ttl) in new_ttls {
         let known = known_ttls.entry(*id).or_default();
@@ -108,12 +108,12 @@ pub struct RevisionsWrittenWhileDisconnected {
     pub written_after: u64,
 }
 
-/// A compaction, and when it was found.
+/// A compaction of the cluster, and the revision at which the recorder noticed it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundCompaction {
     /// Revision of the compaction.
     pub revision: i64,
-    /// Last recorded revision when the compaction was found. The compaction happened before.
+    /// Last recorded revision at the time when the recorder noticed the compaction.
     pub found_at: i64,
 }
 

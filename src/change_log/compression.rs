@@ -1,7 +1,8 @@
 //! Compresses and decompresses change files.
 //!
-//! A stored change file has two zstd frames: the [`ChangeFileHeader`] as one line of JSON, and the encoded revisions. The
-//! revisions of a merged file are compressed and decompressed as a stream. So its length does not change the memory use.
+//! A stored change file has two zstd frames: the [`ChangeFileHeader`] as one line of JSON, and the encoded revisions.
+//! The revisions of a merged file are compressed and decompressed as a stream. So their uncompressed length does not
+//! change the memory use.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};

@@ -95,8 +95,9 @@ impl BackupWithChanges<'_> {
         header_values.hash.map_or(Ok(()), |expected| self.compare_hash(&expected, empty_file, progress))
     }
 
-    /// Checks that a backup that ends at the revision or later contains the recorded changes before the revision. If
-    /// not, the backup and the changes come from different clusters, or the cluster was restored in the meantime.
+    /// Checks that the backup contains the last recorded changes up to `self.revision`. The backup must not end before
+    /// this revision. If the check fails, the backup and the changes come from different clusters, or the cluster was
+    /// restored in the meantime.
     ///
     /// # Errors
     /// The errors of [`write_database`](Self::write_database).
@@ -105,21 +106,23 @@ impl BackupWithChanges<'_> {
         self.check_and_visit_changes_after_backup(self.revision, &mut unused, progress, &mut |_| Ok(()))
     }
 
-    /// Returns the revision of the last compaction before the new revision, or 0 if there was none.
+    /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.
     fn find_last_compaction(&self) -> Result<i64> {
         let meta = &self.backup.contents().meta;
         let in_backup = meta.compact_revision().unwrap_or_default();
         let Some(last_file) = self.change_files.last() else { return Ok(in_backup) };
         let header = self.change_log.read_file(last_file, self.identities)?.header;
-        // The last file names every compaction before the backup, because it was completed later. Only a compaction at
-        // revision 1 is missing in it. This check is fast, while the changes are compared only after the backup was read.
+        // The last change file was completed after the backup. So its header names the backup's compaction or a newer
+        // one, unless the compaction was at revision 1. This check detects a backup of another history early, before
+        // the whole backup is read.
         let newest_found = header.compactions.iter().map(|found| found.revision).fold(1, i64::max);
         if in_backup > newest_found {
             let message = format!("it was compacted at revision {in_backup}, but the cluster with the changes was not");
             return Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)));
         }
-        // Compactions that were found at this revision may be in the next file, which can later be merged with this one.
-        // They are ignored, so that all members get the same database.
+        // A compaction that was found at `self.revision` is ignored, so that all restored members get the same
+        // database. It may be stored in the next change file, and would then appear in this header only after both
+        // files are merged.
         let compactions = header.compactions.iter();
         let found = compactions.filter(|found| found.found_at < self.revision && found.revision <= self.revision);
         Ok(found.map(|found| found.revision).fold(in_backup, i64::max))
@@ -259,8 +262,8 @@ impl BackupWithChanges<'_> {
         states.check_and_add_entry(at, &kv).map_err(|reason| corrupt(OTHER_HISTORY, reason))
     }
 
-    /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. The later ones
-    /// are added to it while they are written.
+    /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
+    /// entries are added to `states` while they are written.
     fn write_buckets(
         &self,
         new_compaction: i64,
@@ -347,8 +350,8 @@ impl BackupWithChanges<'_> {
 }
 
 impl LeaseTtlsAndMemberHash {
-    /// Adds the times to live of the leases in the header of the next change file, and replaces the hash if the header has
-    /// one that can be compared. `last_revision` is the revision of the new database.
+    /// Takes the lease TTLs from the header of the next change file. Also takes the header's newest hash that can be
+    /// compared with the new database, whose revision is `last_revision`.
     fn add_ttls_and_hash(&mut self, header: &ChangeFileHeader, last_revision: i64) {
         add_lease_ttls(&mut self.lease_ttls, &header.leases);
         let compact_revision = self.compact_revision;
@@ -361,7 +364,8 @@ impl LeaseTtlsAndMemberHash {
     }
 }
 
-/// Adds the leases of live keys that are missing in the backup, and replaces those whose time to live was recorded.
+/// Adds a lease to `stored_leases` if a live key uses it and the backup lacks it. If the backup has the lease, its TTL
+/// is replaced by the recorded TTL, if there is one.
 fn add_or_update_leases(
     stored_leases: &mut EntryMap,
     lease_ids_of_live_keys: &BTreeSet<i64>,

@@ -24,7 +24,7 @@ const EXTENSION: &str = "zst";
 pub struct ChangeFileId(u64);
 
 impl ChangeFileId {
-    /// The id that a file stores as its previous file if there is no previous file.
+    /// Value of `previous_id` for a change file that has no previous file.
     pub const NONE: Self = Self(0);
 
     /// Returns a new random id.
@@ -34,7 +34,8 @@ impl ChangeFileId {
     }
 }
 
-/// Reason why a change file does not continue the files before it. The numbers are part of the names of files.
+/// Reason for a gap in the recorded changes. The first change file after a gap has the numeric value of the reason in
+/// its name, in place of the id of the previous file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[repr(u64)]
@@ -49,7 +50,7 @@ pub enum GapReason {
     TooFarBehind = 0xffff_ffff_ffff_ff03,
     /// A server has left out revisions.
     ServerSkippedRevisions = 0xffff_ffff_ffff_ff04,
-    /// The previous file was deleted. No name contains this number.
+    /// The previous change file was deleted. This reason is never stored in a file name.
     FilesDeleted = u64::MAX,
 }
 
@@ -59,8 +60,8 @@ impl From<GapReason> for ChangeFileId {
     }
 }
 
-/// Parses a revision in the name of a file. Returns `None` if it is negative, or so close to the highest number that the
-/// revisions after it can't be computed.
+/// Parses a revision in the name of a file. Returns `None` if it is negative, or so close to `i64::MAX` that computing
+/// later revisions could overflow.
 #[must_use]
 pub fn parse_revision_in_file_name(text: &str) -> Option<i64> {
     text.parse::<i64>().ok().filter(|revision| (0..i64::MAX - 1000).contains(revision))
@@ -163,7 +164,8 @@ impl FromIterator<ChangeFileName> for ChangeFileList {
                 small = previous;
             }
         }
-        // The files before a superseded file are found only with its `previous_id`. So it is deleted after them.
+        // Older files are deleted first, because each superseded file is found only by the `previous_id` of the next
+        // one.
         list.superseded_files.sort_unstable_by_key(|file| (file.last_revision, Reverse(file.first_revision)));
         list
     }
@@ -175,8 +177,8 @@ impl ChangeFileList {
         self.files.values()
     }
 
-    /// Returns the files that are no longer needed, because their changes are also in a merged file. They must be deleted
-    /// in this order. So an interrupted deletion can be continued.
+    /// Returns the files that are no longer needed, because their changes are also in a merged file. They must be
+    /// deleted in the returned order, so that the remaining ones are still found after an interruption.
     pub fn superseded_files(&self) -> impl Iterator<Item = &ChangeFileName> {
         self.superseded_files.iter()
     }
@@ -197,7 +199,8 @@ impl ChangeFileList {
 
     /// Returns the newest file whose first revision was received before a time (Unix time in seconds).
     ///
-    /// If the clock was set back, later files have earlier times. So the files that continue a file are newer than it.
+    /// A file always counts as newer than the file that it continues, even if it has an earlier time because the clock
+    /// was set back.
     #[must_use]
     pub fn find_newest_file_started_before(&self, unix_seconds: u64) -> Option<ChangeFileName> {
         let next_files = self.find_next_files();
@@ -206,8 +209,8 @@ impl ChangeFileList {
         std::iter::successors(newest_by_time, |file| next_files.get(&file.id).copied()).filter(is_started).last()
     }
 
-    /// Returns the files that continue other files, by the ids of the other files. If several files continue the same one,
-    /// the newest is returned.
+    /// Returns a map from the id of a change file to the file that continues it. If several files continue the same
+    /// one, the map contains the newest.
     fn find_next_files(&self) -> HashMap<ChangeFileId, ChangeFileName> {
         let mut next_files = HashMap::new();
         for file in self.files.values().filter(|file| self.find_previous_file(file).is_some()) {
@@ -262,8 +265,8 @@ impl ChangeFileList {
         std::iter::successors(Some(last_file), |file| self.find_previous_file(file))
     }
 
-    /// Splits all files into sequences without a gap between their revisions. The newest sequence is the first, and so
-    /// is the newest file in each sequence.
+    /// Splits all files into sequences without a gap between their revisions. Both the sequences and the files in each
+    /// sequence are sorted newest first.
     ///
     /// After a restore of the cluster, the files since the restore are a sequence of their own.
     #[must_use]

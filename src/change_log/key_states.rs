@@ -1,4 +1,4 @@
-//! Follows the versions of all keys, to find missing changes and versions that a compaction removes.
+//! Tracks the versions of all keys. This shows whether a change is missing, and which versions a compaction removes.
 
 use std::collections::BTreeSet;
 

@@ -52,16 +52,16 @@ const CHANGES_DIR: &str = "changes";
 /// File in this directory with the [`RecordingStatus`].
 const STATUS_FILE: &str = "recording-status.json";
 
-/// Code of the defect of changes that do not follow from a backup, because they come from another cluster, or because
-/// the cluster was restored in the meantime.
+/// Defect code for recorded changes that do not belong to a backup. Either they come from another cluster, or the
+/// cluster was restored in the meantime.
 pub const OTHER_HISTORY: &str = "other-history";
 
 /// Number of revisions that are compared to find out if two histories are the same. With a single revision, a restored
 /// cluster could have the same change by chance.
 pub const COMPARED_REVISIONS: i64 = 32;
 
-/// The end of the changes that a recorder has saved. A running recorder replaces it about once a minute, even if there are no
-/// changes. So an old status shows that changes are no longer recorded.
+/// The time and the revision up to which a recorder has saved all changes. A running recorder rewrites this status
+/// about once a minute, even if there are no changes. So an old status shows that changes are no longer recorded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordingStatus {
     /// Time until which all changes of the cluster are saved, as Unix time in seconds.
@@ -138,8 +138,8 @@ impl ChangeLog {
         self.dir.create_or_replace(STATUS_FILE, &text)
     }
 
-    /// Reads the status of the recorder. Returns `None` if there is none. If the file is damaged, the returned time is
-    /// 1970, so that `check` reports a problem.
+    /// Reads the status of the recorder. Returns `None` if there is none. If the file is damaged, `saved_until` is 0
+    /// (the year 1970), so that `check` reports the status as too old.
     pub fn read_status(&self) -> Result<Option<RecordingStatus>> {
         match self.dir.read(STATUS_FILE) {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -147,8 +147,9 @@ impl ChangeLog {
         }
     }
 
-    /// Returns whether two recorders have recorded the same changes. Compares only the last [`COMPARED_REVISIONS`] up to
-    /// `revision`, which both contain. The files of each recorder have no gap, and the newest is the first.
+    /// Returns whether two recorders have recorded the same changes. Compares only the last [`COMPARED_REVISIONS`]
+    /// revisions up to `revision`, and skips those that one recorder lacks. Each list of files must be sorted newest
+    /// first, and have no gap.
     pub fn have_same_last_changes(
         &self,
         files_of_recorders: [&[ChangeFileName]; 2],
@@ -177,8 +178,8 @@ impl ChangeLog {
     /// file whose first change was received before this time.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if the next change was not received at once, so that it may have existed at this time,
-    /// and if the clock was set back, so that it has perhaps shown this time twice.
+    /// [`Error::InvalidArgument`] if the revision is uncertain. Either the next change was received late or never, and
+    /// may be older than `unix_seconds`. Or the clock was set back, and may have shown this time twice.
     pub fn find_last_revision_at(
         &self,
         unix_seconds: u64,
@@ -189,7 +190,7 @@ impl ChangeLog {
         let header = self.read_file(last_file, identities)?.header;
         let unix_millis = unix_seconds.saturating_mul(1000);
         let revision = header.find_last_revision_at(unix_millis);
-        // A time in the future was certainly wrong, so it does not count.
+        // An arrival time in the future is ignored, because it is certainly wrong.
         let is_later = |arrival: u64| arrival > unix_millis && arrival <= current_unix_millis();
         let was_clock_set_back =
             header.arrivals.iter().any(|(received, arrival)| *received <= revision && is_later(*arrival))

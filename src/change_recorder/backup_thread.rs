@@ -42,9 +42,9 @@ fn find_start_time_of_newest_changes(files: &ChangeFileList) -> u64 {
     first.map(|first| first.first_arrival).filter(|start| !is_from_future(*start)).unwrap_or_default()
 }
 
-/// Returns the time until the next backup is due, or zero if it is due now. Backups do not count if they are older than
-/// `start_of_changes`, because the changes between both are missing. `start_of_changes` and `now` are Unix times in
-/// seconds.
+/// Returns the time until the next backup is due, or zero if it is due now. A backup that is older than
+/// `start_of_changes` is ignored, because the changes directly after it were not recorded. `start_of_changes` and `now`
+/// are Unix times in seconds.
 fn find_time_until_next_backup(
     interval: Duration,
     start_of_changes: u64,
@@ -53,7 +53,7 @@ fn find_time_until_next_backup(
 ) -> Duration {
     // A backup from the future does not count, because the clock was wrong when it was taken.
     let newest = backups.iter().rev().find(|backup| !is_from_future(backup.created_at));
-    // Both times are rounded down.
+    // One second is added, because `created_at` and `start_of_changes` are rounded down to seconds.
     let newest = newest.filter(|newest| newest.created_at + 1 >= start_of_changes);
     newest.map_or(Duration::ZERO, |newest| {
         interval.saturating_sub(Duration::from_secs(now.saturating_sub(newest.created_at)))
@@ -94,13 +94,13 @@ impl Drop for CancelThreadOnDrop {
 pub(super) async fn back_up_if_due(
     path: PathBuf,
     options: BackupOptions,
-    interval_or_now: Option<Duration>,
+    min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
 ) -> Result<BackupOrTimeUntilNext> {
     let repository_path = path.clone();
     let back_up = move |is_cancelled| {
         let progress = Arc::new(BackupThreadProgress { progress, is_cancelled });
-        back_up_on_this_thread(&repository_path, &options, interval_or_now, progress)
+        back_up_on_this_thread(&repository_path, &options, min_interval, progress)
     };
     run_on_new_thread(&path, back_up).await
 }
@@ -135,10 +135,10 @@ async fn run_on_new_thread<T: Send + 'static>(
 fn back_up_on_this_thread(
     path: &Path,
     options: &BackupOptions,
-    interval_or_now: Option<Duration>,
+    min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
 ) -> Result<BackupOrTimeUntilNext> {
-    if let Some(interval) = interval_or_now {
+    if let Some(interval) = min_interval {
         let start_of_changes = find_start_time_of_newest_changes(&ChangeLog::at_path_or_url(path)?.list_files()?);
         let backups = Repository::at_path_or_url(path)?.list_unchecked_backups()?;
         let remaining = find_time_until_next_backup(interval, start_of_changes, &backups, current_unix_seconds());

@@ -6,12 +6,13 @@ use super::delayed_cancellation::Cancelled;
 use crate::client::RequestFailure;
 use crate::error::Error;
 
-/// Pause before the next endpoint is used. It is doubled after all endpoints have failed, up to the maximum. etcd needs much
-/// CPU time to reject a wrong password.
+/// Pause before the next endpoint is used. It is doubled each time all endpoints have failed, up to
+/// [`MAX_RECONNECT_PAUSE`]. Fast retries with a wrong password would cost etcd much CPU time.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 const MAX_RECONNECT_PAUSE: Duration = Duration::from_secs(5);
 
-/// Reason why the recorder ends its connection to an endpoint. After some of them, it continues with another one.
+/// Reason why the recorder ends its connection to an endpoint. The reason decides whether the recorder stops or tries
+/// the next endpoint.
 pub(super) enum ConnectionEndReason {
     Cancelled,
     /// The connection or the watch has failed.

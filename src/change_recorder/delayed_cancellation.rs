@@ -18,7 +18,7 @@ const MAX_DELAY: Duration = Duration::from_secs(5);
 /// Result of work that was cancelled.
 pub(super) struct Cancelled;
 
-/// Progress callback of a recorder. It cancels the recorder a few seconds later than the caller. In the meantime, the
+/// Progress callback of a recorder. It delays the caller's request to cancel by a few seconds. In the meantime, the
 /// recorder receives the changes that the cluster already has.
 pub(super) struct DelayedCancellation {
     progress: Arc<dyn Progress>,
@@ -33,8 +33,8 @@ impl DelayedCancellation {
         Self { progress, on_start, has_started: AtomicBool::new(false), requested_at: OnceLock::new() }
     }
 
-    /// Stores that changes are recorded, so that a cancellation is delayed from now on. Calls the start function the first
-    /// time.
+    /// Marks the recording as started, so that a cancellation is delayed from now on. The first call also runs
+    /// `on_start`.
     pub(super) fn report_start_and_delay_cancellation(&self) {
         if !self.has_started.swap(true, Ordering::Relaxed) {
             (self.on_start)();

@@ -9,12 +9,12 @@ use crate::change_log::{
 use crate::encryption::Identities;
 use crate::error::Result;
 
-/// If more revisions were not recorded, a new backup is taken instead. etcd reads old revisions under a lock that writes
-/// need, so reading many of them would make the cluster slow.
+/// Maximum number of missed revisions that a recorder reads to catch up. If it is further behind, it takes a new
+/// backup. etcd reads old revisions under a lock that writes need, so reading many of them would make the cluster slow.
 const MAX_LATE_REVISIONS: i64 = 10_000;
 
-/// If a watch receives no message for this time, and the cluster has new changes, another endpoint is used. The time must
-/// be long enough for the largest message, or else the server would send it again and again.
+/// Maximum time without a watch message while the cluster has new changes. After it, another endpoint is used. The time
+/// must be long enough for the largest message, or else the server would send it again and again.
 const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Reason why a recorder must begin a new history, and a description for its log.
@@ -151,8 +151,9 @@ impl HistoryPosition {
         self.last_revision.max(self.compaction.revision)
     }
 
-    /// Stores the newest revision that the cluster had at `unix_millis`, unless an earlier one is not recorded yet. As soon
-    /// as it is recorded, all changes until this time are recorded.
+    /// Stores the newest revision that the cluster had at `unix_millis`. When this revision is recorded,
+    /// `recorded_until` advances to `unix_millis`. If the recorder still waits for an earlier revision, that one is
+    /// kept.
     pub(super) fn set_awaited_revision_if_none(&mut self, newest_revision: i64, unix_millis: u64) {
         // An earlier revision is not replaced until it is recorded. Otherwise, `recorded_until` would never advance if the
         // recorder is always a little behind.
@@ -160,7 +161,7 @@ impl HistoryPosition {
         self.set_recorded_until_if_caught_up();
     }
 
-    /// If the awaited revision is recorded, all changes until the time at which it was read are recorded.
+    /// If `awaited_revision` is recorded, advances `recorded_until` to the time at which this revision was read.
     fn set_recorded_until_if_caught_up(&mut self) {
         let last_revision = self.last_revision;
         if let Some((_, read_at)) = self.awaited_revision.take_if(|(awaited, _)| *awaited <= last_revision) {
@@ -169,9 +170,9 @@ impl HistoryPosition {
         }
     }
 
-    /// Returns the status to write after all queued files. Returns `None` if there is no backup yet, or if the last status
-    /// already contains the time `recorded_until`. Otherwise, a second recorder that receives no changes would write its
-    /// old time again and again, and replace the newer time of the first one.
+    /// Returns the recording status to write after all queued files. Returns `None` if there is no backup yet, or if
+    /// `recorded_until` has not advanced since the last status. An old status is never repeated, because it could
+    /// overwrite the newer status of another recorder.
     pub(super) fn get_unqueued_recording_status(&self) -> Option<RecordingStatus> {
         let status = RecordingStatus { saved_until: self.recorded_until / 1000, last_revision: self.last_revision };
         (self.has_backup && self.has_new_status).then_some(status)

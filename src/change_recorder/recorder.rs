@@ -50,7 +50,7 @@ const STATUS_INTERVAL: Duration = Duration::from_mins(1);
 /// deleted changes that the newest ones need.
 const MAX_BACKUP_CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Time for which a full queue of files may delay the watch. After that, the watch is ended until there is room.
+/// Maximum wait for room in the queue of files. After it, the watch is ended until the queue has room again.
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(5);
 
 /// Time in which the last changes can be written after an error that ends the recorder.
@@ -59,7 +59,7 @@ const MAX_WRITE_TIME_AFTER_ERROR: Duration = Duration::from_secs(10);
 /// Time in which a cancelled backup can delete its incomplete files.
 const MAX_BACKUP_CLEANUP_TIME: Duration = Duration::from_secs(10);
 
-/// While a member computes a hash, its writes wait. So the pause after a hash is this number of times longer than the hash.
+/// Ratio of the pause after a hash request to its duration. It is high, because hashing delays a member's writes.
 const HASH_PAUSE_FACTOR: u32 = 1000;
 
 /// Work that runs while the watch receives changes.
@@ -305,7 +305,7 @@ impl Recorder {
                         return Ok(());
                     }
                     let is_due = |open: &UnfinishedFile| open.started_at.elapsed() >= self.options.max_delay;
-                    // If the queue is full, the unfinished file grows. A wait for the queue would soon end the watch.
+                    // While the queue is full, the file stays open, because a long wait for room would end the watch.
                     if self.writer.has_room_in_queue() && self.unfinished_file.as_ref().is_some_and(is_due) {
                         self.complete_and_queue_unfinished_file(Some(&connection)).await?;
                     }
@@ -338,7 +338,7 @@ impl Recorder {
         }
     }
 
-    /// Returns whether all changes were received that the cluster had at the first call.
+    /// Returns whether the recorder has reached the revision that the cluster had when this function was first called.
     async fn has_received_newest_at_cancellation(&mut self, connection: &mut Connection) -> RecordingResult<bool> {
         let newest = if let Some(newest) = self.newest_at_cancellation {
             newest
@@ -354,7 +354,7 @@ impl Recorder {
         let mut connection = Box::pin(self.connector.connect(endpoint)).await?;
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         let cluster_id = hex_id(connection.cluster_id_or_zero());
-        // A restored cluster has an older compaction or none, and can't be read at the revision of the known one.
+        // The known compaction is ignored after a restore, because the cluster can't be read at its revision.
         let known = self.position.as_ref().filter(|position| {
             position.cluster_id == cluster_id
                 && newest >= position.highest_recorded_or_compacted_revision()
@@ -383,7 +383,7 @@ impl Recorder {
             // The reason is cleared only after the last step that can fail. If a step above fails, the next connection
             // still needs the reason to begin a new history.
             self.restart_reason = None;
-            // The first changes are also in the backup. So a restore can check that both belong together.
+            // Recording begins a few revisions before the backup, so that a restore can compare the overlap.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
                 Some(HistoryPosition::start_new_history(cluster_id, last_revision, compact_revision, reason));
@@ -548,11 +548,11 @@ impl Recorder {
         if self.backup.is_some() || Instant::now() < self.next_backup {
             return;
         }
-        let interval_or_now =
+        let min_interval =
             if std::mem::take(&mut self.needs_backup) { None } else { Some(self.options.backup_interval) };
         let (path, options) = (self.path.clone(), self.options.backup.clone());
         let progress: Arc<dyn Progress> = self.progress.clone();
-        self.backup = Some(Box::pin(back_up_if_due(path, options, interval_or_now, progress)));
+        self.backup = Some(Box::pin(back_up_if_due(path, options, min_interval, progress)));
     }
 
     fn handle_backup_result(&mut self, result: Result<BackupOrTimeUntilNext>) -> RecordingResult<()> {

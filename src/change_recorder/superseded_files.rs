@@ -5,15 +5,17 @@ use std::time::{Duration, Instant};
 
 use crate::change_log::{ChangeFileName, ChangeLog};
 
-/// Time between two lists of the files. A file is deleted only if both lists show that it is superseded. So a restore and
-/// another recorder have this time to read the files that they have listed, even if the clock of a machine is wrong.
+/// Time between two listings of the change files. A file is deleted only if two consecutive listings show it as
+/// superseded. So a restore or another recorder has at least this long to read a file that it has listed, even if the
+/// clock of a machine is wrong.
 const LIST_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Time until the next list if a file could not be deleted. If the recorder has no right to delete, there are more and more
-/// files, and a list can take some seconds.
+/// Time until the change files are listed again after a failed deletion. It is long, because files pile up if the
+/// recorder has no right to delete, and each listing can then take seconds.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_hours(1);
 
-/// Number of files that are deleted after each written file. The limit keeps the next file from being late.
+/// Maximum number of superseded files that are deleted after each write, so that deleting does not delay the next
+/// write.
 const DELETIONS_PER_WRITTEN_FILE: usize = 4;
 
 /// Deletes superseded change files, a few at a time. Errors are ignored, because `prune` deletes the same files.

@@ -19,16 +19,16 @@ use crate::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_th
 /// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
 const MAX_QUEUED_TASKS: usize = 4;
 
-/// After this number of files, the writer writes a merged file with the changes of all files since the last large one. So a
-/// restore reads few files, although a file is written every few seconds.
+/// Number of small change files between two writes of a merged file. Each merged file contains all changes since the
+/// last full one. So a restore reads few files, although a small file is written every few seconds.
 const MERGED_FILES: usize = 100;
 
-/// If the changes in a merged file have this length in bytes, it is complete, and the next merged file begins after it.
-/// Large files save space, because the first version of an object in a file needs the most bytes.
+/// Uncompressed length in bytes at which a merged change file is full, and the next one begins. Large files save space,
+/// because later versions of a value compress well if an earlier version is in the same file.
 const MAX_MERGED_LEN: usize = 128 << 20;
 
-/// A merged file is also complete when its compressed changes have this length in bytes. They are kept in memory, and are
-/// written again with each new version of the file.
+/// Compressed length in bytes at which a merged change file is full, and the next one begins. The limit is needed
+/// because the compressed changes stay in memory, and are written again with each new version of the file.
 const MAX_COMPRESSED_MERGED_LEN: usize = 8 << 20;
 
 /// Time between two attempts to write a file.
@@ -115,7 +115,8 @@ impl WriterThread {
         Ok(())
     }
 
-    /// Writes a compressed file again until it succeeds. Returns an error only if the thread was cancelled.
+    /// Writes a compressed change file, and retries until the write succeeds. Returns an error only if the thread was
+    /// cancelled.
     fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<()> {
         let mut notice_at: Option<Instant> = None;
         let size = loop {

@@ -50,8 +50,8 @@ impl EndpointConnector {
         Ok(Self { endpoints, tls_config, requires_leader, access: access.clone() })
     }
 
-    /// Lets the servers reject requests while they have no leader. Without this, a watch of a server that is separated
-    /// from the other members stays open, and receives no changes.
+    /// Makes the servers reject requests while they have no leader. Otherwise, if a server is cut off from its cluster,
+    /// a watch on that server stays open and receives no changes.
     #[must_use]
     pub fn require_leader(self) -> Self {
         Self { requires_leader: true, ..self }
@@ -144,8 +144,8 @@ impl Connection {
         &self.endpoint
     }
 
-    /// Returns why the member can't check the password of the user now, so that the connection has no auth token.
-    /// `None` means that the connection has a token or needs none.
+    /// Returns the reason why the member could not check the user's password and issue an auth token. `None` means that
+    /// the connection has a token or needs none.
     ///
     /// Learners and clusters without a leader can't check passwords. They still answer requests that need no auth
     /// token.
@@ -176,8 +176,8 @@ impl Connection {
         RequestFailure::from_client_error(error, self.connection_state())
     }
 
-    /// Gets an auth token for the user, and stores the token in the connection. If the member answers, but can't check
-    /// the password now, this is no error, and the connection stores the reason. A rejected password is an error.
+    /// Gets an auth token for the user, and stores the token in the connection. A rejected password is an error. If the
+    /// member is alive but can't check passwords now, the function stores the reason and returns `Ok`.
     ///
     /// The `Authenticate` request needs a leader. A `Status` request needs no leader, and is sent at the same time. So
     /// the client finds out within one timeout whether the member is alive.

@@ -2,8 +2,8 @@
 //!
 //! A gRPC code alone does not show the cause of an error. If the user has no permission, etcd 3.4 and 3.5 return the
 //! code `Unknown` with the text `auth: permission denied`, and etcd 3.6 returns `PermissionDenied`. If a client
-//! certificate is missing, the server closes the connection after the TLS handshake. So this module also checks the
-//! text of an error.
+//! certificate is missing, the server just closes the connection after the TLS handshake. So this module also checks
+//! the text of an error.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -92,7 +92,7 @@ impl RequestFailure {
     /// Converts an error of the etcd client library to a failure with advice.
     pub(super) fn from_client_error(error: &etcd_client::Error, connection_state: ConnectionState) -> Self {
         match error {
-            // An error with a source was created by tonic on this machine. Errors from the server have no source.
+            // If `source()` returns a cause, tonic created the error on this machine. Errors from the server have none.
             etcd_client::Error::GRpcStatus(status) if status.source().is_some() => {
                 failure_from_connection_error(&join_error_and_cause_messages(status), connection_state)
             }

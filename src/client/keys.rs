@@ -14,13 +14,13 @@ use crate::schema::KeyVersion;
 const TARGET_PAGE_BYTES: usize = 8 << 20;
 /// Number of keys in the first page. The number is small, because the size of the keys is not known yet.
 const FIRST_PAGE_KEYS: i64 = 64;
-/// Maximum number of keys in a page. The size of the next keys is estimated from the keys in the last page. Without
-/// this maximum, a page could become too large if the next keys are much larger.
+/// Maximum number of keys in a page. The size of the next keys is estimated from the keys in the last page. The maximum
+/// limits the size of a page if this estimate is far too low.
 const MAX_PAGE_KEYS: i64 = 16384;
 /// Maximum size of an answer from etcd in bytes. If a page of keys is larger, it is requested again with fewer keys. A
 /// single key fits, because etcd accepts only requests up to 1.5 MiB by default (`--max-request-bytes`).
 pub(super) const MAX_MESSAGE_BYTES: usize = 64 << 20;
-/// Smallest possible key. If a range request has this key as its end, the range has no end.
+/// Smallest possible key. As the `range_end` of a request, it means that the range has no upper limit.
 pub(super) const SMALLEST_KEY: &[u8] = b"\0";
 
 /// Reads the keys of a range in key order, one page at a time. All pages show the keys at the same revision.

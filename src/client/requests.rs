@@ -16,7 +16,7 @@ use crate::schema::{StoredPermission, StoredRole, StoredUser};
 /// tokens if users or roles change all the time.
 const MAX_NEW_TOKENS: u32 = 5;
 
-/// Maximum number of parallel requests for leases, users and roles. Each of them needs its own request.
+/// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
 pub(super) const MAX_PARALLEL_REQUESTS: usize = 16;
 
 /// Members, alarms, leases, users, roles and storage version of a running cluster.
@@ -36,8 +36,8 @@ pub struct ClusterMetadata {
     pub storage_version: Option<String>,
 }
 
-/// The answer to a request. If it contains the id of the cluster that sent it, [`Connection::send_request`] rejects the
-/// answer of a different cluster.
+/// The answer to a request. It may contain a cluster id, which [`Connection::send_request`] uses to reject answers from
+/// an unexpected cluster.
 pub(super) trait MayContainClusterId {
     /// Returns the id of the cluster that sent the answer, or `None` if the answer does not contain this id.
     fn cluster_id(&self) -> Option<u64> {
@@ -190,7 +190,7 @@ impl Connection {
 
     /// Reads one key to check the health of a member, like `etcdctl endpoint health`.
     ///
-    /// If the user may not read the key, the member is healthy as well, because it has processed the request.
+    /// The answer "permission denied" counts as healthy, because the member has processed the request.
     pub async fn check_health_by_reading_key(&self, linearizable: bool) -> RequestResult<()> {
         let (request_name, options) = if linearizable {
             ("a linearizable read", GetOptions::new().with_keys_only())

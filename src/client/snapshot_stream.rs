@@ -119,8 +119,8 @@ impl SnapshotStream {
         Some(self.storage_version.as_str()).filter(|version| !version.is_empty())
     }
 
-    /// Returns the next bytes of the database and its hash, or `None` if all bytes were received. The caller must
-    /// compare the hash.
+    /// Returns the next bytes of the snapshot, or `None` if all bytes were received. The snapshot is the database,
+    /// followed by its SHA-256 hash. The caller must verify the hash.
     ///
     /// # Errors
     /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if the

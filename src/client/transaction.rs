@@ -92,13 +92,13 @@ impl ClusterWriter {
         self.connection.endpoint()
     }
 
-    /// Returns the endpoints that did not say during the last
-    /// [`write_in_one_transaction`](Self::write_in_one_transaction) call whether they execute the request, in the order
-    /// of the requests. They gave no answer, or an error such as "request timed out".
+    /// Returns the endpoints at which the outcome of the last
+    /// [`write_in_one_transaction`](Self::write_in_one_transaction) call is unknown, in the order of the attempts.
+    /// These endpoints gave no answer, or an error such as "request timed out".
     ///
-    /// Such an endpoint may still execute its request later. This is only possible if all conditions of the request are
-    /// met at that time. A condition on an existing revision is never met again after the key has changed. A condition
-    /// that a key must not exist can be met again after the key is deleted.
+    /// They may still execute the transaction later, if all its conditions are met at that time. A condition on an
+    /// existing revision is never met again after the key has changed. A condition that a key must not exist can be met
+    /// again after the key is deleted.
     pub fn last_write_endpoints_with_unknown_outcome(&self) -> &[EndpointUrl] {
         &self.last_write_endpoints_with_unknown_outcome
     }

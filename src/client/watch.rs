@@ -125,8 +125,8 @@ fn group_events_by_revision(events: Vec<PbEvent>) -> Vec<ReceivedRevision> {
 impl Connection {
     /// Starts to watch all keys. The first changes are those of `first_revision`, which may be in the future.
     ///
-    /// Large revisions are not split into several messages, because etcd would need minutes for a deletion of 50,000
-    /// keys (`sendFragments` in etcd's `watch.go`).
+    /// The watch does not ask etcd to split large revisions into several messages, because etcd needs minutes to split
+    /// a revision that deletes 50,000 keys (`sendFragments` in etcd's `watch.go`).
     pub async fn watch_all_keys(&self, first_revision: i64) -> RequestResult<KeySpaceWatch> {
         let options = WatchOptions::new().with_range(SMALLEST_KEY).with_start_revision(first_revision);
         let mut client = self.client.watch_client().max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -139,8 +139,8 @@ impl Connection {
         self.expected_cluster_id.unwrap_or_default()
     }
 
-    /// Returns the revision of the last compaction on this member. `known_compaction` is an earlier result, or 0. The
-    /// result is the same if there was no compaction since then.
+    /// Returns the revision of the last compaction on this member. `known_compaction` is an earlier result, or 0. It is
+    /// returned unchanged if there was no newer compaction.
     pub async fn find_last_compaction(&self, known_compaction: i64) -> RequestResult<i64> {
         let revision = known_compaction.max(1);
         let options = GetOptions::new().with_count_only().with_serializable().with_revision(revision);
@@ -158,8 +158,8 @@ impl Connection {
         }
     }
 
-    /// Returns the ids and the granted times to live of leases in seconds. The time is 0 if a lease has expired. After the
-    /// first failure, the other leases are left out.
+    /// Returns the granted time to live in seconds for each lease id, or 0 for an expired lease. If a request fails,
+    /// the function returns the results that it has so far.
     pub async fn fetch_granted_ttls_until_failure(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
         let answers = lease_ids.iter().map(|&id| async move { (id, self.fetch_granted_ttl_or_zero(id).await) });
         let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS));

@@ -37,8 +37,8 @@ impl KeyChangeKind {
         }
     }
 
-    /// Returns how a key has changed, or `None` if its value, lease, revisions and version are equal. `old` or `new` is
-    /// `None` if the key does not exist there.
+    /// Returns how a key has changed, or `None` if its value, lease, revisions and version are equal. `old` is `None`
+    /// for an added key, and `new` is `None` for a removed key.
     fn classify_change(old: Option<&KeyVersionDigest>, new: Option<&KeyVersionDigest>) -> Option<Self> {
         let (Some(old), Some(new)) = (old, new) else {
             return Some(if old.is_some() { Self::Removed } else { Self::Added });
@@ -125,12 +125,13 @@ impl KeysWaitingForComparison {
         !self.is_complete && self.keys.as_slice().is_empty()
     }
 
-    fn store_next_batch(&mut self, batch_or_empty_at_end: Vec<(Vec<u8>, KeyVersionDigest)>) {
-        *self = Self { is_complete: batch_or_empty_at_end.is_empty(), keys: batch_or_empty_at_end.into_iter() };
+    /// Replaces the waiting keys with `batch`. An empty batch marks the end of the key space.
+    fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyVersionDigest)>) {
+        *self = Self { is_complete: batch.is_empty(), keys: batch.into_iter() };
     }
 
-    /// Reads the next keys from `source`. If `source` is a cluster, the request ends near the last key of the other
-    /// source, because later keys can't be compared yet.
+    /// Reads the next keys from `source`, one of the two compared key spaces. A request to a cluster ends near the last
+    /// loaded key of the other key space, because later keys can't be compared yet.
     async fn read_next_keys(
         &mut self,
         source: &mut KeySource,

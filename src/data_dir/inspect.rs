@@ -204,8 +204,9 @@ impl MemberInspection {
         }
         let SnapFileMembers { mut members, raft_index, defects } = read_newest_valid_snap_file_members(snap_dir, &wal)?;
         self.defects.extend(defects);
-        // The commit index in the WAL can be too low, because etcd writes it together with later entries. Entries that
-        // were applied to the database are always committed.
+        // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
+        // commit index is at least the last index that was applied to the database, because only committed entries are
+        // applied.
         let committed = self.commit.max(self.applied_index).unwrap_or_default();
         for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
             apply_change_or_fill_missing_name(&mut members, &entry.change, entry.index > raft_index);

@@ -41,7 +41,8 @@ pub(super) async fn gather_facts_of_all_members(connector: &EndpointConnector) -
 struct EndpointAnswers {
     /// Position of the endpoint in the report. The endpoints in the options come first.
     report_order: usize,
-    /// Id of the member that has this client URL in a member list. `None` for an endpoint in the options.
+    /// Id of the member that should answer at this endpoint, according to a member list. `None` if the user gave the
+    /// endpoint.
     expected_member_id: Option<u64>,
     /// True if an earlier endpoint in the report belongs to the same server.
     is_duplicate_endpoint: bool,
@@ -255,8 +256,8 @@ async fn sample_status_until_proven_two_servers(
         if samples.is_empty() || is_from_different_servers(&samples) {
             break;
         }
-        // A request for alarms adds a raft entry and changes no data. So the raft index becomes different if the
-        // endpoints are two servers with equal data.
+        // Two separate servers can have equal raft indexes. A request for alarms makes the indexes differ, because it
+        // adds a raft entry at the second server. It changes no data.
         if count_samples_lower_than_previous(&samples) == 0
             && is_writable
             && let Some(connection) = &second.connection
@@ -305,8 +306,8 @@ fn name_members_and_drop_duplicates(mut answers: Vec<EndpointAnswers>) -> Vec<En
             facts.is_learner = facts.is_learner.or_else(|| own_entries().next().map(|member| member.is_learner));
             return !*is_duplicate_endpoint;
         }
-        // An endpoint in the options is always reported. A client URL in a member list is only reported if the member
-        // has no other URL in the report.
+        // An unreachable endpoint is always reported if the user gave it. If it comes from a member list, it is
+        // reported only if the report has no other URL of its member.
         (unreachable.insert(id) && !reached.contains(&id)) || facts.given
     });
     answers

@@ -61,8 +61,8 @@ impl CreatedParentsGuard {
         }
         let parent = PinnedDir::open(parent)?;
         match create_private_dir(&parent, name) {
-            // Another process has just created, replaced or filled the directory, so this process must not change its
-            // owner or remove it later. An error without an OS error code means that it was replaced or filled.
+            // The directory is not recorded if another process has just created it (`AlreadyExists`), or has replaced
+            // or filled it (no OS error code). This process must not change the owner of that directory or remove it.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists || error.raw_os_error().is_none() => {}
             created => self.0.push(CreatedDir { directory: created?, parent }),
         }

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 
 /// The word `restore` in the name of a temporary directory, `.NAME.restore-RANDOM`.
 const RESTORE_TAG: &str = "restore";
-/// Name prefix of everything that an unfinished restore leaves in a destination that was an empty directory.
+/// Name prefix of the temporary files and directories that a restore creates inside an empty destination directory.
 const PREFIX_IN_EMPTY_DIR: &str = ".restore-";
 
 /// A path at which a [`StagedDir`](super::StagedDir) can create or replace a directory.

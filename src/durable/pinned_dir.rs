@@ -113,7 +113,8 @@ impl PinnedDir {
     /// Returns a path of the open directory that stays valid after a rename, such as `/proc/self/fd/7`. Only this
     /// process can use the path.
     ///
-    /// If `/proc` is not mounted, the ordinary path is returned, but never to root.
+    /// If `/proc` is not mounted, the ordinary path is returned. This never happens for the root user, for which
+    /// [`PinnedDir::open`] fails without `/proc`.
     #[must_use]
     pub fn proc_fd_path(&self) -> PathBuf {
         let pinned = PathBuf::from(format!("/proc/self/fd/{}", self.directory.as_raw_fd()));
@@ -160,15 +161,17 @@ pub fn open_regular_file_in(directory: impl AsFd, name: &OsStr) -> io::Result<Fi
     fail_unless_regular_file(openat(directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty())?.into())
 }
 
-/// Opens `path` like the system call `open`, but root follows only symbolic links of root.
+/// Opens `path` like the system call `open`. If this process runs as the root user, it follows only symbolic links that
+/// the root user owns.
 pub(super) fn open_unless_foreign_symlink(path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
-    // Another user may have no access to the parents of the working directory, so the path is not made absolute. An
-    // empty path has no absolute form, and the kernel rejects it.
+    // If this process is not root, it opens `path` directly, because it may have no access to the parents of the
+    // working directory. An empty path is opened directly too, so that the kernel rejects it.
     if !geteuid().is_root() || path.as_os_str().is_empty() {
         return Ok(openat(CWD, path, flags, mode)?.into());
     }
     let ResolvedPathWithOpenParent { parent, name, .. } = resolve_path_and_open_parent(path)?;
-    // No user can replace a link in `/proc`, and only the kernel can follow it to a file without a name.
+    // If the path ends with a link in `/proc`, the kernel follows this link. That is safe, because no user can replace
+    // the link. It is necessary, because the link can lead to a file without a name.
     let flags = if is_in_proc(&parent)? { flags } else { flags | OFlags::NOFOLLOW };
     Ok(openat(&parent, &name, flags, mode)?.into())
 }
@@ -233,7 +236,8 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenP
             return Err(Errno::LOOP.into());
         }
         let is_proc_link = is_in_proc(&found)?;
-        // In a container with a user namespace, `/proc/self` belongs to the root of the host, which has another id there.
+        // The link `/proc/self` is followed even if its owner is not user id 0. It belongs to the host's root user,
+        // which has a different user id inside a container with a user namespace.
         if geteuid().is_root() && status.st_uid != 0 && !(is_proc_link && name == "self") {
             return Err(foreign_symlink_error(&real_path.join(&name), status.st_uid));
         }

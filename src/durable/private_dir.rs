@@ -31,8 +31,8 @@ const FOREIGN_PERMISSIONS: u32 = 0o077;
 pub(super) fn create_private_dir(parent: &PinnedDir, name: &OsStr) -> io::Result<PinnedDir> {
     mkdirat(parent, name, Mode::RWXU)?;
     let created = parent.open_dir(name)?;
-    // The metadata of a new file shows which user the file system reports for this process, and whether the file system
-    // supports permissions. Some network file systems report another user for root.
+    // A test file is created to find out which owner this process's files get, and whether the file system supports
+    // permissions. On some network file systems, files that the root user creates get a different owner.
     let (found, own_file) = (created.file().metadata()?, create_unnamed_file(&parent.proc_fd_path())?.metadata()?);
     let has_permissions = own_file.mode() & FOREIGN_PERMISSIONS == 0;
     let is_accessible_to_others = has_permissions && found.mode() & FOREIGN_PERMISSIONS != 0;

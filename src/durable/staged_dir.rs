@@ -63,8 +63,8 @@ pub struct StagedDir {
     is_kept: bool,
 }
 
-/// A file or directory that was moved to `public_dir`, and can be moved to the private directory. `id` shows whether it
-/// was replaced, because another user may control `public_dir`.
+/// A file or directory in the destination or its parent (`public_dir`), which can be moved to the private directory of
+/// the restore. Another user may replace the entry, so its device and inode number are recorded in `id`.
 #[derive(Debug)]
 struct MovedEntry {
     /// Name of the file or directory after it was moved to the private directory.
@@ -276,8 +276,8 @@ impl StagedDir {
 
     /// Moves a file or directory from `public_dir` to the private directory.
     ///
-    /// Returns an error if the name now belongs to another file or directory. Root may delete the moved directory
-    /// afterwards, and the owner of `public_dir` could otherwise choose which directory root deletes.
+    /// Returns an error if the name now belongs to another file or directory. Without this check, the owner of
+    /// `public_dir` could swap in any directory, and this process could later delete it with root permissions.
     fn move_from_public_to_private_dir(&self, entry: &MovedEntry) -> io::Result<()> {
         let (private_dir, MovedEntry { private_name, public_name, id }) = (self.private_dir(), entry);
         renameat(&self.public_dir, public_name, private_dir, private_name)?;

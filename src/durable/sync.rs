@@ -29,25 +29,25 @@ pub fn sync_dir(path: &Path) -> Result<()> {
 /// User id and group id of a file.
 pub(super) type OwnerIds = (u32, u32);
 
-/// Syncs all files and directories in the tree `root`. If `owner` is given, changes the owner of everything first.
+/// Syncs all files and directories in `top_dir`. If `owner` is given, changes the owner of everything first.
 ///
-/// Each file is opened relative to its open directory, and symbolic links are an error. The owner of `root` is changed
-/// last. So the new owner can't replace a file by a link to another file while the owners are changed.
-pub(super) fn set_owner_and_sync_tree(root: &PinnedDir, owner: Option<OwnerIds>) -> Result<()> {
-    for name in root.list_entry_names().map_err(Error::io("reading directory", root.real_path()))? {
-        let path = root.real_path().join(&name);
-        match root.open_dir(&name) {
+/// Each file is opened relative to its open directory, and symbolic links are an error. The owner of `top_dir` is
+/// changed last. So the new owner can't replace a file by a link to another file while the owners are changed.
+pub(super) fn set_owner_and_sync_tree(top_dir: &PinnedDir, owner: Option<OwnerIds>) -> Result<()> {
+    for name in top_dir.list_entry_names().map_err(Error::io("reading directory", top_dir.real_path()))? {
+        let path = top_dir.real_path().join(&name);
+        match top_dir.open_dir(&name) {
             Ok(directory) => set_owner_and_sync_tree(&directory, owner)?,
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-                let file = open_regular_file_in(root, &name).map_err(Error::io("syncing", &path))?;
+                let file = open_regular_file_in(top_dir, &name).map_err(Error::io("syncing", &path))?;
                 set_owner_if_given(&file, &path, owner)?;
                 file.sync_all().map_err(Error::io("syncing", &path))?;
             }
             Err(error) => return Err(Error::io("syncing directory", &path)(error)),
         }
     }
-    set_owner_if_given(root.file(), root.real_path(), owner)?;
-    sync_dir(&root.proc_fd_path())
+    set_owner_if_given(top_dir.file(), top_dir.real_path(), owner)?;
+    sync_dir(&top_dir.proc_fd_path())
 }
 
 /// Changes the owner of an open file, unless `owner` is `None`. `path_in_errors` is the path of the file in error

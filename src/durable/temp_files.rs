@@ -79,8 +79,8 @@ pub(super) fn create_and_lock_at_temp_path<T: AsFd>(
     for _ in 0..MAX_ATTEMPTS {
         let path = directory.join(generate_temp_name(prefix));
         let created = create(&path)?;
-        // Another process may take the new file for a stale one, and remove it before this process locks it. Then the
-        // loop tries a new name.
+        // Until the new file is locked, another process may consider it stale and remove it. In that case, the loop
+        // tries a new name.
         let is_taken = flock(&created, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
         if !is_taken && fs::symlink_metadata(&path).is_ok() {
             return Ok((path, created));

@@ -68,10 +68,10 @@ impl Identities {
     /// Reads the private keys in a file that `age-keygen` has written.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file contains no private key or an invalid line, and if `path`
-    /// contains a private key.
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file has no private key, if it has an invalid line, or if a
+    /// private key was passed in place of the path.
     pub fn read_file(path: &Path) -> Result<Self> {
-        // The other errors contain the path, so they would show the key.
+        // A private key that is passed as the path is rejected first, because later error messages would print it.
         if path.to_string_lossy().contains(PRIVATE_KEY_PREFIX) {
             return Err(Error::invalid_argument(
                 "--identity: this is a private key and not a path; write the key to a file, and give its path",
@@ -108,8 +108,8 @@ impl Identities {
     }
 }
 
-/// Encrypts a file key for a public key. Returns the public key of a new random key pair, with which the owner of the
-/// private key can decrypt the file key, and the encrypted file key.
+/// Encrypts a file key for a public key. Returns the sender key and the encrypted file key. The sender key is the
+/// public key of a new random key pair. The recipient needs it for decryption.
 pub(super) fn encrypt_file_key(
     file_key: FileKey,
     recipient: [u8; 32],
@@ -129,7 +129,8 @@ fn derive_file_key_cipher(
     sender_key: [u8; 32],
     recipient: [u8; 32],
 ) -> std::result::Result<ring::aead::LessSafeKey, Unspecified> {
-    // Only an invalid public key gives this result. The file key could then be decrypted without a private key.
+    // Only an invalid public key gives a shared secret of zero. The file key could then be decrypted without a private
+    // key.
     if shared_secret == [0; 32] {
         return Err(Unspecified);
     }

@@ -17,8 +17,8 @@ use super::store::SnapshotReader;
 use crate::error::Result;
 use crate::schema::{KeyBucketEntry, KeyVersion, Revision};
 
-/// Number of keys that are searched without the index of all keys. After this number the index is built, because each
-/// search without the index decompresses several blocks.
+/// Maximum number of keys that are searched in an archive before the index of all keys is built. The number is limited,
+/// because each search without the index decompresses several blocks.
 const MAX_LOOKUPS: u32 = 100;
 
 /// Result of the search for a key in an archive.

@@ -25,8 +25,8 @@ const BATCH_LIMITS: BatchLimits = BatchLimits { max_keys: 1 << 16, max_bytes: 16
 const COMPRESSED_BATCH_LIMITS: BatchLimits = BatchLimits { max_keys: 1 << 18, max_bytes: 64 << 20 };
 /// Limits for a batch of key digests. Digests contain no values, so their size is not limited.
 const DIGEST_BATCH_LIMITS: BatchLimits = BatchLimits { max_keys: 1 << 19, max_bytes: u64::MAX };
-/// If the gap between two requested entries is within these two limits, the entries in the gap are read and ignored.
-/// After a larger gap, the next requested entry is searched in the B+tree.
+/// Maximum gap between two requested entries, in bytes and in entries, that is crossed by reading the entries in
+/// between. After a larger gap, the next requested entry is searched in the B+tree.
 const MAX_GAP_BYTES: u64 = 16 << 10;
 const MAX_GAP_ENTRIES: u64 = 256;
 
@@ -191,8 +191,8 @@ impl KeyCursor {
 }
 
 impl SnapshotReader {
-    /// Returns `key` as it was at `revision`, or `None` if the key did not exist at that revision. The first keys that are
-    /// read from an archive need no index.
+    /// Returns `key` as it was at `revision`, or `None` if the key did not exist at that revision. For an archive, the
+    /// first few calls can usually find the key without building the index of all keys.
     ///
     /// # Errors
     /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`];

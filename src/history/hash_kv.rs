@@ -81,8 +81,8 @@ impl SnapshotReader {
             return Err(Error::Compacted { revision, compact_revision });
         }
         let live_entries = match compacted {
-            // If no key is live, etcd hashes all entries, including the compacted ones. The result must be the same
-            // here.
+            // If no key is live, etcd hashes all entries, including the compacted ones. This function does the same, so
+            // that its hash matches etcd's.
             Some(_) => Some(
                 self.get_or_build_index(progress)?.find_live_entries(revision, &KeyRange::all_keys_and_empty_key()),
             )

@@ -152,8 +152,8 @@ impl KeyIndex {
 
     fn key_ids_in_key_order(&self) -> &Vec<u32> {
         self.key_ids_in_key_order.get_or_init(|| {
-            // The list that is sorted contains the id of each key, and the first 8 bytes after the prefix that all keys
-            // have in common. These bytes are usually different, so the whole keys are rarely compared.
+            // To sort faster, each key id is paired with the first 8 bytes of its key after the common prefix of all
+            // keys. These bytes usually differ, so whole keys are rarely compared.
             let head = |id: u32| {
                 let rest = self.key_by_id(KeyId(id)).get(self.common_prefix_len..).unwrap_or_default();
                 let mut head = [0; 8];

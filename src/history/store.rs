@@ -26,7 +26,7 @@ use crate::schema::{
 use crate::size::format_size;
 use crate::snapshot::{self, DatabaseSummary};
 
-/// Progress is reported after this number of entries or bytes, whichever comes first.
+/// Maximum number of entries, and of bytes, that are read between two progress reports.
 const PROGRESS_ENTRIES: u64 = 4096;
 const PROGRESS_BYTES: u64 = 1 << 20;
 
@@ -331,8 +331,8 @@ impl SnapshotReader {
 
     /// Returns a defect if the database has a bucket whose name seems to be a damaged copy of `expected_name`.
     ///
-    /// A missing bucket is no defect, because etcd creates some buckets later. So a bucket with a damaged name must be
-    /// found by this check. Otherwise, its entries would be missing without an error.
+    /// A missing bucket is normally no defect, because etcd creates some buckets later. Without this check, a bucket
+    /// with a damaged name would look like a missing bucket, and its entries would be left out silently.
     fn fail_if_missing_bucket_is_misnamed(&self, expected_name: &[u8]) -> std::result::Result<(), Defect> {
         for bucket in self.database.buckets()? {
             if bucket.name() == expected_name
@@ -483,8 +483,8 @@ impl<'a> EntryReadProgress<'a> {
     }
 }
 
-/// Stores `revision` in `last_revision`. Returns a defect if it is not greater than the revision of the previous entry,
-/// which `last_revision` contained before.
+/// Returns a defect unless `revision` is greater than `last_revision`, the revision of the previous entry. Stores
+/// `revision` in `last_revision` for the next call.
 ///
 /// The revisions must ascend, because entries are searched by revision in the bucket `key`.
 pub(super) fn check_order_and_store_revision(

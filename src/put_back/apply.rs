@@ -33,9 +33,9 @@ const LEASE_NOT_FOUND: &str = "requested lease not found";
 const TOO_LARGE: [&str; 2] = ["request is too large", "received message larger than max"];
 /// Error message of etcd for a transaction that exceeds `--max-txn-ops`.
 const TOO_MANY_OPERATIONS: &str = "too many operations in txn request";
-/// Maximum number of consecutive transactions that are denied. Then the put-back stops, because the user probably has
-/// no write permission at all. The number is larger than 8, because finding the first denied key of a full transaction
-/// takes eight requests.
+/// Number of denied transactions in a row after which the put-back stops, because the user probably has no write
+/// permission at all. It must be larger than 8: a denied transaction is halved repeatedly to find the denied key, which
+/// takes eight requests for a full transaction.
 const MAX_CONSECUTIVE_DENIALS: u32 = 16;
 /// Maximum number of bytes of a key that an error message shows.
 const MAX_SHOWN_KEY_BYTES: usize = 100;
@@ -302,9 +302,9 @@ impl PutBackRun<'_> {
         Ok(())
     }
 
-    /// Splits `batch` in two after etcd rejected it. The last returned batch must be written first. A single change is
-    /// returned again if only its lease is missing, and is recorded as rejected if it is denied or too large. All other
-    /// failures, and too many denials in a row, are returned as errors.
+    /// Returns the batches to write after etcd rejected `batch`, the next one last. A batch of several changes is split
+    /// in two. A single change is retried if only its lease is missing. If it is denied or too large, it is recorded as
+    /// rejected. Returns an error for any other failure, and after too many denials in a row.
     ///
     /// A put with a lease requires the permission to write all keys of the lease (`checkLeasePuts` in etcd's
     /// `server/etcdserver/apply_auth.go`). So the keys of a lease are allowed or denied together.
@@ -382,11 +382,10 @@ impl PutBackRun<'_> {
         let writes: Vec<ConditionalWrite> = writes.collect();
         let outcome = self.writer.write_in_one_transaction(&writes).await;
         let Ok(WrittenOrConditionFailed::ConditionFailed(found)) = outcome else {
-            // If a request gets no answer, the client sends it again. etcd may still execute the first request later,
-            // even after the second one was successful. This does no harm if a key of the request existed before: its
-            // `mod_revision` has changed, so the condition of the first request fails. But if all keys are new, the
-            // only condition is that they don't exist. If another client deletes them, the first request creates them
-            // again. So this case is reported.
+            // A request that got no answer is sent again, but etcd may still execute the first copy later. If all keys
+            // of the request are new, and another client deletes them, the late copy creates them again. So this case
+            // is reported. If one of the keys existed before, its `mod_revision` has changed, and the condition of the
+            // late copy fails.
             if outcome.is_err() || writes.iter().all(|one| one.mod_revision == 0) {
                 self.add_endpoints_without_answer_to_report(&writes);
             }
@@ -410,10 +409,10 @@ impl PutBackRun<'_> {
                 break;
             }
         }
-        // The transaction may have failed because etcd has executed an earlier, unanswered request for the same
-        // changes. This is so if all keys have the planned value and the same revision. If an existing key was changed
-        // since the plan was made, the unanswered request can never succeed. Otherwise the server may still execute the
-        // request.
+        // An earlier request for the same changes may have got no answer. Its endpoint is reported, because it may
+        // still execute the request, except in two cases. If all keys have their planned values and one common
+        // revision, the request was already executed. If an existing key has changed since the plan was made, the
+        // request can never succeed.
         let revisions: HashSet<i64> = found.values().copied().collect();
         let is_applied =
             self.lock_report().already_correct - already_correct == change_indexes.len() as u64 && revisions.len() == 1;
@@ -442,9 +441,8 @@ impl PutBackRun<'_> {
         }
     }
 
-    /// Reads a key again that was changed since the plan was made. The key is reported as a conflict, unless it already
-    /// has the planned value. `live_revisions` contains the current `mod_revision` of each key, which the conflict
-    /// shows.
+    /// Reads the current value of a key that was changed since the plan was made. Reports the key as a conflict, unless
+    /// it already has the planned value. `live_revisions` has the current `mod_revision` of each key, for the report.
     async fn reread_changed_key_and_record_result(
         &mut self,
         change_index: usize,

@@ -17,7 +17,7 @@ pub struct PutBackOptions {
     pub prefix: Vec<u8>,
     /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
     pub revision: Option<i64>,
-    /// True if keys with this prefix are deleted from the cluster if they are not in the snapshot.
+    /// If true, keys of the cluster that begin with `prefix` and are not in the snapshot are deleted.
     pub delete_extra: bool,
     /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,

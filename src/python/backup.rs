@@ -14,8 +14,8 @@ use super::work::PyStartableTask;
 use crate::backup::BackupOptions;
 use crate::error::Result;
 
-/// A cancelled backup limits the time for its cleanup itself. The task must not end earlier, because it could then report
-/// an interruption although the archive is complete.
+/// Time that the task waits for a cancelled backup to clean up. It is unlimited, because the backup has its own time
+/// limit. A task that gave up earlier could report an interruption although the archive is complete.
 const CLEANUP_TIME: Duration = Duration::MAX;
 
 #[pyfunction]

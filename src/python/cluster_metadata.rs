@@ -81,7 +81,8 @@ impl From<StoredRole> for RoleDict {
 }
 
 impl LeaseDict {
-    /// Creates a lease without its keys and its remaining time, which differ between a snapshot and a running cluster.
+    /// Creates a lease with only its id and granted time to live. The keys and the remaining time are left out, because
+    /// they differ between a snapshot and a running cluster.
     pub(super) fn lease_without_keys(lease_id: i64, ttl: i64) -> Self {
         Self { id: lease_id, ttl, remaining_ttl: 0, keys: Vec::new() }
     }

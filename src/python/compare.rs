@@ -30,8 +30,8 @@ struct SnapshotOrClusterAtRevision {
     source: SnapshotOrCluster,
     /// Revision at which the keys are read, or `None` for the newest revision.
     revision: Option<i64>,
-    /// Newest revision when the cluster was contacted or the snapshot was opened, and 0 before. Used only by
-    /// `is_at_newest_revision`: the keys of a cluster may be read at a later revision.
+    /// Newest revision of the snapshot or cluster when it was first opened, or 0 until then. Only
+    /// `is_at_newest_revision` uses it, because a cluster may have a newer revision by the time its keys are read.
     newest_revision: i64,
 }
 
@@ -50,7 +50,7 @@ struct ComparisonOptions {
     max_differences: usize,
 }
 
-/// Result of a comparison without the differences, which are sent in events.
+/// Summary of a comparison. The individual differences are sent to Python separately, as events.
 struct ComparisonSummary {
     revisions: (i64, i64),
     counts: KeyDiffCounts,
@@ -104,7 +104,7 @@ async fn compare_sides_and_send_differences(
     options: &ComparisonOptions,
     reporter: &TaskReporter,
 ) -> Result<ComparisonSummary> {
-    // Both clusters are contacted before a snapshot file is opened, because opening can take minutes and connection
+    // Any cluster is contacted before any snapshot file is opened, because opening can take minutes and connection
     // problems should be reported immediately.
     a.store_newest_revision_if_cluster(&options.range).await?;
     b.store_newest_revision_if_cluster(&options.range).await?;

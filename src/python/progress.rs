@@ -26,8 +26,8 @@ type ArgumentConverter = Box<dyn for<'py> FnOnce(Python<'py>) -> PyResult<Bound<
 pub(super) struct TaskEvent {
     pub(super) handler_name: &'static str,
     pub(super) to_arguments: ArgumentConverter,
-    /// Nothing is sent through this channel. The sender is dropped after the handler has returned, which ends the wait
-    /// of the task.
+    /// Dropping this sender signals to the waiting task that the Python handler has returned. Nothing is ever sent
+    /// through the channel.
     pub(super) unhandled: Sender<()>,
 }
 

@@ -57,21 +57,22 @@ pub(super) struct PySnapshotReader {
 #[pyclass(name = "KeyCursor", module = "dcos_etcd._core")]
 pub(super) struct PyKeyCursor(KeyCursor);
 
-/// A snapshot, as Python passes it to a function: an open snapshot, or the path of a file or repository, a time (Unix time
-/// in seconds), and the path of the identity file.
+/// A snapshot argument from Python: either an open snapshot or a tuple `(path, at, identity)`. `path` names a file or
+/// repository, `at` is an optional Unix time in seconds, and `identity` is the optional path of a file with private
+/// keys.
 #[derive(FromPyObject)]
 pub(super) enum PathOrSnapshotReaderFromPython<'py> {
     Reader(Bound<'py, PySnapshotReader>),
     Path(PathBuf, Option<u64>, Option<PathBuf>),
 }
 
-/// A snapshot that a task reads.
+/// A snapshot that is either open already, or is opened from its path on first use.
 pub(super) enum PathOrSnapshotReader {
     Reader(Arc<SnapshotReader>),
     Path {
         /// Path or URL of a snapshot file or a repository.
         path: PathBuf,
-        /// Time whose data is read from a repository, as Unix time in seconds. `None` for the newest backup.
+        /// Point in time at which a repository is read, as Unix time in seconds. `None` for the newest backup.
         at: Option<u64>,
         identities: Identities,
     },

@@ -25,8 +25,8 @@ use super::progress::{POLL_INTERVAL, TaskEvent, TaskReporter};
 use crate::error::{Error, Result};
 use crate::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
 
-/// Pause in [`PyStartableTask::next_event`] after the last event of a task, while its thread ends. Without it, the caller
-/// would use a whole processor core.
+/// Time that [`PyStartableTask::next_event`] sleeps if a task has sent its last event but its thread is still ending.
+/// Without the pause, the caller's polling loop would use a whole processor core.
 const THREAD_END_PAUSE: Duration = Duration::from_micros(200);
 
 /// Function that converts the result of a task to a Python object.
@@ -54,8 +54,8 @@ pub(super) struct PyStartableTask {
 #[derive(Default)]
 struct TaskEventQueue {
     events: Option<Receiver<TaskEvent>>,
-    /// [`TaskEvent::unhandled`] of the event that Python handles now. The next call of [`PyStartableTask::next_event`]
-    /// drops this sender, which shows the task that the event was handled.
+    /// Sender from the event that Python is handling now. The next call of [`PyStartableTask::next_event`] drops the
+    /// sender, and so signals to the task that the event was handled.
     unhandled: Option<Sender<()>>,
 }
 
@@ -112,8 +112,8 @@ impl PyStartableTask {
     }
 
     /// Waits until the thread of the task has ended, and returns the result. Returns `None` if there is no thread,
-    /// because the task was not started or its result was already returned. A task that was not started can't be
-    /// started afterwards.
+    /// because the task was not started or its result was already returned. After this call, an unstarted task can no
+    /// longer be started.
     fn join_thread_if_any(&self, py: Python<'_>) -> Option<Result<ResultConverter>> {
         let TaskState::Running(thread) = mem::replace(&mut *self.lock_state(), TaskState::Ended) else { return None };
         let result = py.detach(|| thread.join()).unwrap_or_else(|panic| resume_unwind(panic));

@@ -171,7 +171,8 @@ fn is_unreserved_url_byte(byte: u8) -> bool {
 /// Returns whether two peer URLs are equal, or differ only because one has a host name and the other an IP address.
 ///
 /// `etcdutl` asks DNS whether both are the same host, and fails if DNS is down. This function sends no DNS request, so
-/// every host name matches every IP address. This is safe, because the member ids are made from `--initial-cluster`.
+/// every host name matches every IP address. A wrong match can't change the member ids, because they are computed only
+/// from the URLs in `--initial-cluster`.
 fn can_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
     let is_host_name = |url: &str| {
         let host = url.split_once("://").and_then(|(_, address)| parse_host_and_port(address)).map(|(host, _)| host);

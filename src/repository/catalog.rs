@@ -88,8 +88,8 @@ fn parse_backup_name(name: &str) -> Option<(u64, i64)> {
 pub(super) struct BackupsAndOrphanedManifests {
     /// All complete backups. The oldest backup is the first.
     pub(super) backups: Vec<StoredBackup>,
-    /// Manifests without an archive, from interrupted deletions. Archives without a manifest are not in the list,
-    /// because an archive appears only when it is complete, so it can be a good backup.
+    /// Manifests without an archive, from interrupted deletions. Archives without a manifest are not listed, because
+    /// they can be good backups: an archive appears only when it is complete.
     pub(super) incomplete: Vec<StoredFile>,
 }
 

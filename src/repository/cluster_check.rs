@@ -49,7 +49,7 @@ impl ClusterIdAndMembers {
         format!("{} (members {})", self.cluster_id, names.join(", "))
     }
 
-    /// Returns whether a member of both clusters has the same name or peer URL. Also returns true if the members of one
+    /// Returns whether the two clusters share a member name or a peer URL. Also returns true if the members of one
     /// cluster are unknown.
     fn can_have_common_member(&self, other: &Self) -> bool {
         self.members.is_empty()
@@ -58,7 +58,8 @@ impl ClusterIdAndMembers {
     }
 }
 
-/// Ignores the default name and loopback URLs, because members of different clusters can have them.
+/// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
+/// members of different clusters can have them.
 fn has_same_unique_name_or_url(a: &ClusterMemberInManifest, b: &ClusterMemberInManifest) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
     has_same_name || a.peer_urls.iter().any(|url| !is_loopback_url(url) && b.peer_urls.contains(url))
@@ -130,7 +131,7 @@ impl Repository {
         if new.cluster_id == UNKNOWN_CLUSTER_ID {
             return Ok(None);
         }
-        // Otherwise a backup from the future would stay the newest one forever, even after the cluster was replaced.
+        // Backups from the future are skipped. They would stay the newest ones, even after the cluster was replaced.
         let backups = backups.iter().rev().filter(|backup| !is_from_future(backup.created_at));
         let warning_about_manifest = OnceCell::new();
         let mut stored = backups.take(MAX_COMPARED_BACKUPS).filter_map(|backup| {

@@ -7,7 +7,8 @@ use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
 
 impl Repository {
-    /// Adds an explanation to an error about a revision that the data until `at` (Unix time in seconds) does not contain.
+    /// Adds advice to the error about a missing revision: either that the revision is later than `at` (Unix time in
+    /// seconds), or which nearby revisions can be restored.
     pub(super) fn explain_missing_revision(&self, error: Error, at: Option<u64>, revision: i64) -> Error {
         match at {
             Some(at)

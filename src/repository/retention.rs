@@ -20,7 +20,7 @@ pub struct KeepRules {
     pub weekly: usize,
     /// Number of months for which the newest backup of the month is kept. Months without a backup are not counted.
     pub monthly: usize,
-    /// All backups are kept that are at most so many seconds older than the newest good backup.
+    /// Age in seconds up to which all backups are kept. The age is measured from the newest good backup.
     pub within_seconds: u64,
 }
 

@@ -36,8 +36,8 @@ pub struct RecordedRevisionRange {
 }
 
 impl RecordedRevisionRange {
-    /// Returns the range of some of `all_files`. There must be no gap between their revisions. Returns `None` for an empty
-    /// list.
+    /// Returns the range of revisions in `files_newest_first`, which must be a part of `all_files` without a gap.
+    /// Returns `None` if `files_newest_first` is empty.
     fn from_gapless_files(files_newest_first: &[ChangeFileName], all_files: &ChangeFileList) -> Option<Self> {
         let (first, last) = files_newest_first.last().zip(files_newest_first.first())?;
         Some(Self {
@@ -196,8 +196,8 @@ impl Repository {
                 Err(error) if can_other_backup_be_used(&error, &backup) => {
                     first_error.get_or_insert(error);
                 }
-                // The backups after this one are compacted, too. But a backup from before the recording can be older than a
-                // restore of the cluster, and says nothing about the backups since the restore.
+                // If this backup has compacted the revision, later backups have too, so the search ends. A backup from
+                // before the recording does not end it, because the cluster may have been restored since then.
                 Err(Error::Compacted { .. })
                     if backup.revision > chosen_revision && backup.created_at >= recording_start =>
                 {
@@ -257,8 +257,9 @@ impl Repository {
 /// Returns the change files from which the snapshot at a revision is built, newest first, and the backups to which they can
 /// be added. The best backup is the first. `until_unix_seconds` is the wanted time.
 ///
-/// New files and backups can appear between the restores of two members, above all if the restored members already run. With
-/// another backup, a member would have other users, roles and another cluster id. So older files and backups are preferred.
+/// Older files and backups are preferred, because new ones can appear between the restores of two members, above all if
+/// the restored members already run. All members must use the same backup, or else their users, roles and cluster id
+/// would differ.
 fn choose_files_and_backups_for_revision(
     change_log: &ChangeLog,
     files: &ChangeFileList,
@@ -270,7 +271,7 @@ fn choose_files_and_backups_for_revision(
 ) -> Result<(Vec<ChangeFileName>, Vec<StoredBackup>)> {
     let files_with_revision: Vec<_> = files.iter().copied().filter(|file| file.contains_revision(revision)).collect();
     let recorded_at = files_with_revision.iter().map(|file| file.last_arrival).min().unwrap_or(until_unix_seconds);
-    // A restored cluster is backed up at the same revision again.
+    // A backup of `revision` that was taken after the revision was recorded may come from the restored cluster.
     let is_late = |backup: &StoredBackup| {
         backup.created_at > until_unix_seconds || (backup.revision == revision && backup.created_at > recorded_at)
     };
@@ -301,23 +302,24 @@ fn choose_files_and_backups_for_revision(
     Ok((chosen_files, backups))
 }
 
-/// Returns whether any backup was taken after the changes up to `newest_file`, and not after `max_backup_unix_seconds`.
+/// Returns whether any backup was taken after the changes up to `newest_file`, and not after `until_unix_seconds`.
 fn has_backup_after_changes(
     backups: &[StoredBackup],
-    max_backup_unix_seconds: u64,
+    until_unix_seconds: u64,
     files: &ChangeFileList,
     newest_file: ChangeFileName,
 ) -> bool {
     let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
     backups.iter().any(|backup| {
-        (newest_file.last_arrival + 1..=max_backup_unix_seconds).contains(&backup.created_at)
-            // A backup with fewer changes of the same cluster is older. The clock was wrong when it was taken.
+        (newest_file.last_arrival + 1..=until_unix_seconds).contains(&backup.created_at)
+            // A backup of the same cluster with a lower revision is older than the changes, even if a wrong clock gave
+            // it a later time.
             && (backup.revision >= newest_file.last_revision || !is_backup_of_recorded_cluster(backup, &newest_files))
     })
 }
 
-/// Returns whether the recorded changes contain the revision after a backup, and were recorded when the backup was taken.
-/// After a restore, a cluster uses old revisions again.
+/// Returns whether the change files contain the revision of a backup or the next one, and their times match the time of
+/// the backup. The times are compared because a cluster uses old revisions again after a restore.
 pub(super) fn is_backup_of_recorded_cluster(backup: &StoredBackup, files_newest_first: &[ChangeFileName]) -> bool {
     let find_file = |revision| {
         let index = files_newest_first.partition_point(|file| file.first_revision > revision);

@@ -92,9 +92,9 @@ impl<'o> CheckedRestoreInputs<'o> {
         Err(Error::RestoredData { path: self.options.data_dir.clone(), defects })
     }
 
-    /// Returns an error if `--discard-old` would delete the snapshot, or a directory that contains no etcd member. A
-    /// directory without a member is accepted if `copy_entries` names everything in it, because all of it is copied to
-    /// the new data directory.
+    /// Returns an error if `--discard-old` would delete the snapshot, or if the old data directory contains no etcd
+    /// member. A directory without a member is accepted if `copy_entries` lists all of its entries, because they are
+    /// then copied to the new data directory.
     fn fail_if_unsafe_to_delete_old_dir(&self, real_snapshot_path: &Path) -> Result<()> {
         let data_dir = self.data_dir.absolute_path();
         if self.snapshot_in_old_dir.is_some() || contains_all_hard_links_to(data_dir, real_snapshot_path) {
@@ -172,16 +172,16 @@ fn explain_error_after_interrupted_restore(error: Error, options: &RestoreOption
     }
 }
 
-/// Returns true if all hard links to the file are in the directory tree `directory`. Deleting the directory would then
-/// delete the file, even if the path of the file leads through a bind mount of the directory.
+/// Returns true if all hard links to `file` are in `directory` or its subdirectories, so that deleting `directory`
+/// would delete the file. Inodes are compared instead of paths, because a bind mount can give the file a second path.
 fn contains_all_hard_links_to(directory: &Path, file: &Path) -> bool {
     let Ok(file) = fs::metadata(file) else { return false };
     let is_same_file = |found: &Metadata| (found.dev(), found.ino()) == (file.dev(), file.ino());
     let mut links = 0;
     let mut pending = vec![directory.to_owned()];
     while let Some(directory) = pending.pop() {
-        // The owner of the tree may replace a directory by a symbolic link at any time. `PinnedDir` protects root from
-        // such a link.
+        // The owner of the directory may replace it by a symbolic link at any time. If this process runs as the root
+        // user, `PinnedDir` refuses to follow a symbolic link that another user owns.
         let entries = PinnedDir::open(&directory).and_then(|opened| fs::read_dir(opened.proc_fd_path()));
         for entry in entries.into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };

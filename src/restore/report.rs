@@ -56,7 +56,8 @@ fn warn_if_bump_not_above_snapshot(plan: &RestorePlan<'_>) -> Option<String> {
     ))
 }
 
-/// Returns a warning if the new cluster rejects all writes, unless its quota is set.
+/// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all
+/// writes until a higher quota is set.
 fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
     let quota = DEFAULT_QUOTA.cast_unsigned();
     (database_size > quota).then(|| {

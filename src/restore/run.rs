@@ -46,9 +46,9 @@ pub fn restore_with_hooks(
 impl RestoreOptions {
     /// Checks the options and the directories, as a restore does first. Changes nothing.
     ///
-    /// `snapshot_path` is the snapshot. If the snapshot will be built from a repository, pass the repository, and call
-    /// this function before the build. Then a wrong option is reported before this long work, and `--discard-old` can't
-    /// delete the repository.
+    /// If the snapshot will be built from a repository, call this function before the build, with the repository as
+    /// `snapshot_path`. It then reports wrong options early, and rejects a `--discard-old` that would delete the
+    /// repository.
     pub fn check_options_and_dirs(&self, snapshot_path: &Path) -> Result<()> {
         CheckedRestoreInputs::check_options_and_dirs(snapshot_path, self).map(drop)
     }

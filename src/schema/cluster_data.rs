@@ -7,7 +7,8 @@ use super::MalformedEntryMessage;
 
 /// Maximum time to live of a lease in etcd, in seconds (`MaxLeaseTTL` in `lessor.go`).
 ///
-/// A lease with a longer time to live would expire immediately, because etcd stores the time in nanoseconds in 64 bits.
+/// A lease with a longer time to live would expire immediately, because the time overflows etcd's 64-bit number of
+/// nanoseconds.
 const MAX_TTL: i64 = 9_000_000_000;
 
 /// An etcd member with the JSON fields that etcd stores in bucket `members` and in the raft log.
@@ -66,8 +67,7 @@ pub fn parse_member_id(member_id_hex: &[u8]) -> Result<u64, MalformedEntryMessag
         .ok_or_else(|| "the key is not a member id in hex".to_owned())
 }
 
-/// A lease in an etcd database (`leasepb.Lease`). When etcd restarts, the remaining time to live of each lease starts
-/// again.
+/// A lease in an etcd database (`leasepb.Lease`). When etcd restarts, the countdown of each lease starts again.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Lease {
     /// Id of the lease.

@@ -31,7 +31,8 @@ pub struct MetaBucketContents {
 const FIRST_REVISION: i64 = 1;
 
 impl MetaBucketContents {
-    /// Parses one entry of bucket `meta`, and sets the field of this struct for its key. Unknown keys are ignored.
+    /// Parses one entry of bucket `meta`, and stores the value in the field that corresponds to `key`. Unknown keys are
+    /// ignored.
     pub fn parse_and_set_field(&mut self, key: &[u8], value: &[u8]) -> Result<(), MalformedEntryMessage> {
         let mut set_field = || -> Result<(), MalformedEntryMessage> {
             match key {
@@ -114,7 +115,7 @@ pub fn encode_conf_state_json(voter_ids: &[u64]) -> String {
 
 /// The bucket `key`, the content of bucket `meta`, and the last revision of an etcd database.
 pub struct KeyBucketWithMetaAndRevision {
-    /// Root of the bucket `key`, for reading its entries.
+    /// Handle of the bucket `key`, for reading its entries.
     pub key_bucket: Bucket,
     /// Content of bucket `meta`.
     pub meta: MetaBucketContents,

@@ -1,5 +1,5 @@
-//! Detects that a database file belongs to an etcd member, and that another process writes to a database while it is
-//! read.
+//! Detects two problems of an uncompressed database: the file is a member's database instead of a snapshot, or another
+//! process writes to the file while it is read.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -44,10 +44,10 @@ pub struct DatabaseSummary {
     pub overlong_leases: u64,
     /// True if authentication is enabled.
     pub auth_enabled: bool,
-    /// Number of live keys with a lease that is not in the database. etcd logs these keys when a server starts, and
+    /// Number of live keys whose lease is missing from the database. etcd logs these keys when a server starts, and
     /// never deletes them.
     pub keys_with_missing_lease: u64,
-    /// True if the database has too many leases to compare them with the leases of the keys. Then
+    /// True if the keys were not checked for missing leases, because the database has too many leases. Then
     /// `keys_with_missing_lease` is 0.
     pub leases_unchecked: bool,
     /// Number of key versions whose field `mod_revision` differs from the revision under which they are stored.
@@ -63,11 +63,11 @@ impl DatabaseSummary {
         self.meta.revision_after_server_start(self.last_revision)
     }
 
-    /// Returns the revision of the unfinished compaction if it is higher than the last revision in bucket `key`. Then
-    /// the compaction has removed the last entry.
+    /// Returns the revision of an unfinished compaction that has already removed the last entry of bucket `key`. The
+    /// revision of such a compaction is higher than all revisions that remain in the bucket.
     ///
-    /// A compaction removes entries in order of their revisions, and then stores its revision as finished. So if it has
-    /// removed the last entry, only this last step is missing.
+    /// A compaction removes entries in order of their revisions, and finally marks itself as finished. So a compaction
+    /// that has removed the last entry has nothing left to remove, and only the mark is missing.
     #[must_use]
     pub fn unfinished_compaction_above_last_revision(&self) -> Option<Revision> {
         self.meta
@@ -292,7 +292,7 @@ impl DatabaseVisitor for EntryChecker {
         self.bucket_name = known_name.unwrap_or_default();
         match known_name {
             Some(expected) => self.found_buckets.push(expected),
-            // The number of damaged names is limited, because a damaged file can contain any number of buckets.
+            // Only a few damaged bucket names are stored, because a damaged file can contain any number of buckets.
             None if self.misnamed_buckets.len() < buckets::ALL.len() => {
                 self.misnamed_buckets
                     .extend(buckets::find_bucket_by_damaged_name(name).map(|expected| (expected, name.to_vec())));
@@ -386,7 +386,7 @@ impl EntryAccumulator for KeyEntryAccumulator {
     }
 }
 
-/// Key and lease of an entry in bucket `key` whose value was checked.
+/// The key name and the lease id from a valid entry of bucket `key`.
 struct CheckedKeyFields<'a> {
     key: &'a [u8],
     lease: i64,

@@ -25,7 +25,7 @@ pub(super) const MAX_LEASES: usize = 1 << 20;
 pub(super) struct HashedPutOrDeletion {
     key_hash: u64,
     is_put: bool,
-    /// True for a put with a lease that is not in the database.
+    /// True for a put whose lease is missing from the database.
     has_missing_lease: bool,
 }
 
@@ -96,7 +96,7 @@ impl LiveKeyCounter {
         self.live.len() as u64
     }
 
-    /// Returns the number of live keys with a lease that is not in the database.
+    /// Returns the number of live keys whose lease is missing from the database.
     pub(super) fn keys_with_missing_lease_count(&self) -> u64 {
         self.with_missing_lease.len() as u64
     }

@@ -23,8 +23,8 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// Runs `work` while a second thread computes the SHA-256 of `file`. Returns the hash and the result of `work`. `path`
 /// is used in error messages.
 ///
-/// `work` gets a channel, and sends how many bytes at the start of the file can be hashed. If `work` still writes the
-/// file, it sends a higher number again and again. The hash covers the bytes up to the last number.
+/// `work` gets a channel, and sends how many bytes at the start of the file can be hashed. While `work` writes the
+/// file, it sends each new length. The hash covers the bytes up to the last length that was sent.
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::Interrupted`], errors of `work`.

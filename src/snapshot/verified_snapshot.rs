@@ -90,8 +90,8 @@ impl VerifiedSnapshot {
             let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
                 extract_database_and_collect_defects(&snapshot_file, target_file, progress)
             });
-            // If the disk of the copy fails, reading the copy can fail too. The error of the sync is reported first,
-            // because the other one looks as if the snapshot were unreadable.
+            // If the disk of `target_file` fails, both syncing and reading this file can fail. The sync error is
+            // reported, because the read error would wrongly suggest that the snapshot is unreadable.
             if !matches!(database, Err(Error::Interrupted)) {
                 synced.map_err(Error::io("syncing the copy of", path))?;
             }
@@ -111,8 +111,8 @@ impl VerifiedSnapshot {
         }
     }
 
-    /// Returns an error if the checked database of the snapshot at `path` has a defect, a wrong or missing SHA-256, or an
-    /// unsupported storage version.
+    /// Creates a verified snapshot from a checked database. Returns an error if the database has a defect, the SHA-256
+    /// is wrong, the SHA-256 is missing, or the storage version is not supported.
     fn new_if_valid(
         path: &Path,
         database: HashedDatabase<DatabaseAndDefects>,
@@ -308,8 +308,8 @@ struct HashedDatabase<T> {
 }
 
 impl<T> HashedDatabase<T> {
-    /// Returns an error if the SHA-256 of the database differs from the hash at the end of the file, or if there is no
-    /// hash and the file length is not a multiple of 512 bytes. `path` is used in error messages.
+    /// Returns an error if the SHA-256 of the database differs from the hash at the end of the file. For a file without
+    /// a hash, returns an error if its length is not a multiple of 512 bytes. `path` is used in error messages.
     fn fail_if_wrong_hash_or_unaligned_length(&self, path: &Path) -> Result<()> {
         let defect = find_wrong_hash_or_unaligned_length(&self.extracted, self.sha256, false);
         defect.map_or(Ok(()), |defect| Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] }))
@@ -329,8 +329,8 @@ fn extract_database_and_collect_defects(
 
 /// Extracts the database into the empty `target_file`, and then calls `work` with the length of the database.
 ///
-/// A second thread computes the SHA-256 at the same time. It computes nothing if the extraction has checked the hash of
-/// each block.
+/// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
+/// because the extraction checks these hashes instead.
 fn extract_and_hash_database_and_run<T>(
     snapshot_file: &SnapshotFile,
     target_file: &File,
@@ -389,8 +389,8 @@ struct DatabaseAndDefects {
 }
 
 impl DatabaseAndDefects {
-    /// Checks the database in the first `database_len` bytes of `file`. A database that can't be opened is no error,
-    /// but gives defects. `path` is used in error messages.
+    /// Checks the database in the first `database_len` bytes of `file`. If the database is too damaged to be opened,
+    /// the result is `Ok` and contains the defects. `path` is used in error messages.
     fn open_and_collect_defects(path: &Path, file: &File, database_len: u64, progress: &dyn Progress) -> Result<Self> {
         let file = file.try_clone().map_err(Error::io("opening", path))?;
         let database = match Database::open(FileSource::new(file, database_len)) {
@@ -417,8 +417,9 @@ impl DatabaseAndDefects {
     }
 }
 
-/// Returns a defect if `sha256`, the hash of the database, differs from the hash at the end of the file. If there is no
-/// hash, returns a defect if the file length is not a multiple of 512 bytes. So not every truncated file is found.
+/// Returns a defect if `sha256`, the hash of the database, differs from the hash at the end of the file. A file without
+/// a hash is only checked for a length that is a multiple of 512 bytes. This check misses a file that was truncated at
+/// such a multiple.
 fn find_wrong_hash_or_unaligned_length(
     extracted: &SnapshotFileInfo,
     sha256: [u8; 32],

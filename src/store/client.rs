@@ -24,7 +24,7 @@ const WORKER_THREADS: usize = 2;
 /// Time between two checks whether the work of the waiting thread was cancelled.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A list with fewer objects is always complete. A store may send only the first part of a longer list.
+/// Number of objects from which a listing may be incomplete, because a store may send only its first page.
 const MIN_PAGE_LEN: usize = 1000;
 
 /// Maximum length of a frame in the body of a request, in bytes.
@@ -37,7 +37,7 @@ pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
     body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
 }
 
-/// Name, size and time of a stored file.
+/// An entry of a directory listing: the name, size and modification time of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
     /// Name relative to the listed directory, with `/` between directories.

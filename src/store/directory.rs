@@ -15,14 +15,14 @@ use crate::durable::{
 };
 use crate::error::{Error, Result};
 
-/// Maximum size in bytes of a file that is read into memory. The largest valid files are change files, whose content has
-/// at most 512 MiB.
+/// Maximum size in bytes of a file that is read into memory. The largest valid file is a change file with a revision of
+/// 256 MiB.
 const MAX_READ_LEN: u64 = 600 << 20;
 
 /// A local directory, or all objects with a common prefix in an object store.
 ///
-/// All functions take names relative to the directory. In a local directory, root follows a symbolic link only if root
-/// owns it.
+/// All functions take names relative to the directory. If the process runs as the user root, it follows a symbolic link
+/// in a local directory only if that user owns the link.
 #[derive(Debug)]
 pub struct LocalOrRemoteDir(Location);
 
@@ -106,8 +106,8 @@ impl LocalOrRemoteDir {
         }
     }
 
-    /// Creates or replaces a small file, which never has incomplete content. Google Cloud Storage replaces a file only with
-    /// the right to delete.
+    /// Creates or replaces a small file, which never has incomplete content. In Google Cloud Storage, replacing a file
+    /// needs the permission to delete.
     pub fn create_or_replace(&self, name: &str, content: &[u8]) -> Result<()> {
         match &self.0 {
             Location::Local(path) => {

@@ -69,22 +69,23 @@ impl ObjectUpload {
     /// be sent, or if the store returns other data than was sent. Then the object is deleted.
     pub fn finish_and_check_upload(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
         let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
-        let expected_end = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
+        let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
         let sent = self.start_sending_next_part().and_then(|()| self.wait_for_running_parts(0));
         sent.map_err(Error::io("writing", &self.url.to_path()))?;
         // Checks again that the object does not exist, because not every store checks this when it completes an object.
         self.fail_if_object_exists()?;
         mark_commit_started()?;
-        run_despite_cancellation(|| self.complete_and_check_object(&expected_end))
+        run_despite_cancellation(|| self.complete_and_check_object(&expected_suffix))
     }
 
-    /// Completes the object, and checks that it has the sent length and ends with `expected_end`. Returns the length.
-    fn complete_and_check_object(&mut self, expected_end: &[u8]) -> Result<u64> {
+    /// Completes the object, and checks that it has the sent length and ends with `expected_suffix`. Returns its length
+    /// in bytes.
+    fn complete_and_check_object(&mut self, expected_suffix: &[u8]) -> Result<u64> {
         let Some(mut multipart) = self.multipart.take() else { return Ok(self.len) };
         let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
         let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
-        let compared = self.compare_length_and_end(expected_end, own_e_tag);
+        let compared = self.compare_length_and_end(expected_suffix, own_e_tag);
         match completed {
             // If the object is correct, an error of `complete` is ignored. The answer of the store can be lost after
             // the object was completed.
@@ -94,7 +95,8 @@ impl ObjectUpload {
             }
             _ => {
                 let delete = |error: &Error| {
-                    // The object of another backup is kept, because that backup may have reported its success.
+                    // If another backup has created the object, it is not deleted, because that backup may have
+                    // reported success.
                     if !matches!(error, Error::ArchiveExists { .. }) {
                         self.client.start_deleting_object(&self.url).wait_despite_cancellation(CLEANUP_TIME);
                     }
@@ -109,13 +111,13 @@ impl ObjectUpload {
         if exists { Err(Error::ArchiveExists { path: self.url.to_path() }) } else { Ok(()) }
     }
 
-    fn compare_length_and_end(&self, expected_end: &[u8], own_e_tag: Option<&str>) -> Result<()> {
+    fn compare_length_and_end(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<()> {
         let object = self.client.find_object(&self.url)?;
         let (stored_len, e_tag) = object.map_or((0, None), |object| (object.size, object.e_tag));
-        if stored_len == self.len && !expected_end.is_empty() {
-            let range = self.len - expected_end.len() as u64..self.len;
-            let stored_end = self.client.start_reading_range(&self.url, range, e_tag.clone()).wait_for_result();
-            if stored_end.map_err(error_while("checking", &self.url))? == expected_end {
+        if stored_len == self.len && !expected_suffix.is_empty() {
+            let range = self.len - expected_suffix.len() as u64..self.len;
+            let stored_suffix = self.client.start_reading_range(&self.url, range, e_tag.clone()).wait_for_result();
+            if stored_suffix.map_err(error_while("checking", &self.url))? == expected_suffix {
                 return Ok(());
             }
         }

@@ -344,8 +344,8 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         self.checker.visitor.new_accumulator_if_bucket_allows_threads()?;
         let children: Vec<_> = allowed_keys.iterate_children_and_check_keys(*branch).collect();
         let first_child = children.first().filter(|_| children.iter().all(|child| child.defect.is_none()))?.page_id;
-        // The first child must be a branch page above leaf pages. To find this out, the child and its own first child
-        // are read. Errors in these two pages are reported later, when the pages are read again.
+        // The first child must be a branch page above leaf pages. To check this, the first child and the first
+        // grandchild are read. Errors in these two pages are reported later, when the pages are read again.
         let first_child = self.pages.read_page(first_child, 1).ok()?;
         let first_grandchild =
             first_child.child_page_id(0).filter(|_| first_child.header.page_kind() == PageKind::Branch)?;
@@ -477,7 +477,8 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
 }
 
 impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
-    /// Reports a defect to the visitor and returns `Ok`. Returns an I/O error to the caller, because it ends the check.
+    /// If `error` contains a defect, reports the defect to the visitor and returns `Ok`. Any other error is returned,
+    /// and ends the check.
     fn report_defect_or_return_io_error(&mut self, error: io::Error) -> Result<(), ReadErrorOrCancelled> {
         self.visitor.visit_defect(error.downcast().map_err(ReadErrorOrCancelled::Read)?);
         Ok(())

@@ -135,7 +135,7 @@ impl<'b> AllowedKeyRange<'b> {
                     format!("the first key[{key_index}] on {} page needs to be >= the key in the ancestor", kind());
                 return Some(page.new_defect("key-below-branch", 0, &message));
             }
-            // If the first key of the page is unreadable, the second key may be greater than `first_key`.
+            // Only key 0 must be equal to `first_key`. If key 0 is unreadable, the first readable key may be greater.
             None if key_index == 0 && self.first_key.is_some_and(|first_key| key > first_key) => {
                 let message = format!(
                     "the first key[{key_index}] on {} page needs to be = the key in the ancestor (found >); \

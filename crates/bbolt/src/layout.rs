@@ -102,8 +102,8 @@ pub const INLINE_FRACTION: usize = 4;
 
 /// The maximum depth of a tree, including nested buckets. bbolt has no limit, but no real database has 64 levels.
 pub const MAX_DEPTH: u32 = 64;
-/// The maximum size of a page with its overflow pages, in bytes. The same limit applies to the total size of the branch
-/// pages from the root page to the current page, because they are in memory together.
+/// The maximum size of a page with its overflow pages, in bytes. The same limit applies to the total size of all branch
+/// pages above a page, because these branch pages are in memory at the same time.
 pub const MAX_SPAN: u64 = 512 << 20;
 /// The maximum number of bytes that are read into memory when a small bucket is read completely.
 pub const MAX_COLLECTED: usize = 64 << 20;

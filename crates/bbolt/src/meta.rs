@@ -75,8 +75,8 @@ impl Meta {
         })
     }
 
-    /// Returns whether two metas are equal except for the transaction id. The metas of a snapshot are equal in this
-    /// way, because bbolt's `Tx.WriteTo` writes them.
+    /// Returns whether two metas are equal except for the transaction id. This is true for a snapshot, because bbolt's
+    /// `Tx.WriteTo` writes the same meta twice and changes only the transaction id.
     pub(crate) fn is_same_except_txid(&self, other: &Self) -> bool {
         Self { txid: other.txid, ..self.clone() } == *other
     }

@@ -8,8 +8,8 @@ use crate::ReadAt;
 use crate::layout::MAX_SPAN;
 use crate::page::{Page, PageHeader};
 
-/// The maximum number of bytes that are read with one system call, except for larger pages. A larger buffer is not
-/// faster, and this size fits into the L2 cache.
+/// The maximum number of bytes that are read with one system call, unless a single page is larger. A larger buffer is
+/// not faster, and this size fits into the L2 cache.
 const READ_AHEAD: u64 = 256 << 10;
 /// Two needed pages are read with one system call if at most this many unneeded pages are between them. Reading a few
 /// unneeded pages costs less than a second system call.
@@ -28,7 +28,7 @@ pub(crate) struct PageReader<'d, R> {
     used_memory: u64,
 }
 
-/// The header of a page, and how many pages can be read from there: the page itself and its overflow pages.
+/// The header of a page, and the number of readable pages that the page takes, including its overflow pages.
 pub(crate) struct HeaderAndPageCountWithOverflow {
     pub(crate) header: PageHeader,
     /// The number of readable pages. 0 if the page is too large.
@@ -75,8 +75,8 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
         Ok((HeaderAndPageCountWithOverflow { header, page_count }, id_defect.into_iter().chain(defect).collect()))
     }
 
-    /// Returns how many pages can be read: page `page_id` and its overflow pages, or 0 if they are too large. Also
-    /// returns a defect if the page header claims more pages.
+    /// Counts page `page_id` and those of its overflow pages that are below the high water mark. The count is 0 if the
+    /// page exceeds the memory limit. Also returns a defect if the count is lower than the page header claims.
     fn count_readable_pages_and_find_defect(&self, page_id: u64, header: PageHeader) -> (u64, Option<Defect>) {
         let (page_count, room) = (header.page_count_with_overflow(), self.high_water_mark.saturating_sub(page_id));
         if page_count.saturating_mul(self.page_size) > MAX_SPAN {
@@ -169,8 +169,9 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
     }
 }
 
-/// Returns how many pages should be read together: child `child_index` of `branch`, and the next children if their page
-/// ids ascend with small gaps and the pages fit into the buffer. The pages in the gaps are also counted.
+/// Returns how many pages should be read together, beginning with child `child_index` of `branch`. The next children
+/// are included as long as their page ids ascend with small gaps and all pages fit into the buffer. The pages in the
+/// gaps are also counted.
 pub(crate) fn count_pages_to_read_together(branch: &Page<'_>, child_index: usize, page_size: u64) -> u64 {
     let Some(first) = branch.child_page_id(child_index) else { return 1 };
     let most = (READ_AHEAD / page_size).max(1);

@@ -8,8 +8,8 @@ const WORD_BITS: u64 = 64;
 const CHUNK_WORDS: usize = 64;
 const CHUNK_BITS: u64 = WORD_BITS * CHUNK_WORDS as u64;
 
-/// A set of page ids, stored as a sparse bitmap. Only parts of the bitmap with page ids take memory, because a malicious
-/// file may claim any number of pages.
+/// A set of page ids, stored as a sparse bitmap. Empty parts of the bitmap take no memory, because a malicious file may
+/// claim any number of pages.
 #[derive(Debug, Default)]
 pub(crate) struct PageSet {
     chunks: BTreeMap<u64, Box<[u64]>>,

@@ -40,8 +40,8 @@ pub struct AppendedEntry {
     pub value: Vec<u8>,
 }
 
-/// The pages that apply [`ReplacedBucketsAndAppendedEntry`] to a database file. Write `tail` to the end of the database
-/// and sync the file. Write `metas` after that.
+/// The pages that must be written to a database file to apply a [`ReplacedBucketsAndAppendedEntry`]. Write `tail` to
+/// the end of the database and sync the file. Write `metas` after that.
 #[derive(Clone)]
 pub struct PagesToWrite {
     /// The new tree pages. Write them at offset [`Database::size_up_to_high_water_mark`].

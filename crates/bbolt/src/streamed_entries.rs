@@ -9,11 +9,11 @@ use crate::meta::Meta;
 use crate::page::{Page, PageHeader, PageKind, inline_page_bytes, parse_root_page_and_sequence};
 use crate::page_set::PageSet;
 
-/// Maximum number of bytes that are kept in memory until the rest of a page is received. Longer pages are read
-/// incompletely.
+/// Maximum number of bytes that are kept in memory until the rest of a page is received. If a page is longer, only its
+/// start is searched for entries.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
-/// Maximum number of leaf pages whose last key is kept in memory. They need 4 MiB.
+/// Maximum number of leaf pages for which the start of the last key is kept in memory. The full list needs 4 MiB.
 const MAX_LAST_KEYS: usize = 1 << 18;
 
 /// A callback that is called with the key and the value of each entry that was found. It returns whether the entry is
@@ -22,11 +22,12 @@ type EntryCallback<'v> = dyn FnMut(&[u8], &[u8]) -> bool + 'v;
 
 /// Finds the entries of all leaf pages while a database file is received from its start to its end.
 ///
-/// The position of a page says nothing about its bucket, so entries of all buckets are found, except those of inline
-/// buckets. Damaged entries are ignored.
+/// A leaf page does not contain the name of its bucket, so the finder can't select a bucket and reports the entries of
+/// all buckets. It skips inline buckets and damaged entries.
 ///
-/// Entries on free pages are found too. They can be older or newer than the database: a server overwrites free pages
-/// while it sends the file. [`Self::last_key_start_or_zero`] and [`Self::find_inline_entries`] ignore free pages.
+/// The finder also reports entries on free pages. Such an entry was deleted earlier, or is newer than the snapshot,
+/// because a server reuses free pages while it sends the file. [`Self::last_key_start_or_zero`] and
+/// [`Self::find_inline_entries`] ignore free pages.
 #[derive(Debug)]
 pub struct StreamedEntryFinder {
     database_len: u64,
@@ -41,21 +42,21 @@ pub struct StreamedEntryFinder {
     pages: StreamedPageIndex,
 }
 
-/// Index of the received branch and leaf pages, with which the pages of one bucket are found.
+/// Index of the received branch and leaf pages. It is used to find the pages that belong to one bucket.
 #[derive(Debug)]
 struct StreamedPageIndex {
     /// Name of the top-level bucket that is examined.
     bucket_name: Vec<u8>,
-    /// Copy of the root page if it is a leaf page. It contains the top-level buckets.
+    /// Copy of the database's root page, which contains the top-level buckets. Empty unless the root page is a leaf.
     root_leaf: Vec<u8>,
-    /// First 8 bytes of the last key of each leaf page, as a big-endian number, and the id of the page. If there are
-    /// [`MAX_LAST_KEYS`], only the greater half is kept. The last page of the examined bucket remains, unless so many free
-    /// pages have greater keys.
+    /// One pair for each leaf page: the first 8 bytes of its last key as a big-endian number, and its page id. When the
+    /// list has [`MAX_LAST_KEYS`] pairs, the half with the smaller keys is dropped. So the last page of the examined
+    /// bucket is dropped only if half of the listed pages have greater keys, which free pages can have.
     last_key_starts: Vec<(u64, u64)>,
     /// Leaf pages whose entries are all valid.
     valid_leaves: PageSet,
-    /// Child pages of each branch page. A leaf page that contains the bucket `bucket_name` is here too, and its child is
-    /// the root page of the bucket.
+    /// Child pages of each branch page. A leaf page that contains the bucket `bucket_name` is treated like a branch
+    /// page with one child: the root page of that bucket.
     children: HashMap<u64, Vec<u64>>,
 }
 
@@ -109,8 +110,8 @@ impl StreamedEntryFinder {
                     self.pages.visit_entries_and_add_page(&page, visit_entry_on_any_page);
                 }
             }
-            // Overflow pages are searched too, because the header of a free page can be old, and its overflow pages can be
-            // in use again.
+            // The search does not skip overflow pages. A free page can have an outdated header, so the pages that it
+            // claims as overflow pages can now be normal pages with entries.
             searched += self.page_size;
         }
         self.buffer.drain(..searched);
@@ -124,14 +125,15 @@ impl StreamedEntryFinder {
         if let Some(entries) = self.find_inline_entries(&self.pages.bucket_name) {
             return Some(entries.last().map_or(0, |(key, _)| first_8_bytes_of_key(key)));
         }
-        // The root page of the database is followed by the root page of the bucket, and then by the last page of each level.
+        // The path to the last leaf page of the bucket starts at the root page of the database, and always continues
+        // with the last child page.
         let path = successors(Some(self.root_page), |page_id| self.pages.children.get(page_id)?.last().copied());
         let last_leaf = path.take(MAX_DEPTH as usize).last()?;
         self.pages.last_key_starts.iter().find(|(_, page_id)| *page_id == last_leaf).map(|(key_start, _)| *key_start)
     }
 
-    /// Returns the entries of a small top-level bucket, which is stored inline. Returns `None` if the bucket is not inline
-    /// or not found, and if the database has so many inline buckets that they do not fit into its root page.
+    /// Returns the entries of a small top-level bucket, which is stored inline. Returns `None` if the bucket is not
+    /// inline, if it was not found, or if the top-level buckets do not all fit into the root page of the database.
     #[must_use]
     pub fn find_inline_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
         let root = Page::new(self.root_page, 0, &self.pages.root_leaf).ok()?;
@@ -165,8 +167,7 @@ impl StreamedEntryFinder {
 }
 
 impl StreamedPageIndex {
-    /// Calls `visit_entry` for the entries of a leaf page, and then adds the page. A branch page is only added. Damaged
-    /// pages are not added.
+    /// Adds a page to the index, unless the page is damaged. For a leaf page, first calls `visit_entry` for each entry.
     fn visit_entries_and_add_page(&mut self, page: &Page<'_>, visit_entry: &mut EntryCallback<'_>) {
         let mut is_valid = page.check_element_table().is_ok();
         if page.header.page_kind() == PageKind::Branch {
@@ -197,7 +198,8 @@ impl StreamedPageIndex {
         }
         match bucket_root_page {
             _ if !is_valid => {}
-            // Page 0 is a meta page and never a valid leaf. So an inline bucket is not complete.
+            // An inline bucket has the root page id 0. Page 0 is never a valid leaf, so an inline bucket is later
+            // reported as having no valid tree.
             Some(root_page) => drop(self.children.insert(page.id, vec![root_page])),
             None => drop(self.valid_leaves.insert(page.id)),
         }

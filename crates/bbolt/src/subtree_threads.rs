@@ -4,8 +4,8 @@
 //! A worker thread returns only valid subtrees. If it finds a defect, the main thread reads the subtree again and
 //! reports the defect. So the reported defects do not depend on the timing of the threads.
 //!
-//! The worker threads together read a page only once, and the main thread reads a page only once. So a page of a damaged
-//! file is read at most twice.
+//! Even in a damaged file, a page is read at most twice: once by one of the worker threads, and once by the main
+//! thread.
 
 use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -157,8 +157,8 @@ impl<R: ReadAt> SubtreeChecker<'_, R> {
     }
 
     /// Reads the header of page `page_id`, and marks the page and its overflow pages as read. Returns the number of
-    /// marked pages. Returns `None` and marks no page if the header has a defect, the page is too large or not of the
-    /// kind `expected_kind`, or a worker thread has already read one of the pages.
+    /// marked pages. Returns `None` and marks nothing in four cases: the header has a defect, the page is too large,
+    /// its kind is not `expected_kind`, or a worker thread has already read one of the pages.
     fn try_mark_pages_read_and_count(
         &mut self,
         page_id: u64,
@@ -182,7 +182,7 @@ impl<R: ReadAt> SubtreeChecker<'_, R> {
 }
 
 /// Checks a leaf page and adds its entries to `accumulator`. Returns the last key of the page. Returns `None` if the
-/// page has a defect, a nested bucket or no entries, or if the accumulator can't process an entry.
+/// page is damaged, is empty, contains a nested bucket, or has an entry that the accumulator rejects.
 fn try_accumulate_and_get_last_key<'p, A: EntryAccumulator>(
     leaf: &Page<'p>,
     allowed_keys: AllowedKeyRange<'_>,

@@ -46,7 +46,8 @@ impl<'d, R: ReadAt> TreeTraversal<'d, R> {
         self.visit_subtree(root_page, 1, 0, to_visit, visit).map(drop)
     }
 
-    /// Returns copies of all pages on the path from `root_page` to the last leaf page. The root page is the first.
+    /// Returns copies of all pages on the path from `root_page` to the last leaf page. The list begins with the root
+    /// page.
     pub(crate) fn copy_last_leaf_and_ancestors(mut self, root_page: u64) -> io::Result<Vec<Vec<u8>>> {
         let mut path = Vec::new();
         let mut page_id = root_page;
@@ -169,8 +170,8 @@ fn find_child_index(branch: &Page<'_>, key: &[u8]) -> Result<usize, Defect> {
     Ok(find_first_index_not_before(branch, is_before)?.saturating_sub(1))
 }
 
-/// Returns the index of the first element of `page` for which the callback returns false, with a binary search. So the
-/// callback must return true for all elements before this element.
+/// Returns the index of the first element of `page` for which the callback returns false. This is a binary search like
+/// `slice::partition_point`, so the callback must return false for all later elements too.
 ///
 /// The callback gets the index of an element. If it returns `None`, because the page has no such element, the search
 /// ends without an error.

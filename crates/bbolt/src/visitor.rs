@@ -30,8 +30,8 @@ pub trait DatabaseVisitor {
     /// if worker threads can't read this bucket. Then [`DatabaseVisitor::visit_entry`] is called for every entry.
     fn new_accumulator_if_bucket_allows_threads(&self) -> Option<Self::Accumulator>;
 
-    /// Adds the entries that a worker thread has collected. In key order, they follow all entries that the visitor
-    /// already has.
+    /// Adds the entries that a worker thread has collected. In key order, the new entries come after all entries that
+    /// the visitor has already received.
     ///
     /// # Errors
     /// Return [`VisitEntriesOneByOne`] to receive these entries with [`DatabaseVisitor::visit_entry`] instead.
@@ -43,8 +43,8 @@ pub trait DatabaseVisitor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VisitEntriesOneByOne;
 
-/// Collects consecutive entries of a bucket on a worker thread. The entries before them are unknown, because another
-/// thread may still read them.
+/// Collects consecutive entries of a bucket on a worker thread. An accumulator can't depend on earlier entries of the
+/// bucket, because another thread may still be reading those.
 pub trait EntryAccumulator: Send {
     /// Adds the next entry in key order.
     ///

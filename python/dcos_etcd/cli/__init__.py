@@ -11,8 +11,8 @@ from __future__ import annotations
 import os
 import sys
 
-# PYTHONPATH can contain modules for another version of Python, as in the shell of DC/OS. Its directories are searched
-# last, so that these modules do not replace modules of the standard library, such as `dataclasses`.
+# The directories of PYTHONPATH are searched last. They can contain modules for another version of Python, as in the
+# shell of DC/OS, and those must not hide modules of the standard library, such as `dataclasses`.
 _directories = {os.path.abspath(path) for path in os.environ.get("PYTHONPATH", "").split(os.pathsep) if path}  # noqa: PTH100 - `pathlib` is not loaded yet
 sys.path.sort(key=_directories.__contains__)
 

@@ -109,8 +109,8 @@ def run_backup(flags: argparse.Namespace) -> int:
         return DONE
     if sys.stdout.isatty():
         raise UsageError("argument PATH: standard output is a terminal", "redirect the archive to a file or a program")
-    # The archive is copied to standard output only when it is complete. So a program that reads it never gets a part of
-    # a failed backup.
+    # Only a complete archive is copied to standard output. So the next program in a pipe never gets a part of a failed
+    # backup.
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
         flags.path = f"{directory}/backup.tar.gz.age" if flags.recipients else f"{directory}/backup.tar.gz"
         with redirect_stdout(sys.stderr):

@@ -51,7 +51,7 @@ def read_or_ask_connection_arguments(flags: argparse.Namespace, environment: Map
 
 
 def list_given_endpoint_and_credential_flags(connection_arguments: Mapping[str, Any]) -> list[str]:
-    """Return those of `--endpoints`, `--cacert` and `--user` that were given as a flag or environment variable."""
+    """List which of `--endpoints`, `--cacert` and `--user` are set. Environment variables count too."""
     flags = {"endpoints": "--endpoints", "tls": "--cacert", "user": "--user"}
     return [flag for name, flag in flags.items() if connection_arguments.get(name) is not None]
 

@@ -28,7 +28,7 @@ def add_arguments_of_diagnostic_command(parser: argparse.ArgumentParser) -> None
         default=[],
         help="members that the cluster should have, as names, IPs or peer URLs; can be repeated",
     )
-    # A diagnosis always asks all members, like `etcdctl endpoint health --cluster`.
+    # `--cluster` is ignored: a diagnosis always asks all members, like `etcdctl endpoint health --cluster`.
     parser.add_argument("--cluster", action="store_true", help=argparse.SUPPRESS)
     _flags.add_html_flag(parser)
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")

@@ -26,8 +26,7 @@ _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
 
 
 def add_arguments_of_diff_command(parser: argparse.ArgumentParser) -> None:
-    # If the command `diff A B` fails, its exit status is 2. The exit status 1 means that the snapshots or clusters A
-    # and B differ.
+    # `diff` exits with status 2 if it fails, because status 1 means that it has found differences.
     parser.set_defaults(failure_status=USAGE)
     parser.add_argument("a", metavar="A", help="snapshot file, or endpoints of a cluster (http://... or https://...)")
     parser.add_argument("b", metavar="B", help="the snapshot or cluster to compare with A")

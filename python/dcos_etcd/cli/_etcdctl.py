@@ -28,7 +28,7 @@ UNSUPPORTED_VARIABLES = {
     "ETCDCTL_DISCOVERY_SRV_NAME": ("", "give the members with --endpoints"),
     "ETCDCTL_API": ("3", "only version 3 of the etcd API is supported"),
 }
-"""Environment variables of etcdctl that are not supported, also not as flags.
+"""Environment variables of etcdctl that this program does not support. It has no flags for them either.
 
 Each variable has one accepted value, and a hint for all other values. If the program ignored a variable, it could
 connect to the wrong servers or skip a check that the user expects.
@@ -57,7 +57,7 @@ def run_and_print_damage_like_etcdctl(
 ) -> int:
     """Run a command. If its snapshot is damaged, print the first defect like `etcdctl`, and raise the error again.
 
-    Scripts that call `etcdctl snapshot` search for this line.
+    Scripts that were written for `etcdctl snapshot` search the output for the printed line `Error: ...`.
     """
     from dcos_etcd.exceptions import CorruptSnapshotError  # noqa: PLC0415 - `--help` does not need it
 

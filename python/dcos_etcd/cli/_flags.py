@@ -59,7 +59,7 @@ def parse_time_or_age(text: str) -> datetime:
         if re.fullmatch(f"({_DURATION_PART})+", text, re.ASCII):
             return now - timedelta(seconds=parse_duration_to_seconds(text))
         # Users can copy a time such as `20261217T060000Z` from the name of a backup. Before Python 3.11,
-        # `datetime.fromisoformat` rejects this format, and each time that ends with `Z`.
+        # `datetime.fromisoformat` rejects this compact format. It also rejects the suffix `Z`.
         text_with_separators = re.sub(r"^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)", r"\1-\2-\3T\4:\5:\6", text)
         time = datetime.fromisoformat(text_with_separators.replace("Z", "+00:00")).replace(microsecond=0)
         time = time.astimezone(timezone.utc) if time.tzinfo else time.replace(tzinfo=timezone.utc)
@@ -134,8 +134,7 @@ def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentP
 def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool = False) -> None:
     """Add etcdctl's flags for the connection to a cluster, such as `--endpoints`.
 
-    With `before_command`, the flags are for the parser of the arguments before the command name. Then `--help` does not
-    list them.
+    Set `before_command` if `parser` parses the arguments before the command name. `--help` then hides the flags.
     """
     about = "Environment variables work too, except for --server-name: --dial-timeout is ETCDCTL_DIAL_TIMEOUT."
     group: argparse._ActionsContainer = parser if before_command else parser.add_argument_group("cluster flags", about)
@@ -144,7 +143,7 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
         flag: str, metavar: str, help_text: str, action: str = "store", value_type: Callable[[str], object] = str
     ) -> None:
         help_text = argparse.SUPPRESS if before_command else help_text
-        # The parsed flags have no attribute for an omitted cluster flag, so an environment variable can set its value.
+        # An omitted flag gets no default value here, so that an environment variable can set it later.
         group.add_argument(
             flag, metavar=metavar, help=help_text, action=action, type=value_type, default=argparse.SUPPRESS
         )
@@ -232,7 +231,7 @@ def add_identity_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "--at") -> None:
-    """Add the flag `--at`. `help_start` is the start of its help text, which ends with the time."""
+    """Add the flag `--at`. Its help text is `help_start`, followed by "at TIME in UTC, ..."."""
     parser.add_argument(
         flag,
         metavar="TIME",

@@ -37,7 +37,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if reconfigure is not None:
         reconfigure(errors="dcos-etcdctl")
     try:
-        # The setting `IS_QUIET` of this command must not remain for the next one in the same process.
+        # The command runs in a copy of the context, so that its `IS_QUIET` does not affect later calls of `main`.
         code = copy_context().run(_run_command_line, sys.argv[1:] if arguments is None else arguments)
         _flush_or_discard_stdout()
     except KeyboardInterrupt as stop:

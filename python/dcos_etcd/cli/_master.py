@@ -43,10 +43,10 @@ def add_dcos_master_flags(
 def get_arguments_if_dcos_defaults_apply(
     flags: argparse.Namespace, given_conflicting_flags: Sequence[str]
 ) -> dict[str, Any] | None:
-    """Return the values of the flags `--masters` and `--root`, if given, as arguments for `dcos_etcd.dcos`.
+    """Return `--masters` and `--root` as arguments for `dcos_etcd.dcos`, or `None` if the DC/OS defaults do not apply.
 
-    If neither flag is given, return `None` if this machine is not a DC/OS master, or if one of
-    `given_conflicting_flags` switches the DC/OS defaults off.
+    The defaults apply if one of these two flags is given. They also apply on a DC/OS master, as long as
+    `given_conflicting_flags` is empty.
 
     Raises:
         UsageError: `--masters` or `--root` was given together with one of `given_conflicting_flags`.

@@ -108,7 +108,7 @@ def warn_if_world_readable(private_key_path: str) -> None:
 
 
 def print_failure_if_quiet(reason: str) -> None:
-    """With `--quiet`, print the reason for exit status 1 as an error. Without it, the report shows the reason."""
+    """Print the reason for exit status 1 as an error if `--quiet` hides the report that would show it."""
     if IS_QUIET.get():
         print_to_stderr("error", reason)
 

@@ -187,8 +187,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     flags.quiet = getattr(flags, "quiet", False)
     if hasattr(flags, "output_formats"):
         flags.write_out = choose_output_format(flags, os.environ)
-        # JSON output has no progress line, because a script that reads JSON from a terminal would get its control
-        # characters.
+        # JSON output has no progress line. The line contains control characters, which would reach a script that reads
+        # the JSON from a terminal.
         flags.progress = flags.write_out != "json" and not flags.quiet
     return flags
 

@@ -64,7 +64,7 @@ def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
         core_task = _core.report_result(url, failure=message)
         reason = run_task(StartableTask(core_task=core_task, build_result=lambda reason: reason))
     except BaseException as error:  # noqa: BLE001 - see above
-        # The message of an exception could contain the URL.
+        # Only the type of the exception is printed, because its message could contain the secret URL.
         reason = type(error).__name__
     if reason:
         print_to_stderr("warning", f"the service at --ping-url did not get the result: {reason}")

@@ -85,7 +85,7 @@ def _apply_and_print_conflicts_if_interrupted(plan: PutBackPlan, *, progress: bo
     try:
         return plan.apply(progress=progress)
     except BaseException as error:
-        # The user must see these keys now: the next run makes a new plan, which overwrites them without a conflict.
+        # Print the conflicting keys now: the next run makes a new plan, and overwrites them without a conflict.
         report = plan.report
         if report is not None:
             _print_conflicts_and_unanswered_requests(report)

@@ -104,7 +104,7 @@ def run_check(flags: argparse.Namespace) -> int:
     try:
         check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
     except Exception:
-        # Otherwise the metrics of the last check would still say that there is no problem.
+        # A failed check writes metrics too. Otherwise the old metrics would still say that there is no problem.
         with suppress(OSError):
             _write_metrics_if_requested(flags.textfile, repository.path, None)
         raise
@@ -119,12 +119,12 @@ def run_check(flags: argparse.Namespace) -> int:
 def _write_metrics_if_requested(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
     if textfile is not None:
         metrics = format_metrics(repository_path, check, time.time())
-        # The exporter of Prometheus usually runs as another user.
+        # All users can read the file, because the Prometheus exporter usually runs as another user.
         _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
 
 
 def format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
-    """Format the result of a check in the text format of Prometheus. `None` is a failed check, which is one alarm."""
+    """Format a check as Prometheus text metrics. If the check itself failed (`None`), report one alarm."""
     newest, last_drill = (check.newest, check.last_drill) if check else (None, None)
     saved_until = check.changes_saved_until if check else None
     metrics = {

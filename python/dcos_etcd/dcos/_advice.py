@@ -1,7 +1,7 @@
 """Repair steps for the masters of a DC/OS cluster.
 
-A line that begins with two spaces contains commands. They are joined with `&&`, so nothing runs after a failure. Files
-have new names for each diagnosis. Otherwise the steps could restore the file of an earlier repair.
+In the steps, a line that begins with two spaces contains commands. They are joined with `&&`, so nothing runs after a
+failure. Each diagnosis uses new file names, so that the steps never restore the backup of an earlier repair.
 
 If the data directory of a master is missing, DC/OS removes its member and adds it again before it starts etcd
 (`join_cluster` in `packages/etcd/extra/etcd_discovery` of DC/OS). This only works if the other masters have a quorum.

@@ -118,8 +118,8 @@ def diagnostic(
     local = None
     remote_findings = diagnosis.findings
     if not any(facts.endpoint == own and facts.reachable for facts in diagnosis.endpoints):
-        # The etcd on this master does not answer. The finding `local-etcd-silent` replaces the findings that its
-        # endpoint is unreachable, because it says more.
+        # The etcd on this master does not answer. The findings about its unreachable endpoint are replaced by the more
+        # detailed finding `local-etcd-silent`.
         unreachable = [finding for finding in remote_findings if finding.endpoint == own and finding.id in _UNREACHABLE]
         remote_findings = tuple(finding for finding in remote_findings if finding not in unreachable)
         local, local_findings = _diagnose_silent_local_etcd(
@@ -158,7 +158,7 @@ def _diagnose_and_find_wrong_master_list(
     dial_timeout: float | timedelta,
     command_timeout: float | timedelta,
 ) -> tuple[Diagnosis, list[Finding]]:
-    """Diagnose the cluster. The list contains a finding only if none of the expected masters is a member."""
+    """Return the diagnosis of the cluster, and an extra finding if none of the expected masters is a member."""
 
     def diagnose_with_expected_members(expected_members: tuple[str, ...]) -> Diagnosis:
         return api.diagnose(
@@ -425,10 +425,10 @@ def _find_data_dir_problem(
 
 
 def _find_missing_files_that_prevent_start(master: LocalMaster, masters_for_advice: tuple[str, ...]) -> Finding | None:
-    """Return a finding if etcd has data, but a file is missing that its start script reads.
+    """Return a finding if etcd has data, but a file that its start script reads is missing.
 
-    With a write-ahead log, etcd ignores the content of the files, but without the files the script fails. Without data,
-    DC/OS writes the files. The advice contains a command that writes the files for the masters `masters_for_advice`.
+    The script fails without these files, although etcd ignores their content if it has a write-ahead log. DC/OS writes
+    them if etcd has no data. The advice contains a command that writes them for the masters in `masters_for_advice`.
     """
     paths = (master.initial_nodes_path, master.initial_state_path)
     missing = [path for path in paths if not path.exists()]

@@ -3,10 +3,10 @@
 A file is replaced with a rename, so a reader never sees an incomplete file. If a restore fails, the original files are
 written back.
 
-The directory of the files belongs to the user of etcd, but its parent directories belong to root. So this user can
-replace the files, but not the directory itself. `_core` reads and writes the files without following links of this
-user. The renames and deletions in this module are safe with ordinary paths, because they never follow a link at the end
-of a path.
+The etcd user owns the directory of the files, and the root user owns its parents. So the etcd user can replace the
+files, but not the directory itself. `_core` reads and writes the files without following links of the etcd user. The
+renames and deletions in this module are safe with ordinary paths, because they never follow a link at the end of a
+path.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class FileStateBeforeRestore:
 
 
 def write_temp_file_for(target_path: Path, content: bytes, *, mode: int, owner: tuple[int, int] | None) -> None:
-    """Write a temporary file next to `target_path`. After that, even a full disk can't prevent the rename."""
+    """Write a temporary file next to `target_path`. Renaming it to `target_path` later works even on a full disk."""
     delete_temp_file_for(target_path)
     _core.replace_file(str(_get_temp_file_path(target_path)), content, mode=mode, owner=owner)
 

@@ -193,7 +193,7 @@ def _fail_or_merge_disagreeing_lists(
     allow_disagreeing_sources: bool,
     keep_preferred_list: bool = False,
 ) -> MasterList:
-    """Raise an error that shows the list of each source.
+    """Report that the sources disagree about the masters, by default with an error that shows each source's list.
 
     With `allow_disagreeing_sources`, return all masters and a warning instead. If `keep_preferred_list` is also true,
     the returned list has only the masters of `preferred_list`.

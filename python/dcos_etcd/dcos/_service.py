@@ -67,7 +67,7 @@ def find_etcd_addresses_in_use(master: LocalMaster) -> list[str]:
 
 
 def _has_listener(host: str, port: int) -> bool:
-    """Return whether a process listens on an address. Linux does not bind another socket to such an address."""
+    """Return whether a process listens on an address, by testing whether Linux refuses to bind a socket to it."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

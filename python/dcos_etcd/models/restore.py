@@ -12,9 +12,10 @@ from dcos_etcd.models.cluster import Member
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RewrittenDatabase:
-    """The size and content of a database that a restore has written itself, instead of copying that of the snapshot.
+    """The size and content of a database that a restore has rewritten.
 
-    A restore does this if only some prefixes or an older revision are restored, or if `compact` is set.
+    A restore rewrites the snapshot's database instead of copying it in three cases: only some prefixes are restored,
+    an older revision is restored, or `compact` is set.
 
     Attributes:
         revision: The revision of the database, before `bump_revision` raises it.

@@ -39,7 +39,7 @@ RESET_ATTEMPTS = 3
 """Number of attempts to reset the keys while another client writes."""
 
 RESET_TIMEOUT = 60.0
-"""Seconds for one request of a reset. Only a server that hangs needs so long."""
+"""Timeout in seconds for one request of `Cluster.reset`. Only a server that hangs reaches it."""
 
 GATEWAY_TIMEOUT = 10.0
 """Seconds for one request to the JSON gateway of a member."""

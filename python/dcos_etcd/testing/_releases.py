@@ -100,7 +100,7 @@ class Releases:
         try:
             found = self.find(version)
         except BinariesNotFoundError as error:
-            # If no etcd is installed, the tests fail. If all tests were skipped, the test run would look successful.
+            # Without any installed etcd, tests fail: skipping them all would make the test run look successful.
             is_skipped = skip_if_missing and version is not None and bool(self.available())
             return ReleaseChoice(version or "none", reason=str(error), skipped=is_skipped)
         return ReleaseChoice(found.version, found)

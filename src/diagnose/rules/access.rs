@@ -38,7 +38,8 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
         } else if (!error.is_empty() || !has_member_list)
             && describe_read_if_failed(linearizable_read_unless_learner(entry)).is_none()
         {
-            // Without a leader, some requests fail together with the linearizable read.
+            // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
+            // explains both failures.
             let (evidence, advice) = if error.is_empty() {
                 ("a learner does not return the member list".to_owned(), "Give the endpoints of all members.")
             } else {
@@ -102,7 +103,8 @@ pub(super) fn check_for_failed_or_slow_reads(endpoints: &[EndpointFacts], findin
     for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
         let label = entry.name_and_endpoint();
         let linearizable = linearizable_read_unless_learner(entry);
-        // A member that can't read its own data or has no leader does not answer linearizable reads either.
+        // A failed linearizable read is not reported if its cause is known: the member can't read its own data, or it
+        // has no leader.
         if let Some(evidence) = describe_read_if_failed(entry.serializable.as_ref()) {
             findings.push(Severity::Critical.create_endpoint_finding(
                 "serializable-read-failed",

@@ -19,8 +19,8 @@ pub(in crate::diagnose) const MIN_INDEX_LAG: u64 = 16;
 /// members answer at slightly different times, and a busy cluster commits thousands of entries per second.
 const MAX_INDEX_LAG: u64 = 1000;
 
-/// Maximum number of committed raft entries that a member may not have applied yet, without a warning. From 5000
-/// entries on, etcd rejects writes with the error "too many requests".
+/// The diagnosis warns if a member has more than this many raft entries that are committed but not yet applied. From
+/// 5000 entries on, etcd rejects writes with the error "too many requests".
 const MAX_APPLIED_LAG: u64 = 1000;
 
 /// Percentage of the quota at which the diagnosis warns. If a database reaches its quota, the whole cluster rejects
@@ -63,7 +63,8 @@ pub(super) fn compare_key_hashes(endpoints: &[EndpointFacts], findings: &mut Vec
         ));
     }
     let mut reasons: Vec<String> = Vec::new();
-    // If a member did not answer other requests either, another finding reports this.
+    // A missing hash is not reported for a member at which other requests failed too, because that member already has a
+    // finding.
     for entry in endpoints.iter().filter(|entry| entry.hash_kv.is_none() && entry.reachable && entry.error.is_none()) {
         let reason = entry.hash_kv_error.as_deref().unwrap_or("no hash was requested");
         reasons.push(format!("{}: {reason}", entry.name_and_endpoint()));
@@ -244,8 +245,8 @@ fn check_database_quota(endpoints: &[EndpointFacts], entry: &EndpointFacts, data
     let reported_quota = entry.db_size_quota.filter(|quota| *quota != 0);
     let quota = reported_quota.unwrap_or(DEFAULT_QUOTA);
     let percent = percent_of(database_bytes, quota);
-    // A database that is larger than the default quota must have a larger quota. This quota is unknown, so there is no
-    // warning.
+    // If the server reports no quota and its database exceeds the default quota, a larger quota must be configured. Its
+    // value is unknown, so there is no warning.
     if percent < NEAR_QUOTA_PERCENT || (reported_quota.is_none() && database_bytes > DEFAULT_QUOTA) {
         return None;
     }

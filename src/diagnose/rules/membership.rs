@@ -11,8 +11,8 @@ use crate::facts::{EndpointFacts, EndpointTermIndexAndRevision, Member, MemberLi
 use crate::hex::hex_id;
 use crate::size::format_size;
 
-/// Number of decreases of the raft term, raft index or revision that prove that two endpoints are two servers. A single
-/// server can cause one decrease if it restarts between two requests.
+/// Two endpoints count as two servers if the raft term, raft index or revision decreases this many times while their
+/// status is read alternately. A single server can cause one decrease if it restarts between two requests.
 const MIN_DECREASES: usize = 2;
 
 /// Returns whether the status samples of two endpoints with the same member id come from two servers.
@@ -112,7 +112,7 @@ pub(super) fn check_member_lists(endpoints: &[EndpointFacts], findings: &mut Vec
     let members = known_members(endpoints);
     for reachable in reachable_endpoints_by_cluster(endpoints).into_values() {
         let mut endpoints_by_list: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        // A member without a leader does not get changes of the member list.
+        // Members without a leader are skipped, because they receive no updates of the member list.
         for entry in reachable.into_iter().filter(|entry| !has_no_leader(entry)) {
             if let Some(list) = &entry.member_list {
                 endpoints_by_list.entry(describe_member_list(list, &members)).or_default().push(&entry.endpoint);
@@ -183,7 +183,8 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
 pub(super) fn check_even_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
     let voters = members.values().filter(|member| !member.is_learner).count();
-    // If there is a learner, its finding advises to make it a voting member.
+    // An even number of voters is not reported if there is a learner, because the finding `member-is-learner` already
+    // advises to promote the learner.
     if voters < members.len() || !voters.is_multiple_of(2) || !can_change_members(endpoints) {
         return;
     }
@@ -283,8 +284,8 @@ fn join_names_and_peer_urls(members: &BTreeMap<u64, &Member>) -> String {
     descriptions.join(", ")
 }
 
-/// Returns whether `name_url_or_host`, an item of the `--expect` option, is the name of the member, or has the host of
-/// one of its URLs. If `name_url_or_host` contains a port, the port must also be equal.
+/// Returns whether an item of the `--expect` option matches the member. The item must be the name of the member, or
+/// have the same host as one of the member's URLs. If the item contains a port, the port must match too.
 fn matches_expected_member(member: &Member, name_url_or_host: &str) -> bool {
     let (host, port) = split_host_and_port(name_url_or_host);
     let is_same_host = |other: &str| match (host.parse::<IpAddr>(), other.parse::<IpAddr>()) {

@@ -64,8 +64,8 @@ fn known_members<'a>(endpoints: impl IntoIterator<Item = &'a EndpointFacts>) -> 
 /// Returns the reachable endpoints of each cluster, by cluster id. There can be several clusters, because
 /// the user may give endpoints of different clusters.
 ///
-/// Servers that use the member id of a different server are not included. Otherwise their history would look like an
-/// error of the real member.
+/// Servers that use the member id of a different server are not included. Otherwise their different data and raft
+/// indexes would be reported as problems of the real member.
 fn reachable_endpoints_by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Option<u64>, Vec<&EndpointFacts>> {
     let mut clusters: BTreeMap<Option<u64>, Vec<&EndpointFacts>> = BTreeMap::new();
     for entry in endpoints.iter().filter(|entry| entry.reachable && entry.duplicate_id_proof.is_empty()) {

@@ -111,10 +111,10 @@ pub(super) fn command_to_remove_member(endpoints: &[EndpointFacts], member_id: u
     format!("{}etcdctl member remove {}", command_prefix_with_other_endpoint(endpoints, member_id), hex_id(member_id))
 }
 
-/// Returns `ETCDCTL_ENDPOINTS=URL `, with the endpoint of another member and a space at the end, for use before an
-/// etcdctl command that removes a running member. Returns an empty text if the removed member does not run.
+/// Returns the prefix `ETCDCTL_ENDPOINTS=URL `, which sends `etcdctl member remove` to a member that stays in the
+/// cluster. Returns an empty text if the member to remove is not running.
 ///
-/// A running member stops when it is removed. So it may stop before it answers etcdctl.
+/// A member that is asked to remove itself may stop before it answers etcdctl.
 fn command_prefix_with_other_endpoint(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
     let (removed, others): (Vec<_>, Vec<_>) =
         endpoints.iter().filter(|entry| entry.reachable).partition(|entry| entry.member_id == Some(removed_member_id));
@@ -124,9 +124,8 @@ fn command_prefix_with_other_endpoint(endpoints: &[EndpointFacts], removed_membe
     }
 }
 
-/// Returns steps that add a member as a learner. The text starts with the command, without the two spaces of a command
-/// line. A learner has no vote. So the cluster keeps its quorum, even if the new member does not start or has a wrong
-/// URL.
+/// Returns steps that add a member as a learner. A learner has no vote. So the cluster keeps its quorum, even if the
+/// new member does not start or has a wrong URL. The text starts with a command, which the caller must indent.
 ///
 /// `command_prefix` is the result of [`command_prefix_with_other_endpoint`], or an empty text.
 pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
@@ -161,8 +160,8 @@ pub(super) fn steps_to_compact_and_defragment(endpoints: &[EndpointFacts]) -> St
     )
 }
 
-/// Returns the command that defragments the database of one member. The endpoint is set as an environment variable.
-/// etcdctl rejects the option `--endpoints` if the variable is also set.
+/// Returns the command that defragments the database of one member. The endpoint is passed in `ETCDCTL_ENDPOINTS`,
+/// because etcdctl rejects `--endpoints` if the user's shell already sets that variable.
 pub(super) fn command_to_defragment(endpoint: &str) -> String {
     format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl defrag --command-timeout=10m")
 }

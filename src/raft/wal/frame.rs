@@ -105,7 +105,7 @@ pub(super) fn split_first_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Returns true if one of the disk sectors of `frame` contains only zeros. Such a sector is a sign of an interrupted
 /// write.
 ///
-/// `frame` is a record with its padding. It starts at byte `frame_offset` of the newest segment. The rule is the same
+/// `frame` is a record with its padding, and starts at byte `frame_offset` of the newest segment. The rule is the same
 /// as in etcd's `isTornEntry` in `decoder.go`.
 pub(super) fn has_zeroed_sector(frame_offset: u64, frame: &[u8]) -> bool {
     let into = usize::try_from(frame_offset % SECTOR_SIZE as u64).unwrap_or_default();

@@ -26,11 +26,11 @@ const MAX_RECORD_BYTES: u64 = 64 << 20;
 const MAX_REPAIRED_RECORD_BYTES: u64 = 10 << 20;
 /// Maximum number of returned defects. It limits the memory use for a badly damaged WAL.
 const MAX_DEFECTS: usize = 1_000;
-/// Types of three records, in the order of the file. If the damaged record and the records after it contain these types
-/// in this order, the damage is not an interrupted write.
+/// The record types that prove that damage in a WAL is not an interrupted write: entry, hard state, entry. They must
+/// occur in this order, at or after the damaged record.
 ///
-/// etcd's `WAL.Save` writes entries and then the hard state, and syncs the file. So an entry after a hard state was
-/// written by a later call, when the records before it were already on disk.
+/// etcd's `WAL.Save` writes entries and then the hard state, and syncs the file. So the second entry comes from a later
+/// call of `WAL.Save`, and the damaged record was already synced to disk before that call.
 const RECORDS_OF_TWO_SYNCED_WRITES: [u64; 3] = [WalRecord::ENTRY, WalRecord::STATE, WalRecord::ENTRY];
 
 /// Sequence number of a WAL segment file, and the sizes of the file and of its complete frames.
@@ -136,8 +136,8 @@ struct WalReader {
     metadata: Option<Vec<u8>>,
     /// Highest raft index of all snapshot records so far.
     snapshot_index: u64,
-    /// Number of types of [`RECORDS_OF_TWO_SYNCED_WRITES`] that were found in the damaged record and the records after
-    /// it. If all were found, the damage is not an interrupted write.
+    /// Number of record types from [`RECORDS_OF_TWO_SYNCED_WRITES`] that were found so far, at or after the damaged
+    /// record. If all three were found, the damage is not an interrupted write.
     disproving_records: usize,
 }
 
@@ -183,9 +183,8 @@ impl WalReader {
         }
     }
 
-    /// Records an interrupted (torn) write at byte `offset` of the current segment. The caller has found that the
-    /// damage looks like such a write. In an older segment, a defect is added instead, because etcd repairs only the
-    /// newest segment.
+    /// Records an interrupted (torn) write at byte `offset` of the current segment. If the current segment is not the
+    /// newest one, the damage is recorded as a defect instead, because etcd repairs only the newest segment.
     fn push_apparent_torn_write(&mut self, offset: u64, (code, message): DefectCodeAndMessage) {
         if !self.is_newest_segment {
             self.push_defect_unless_after_torn_write(offset, (code, message));
@@ -282,11 +281,11 @@ impl WalReader {
         }
     }
 
-    /// Reads the frame at byte `offset`. Returns `None` after the last frame, and if the frame is incomplete, too large
-    /// or has an invalid length word.
+    /// Reads the frame at byte `offset`. Returns `None` if there are no more frames, if the frame is incomplete, if it
+    /// is too large, or if its length word is invalid.
     ///
-    /// The part of the segment after the last frame must contain only zeros, because etcd writes the next records
-    /// there. Other bytes are reported, like an incomplete or invalid frame.
+    /// The part of the segment after the last frame must contain only zeros, because etcd will write its next records
+    /// into this part. A byte that is not zero is reported as damage.
     fn read_padded_record_and_add_defects(
         &mut self,
         input: &mut dyn Read,
@@ -395,9 +394,9 @@ impl WalReader {
         self.disproving_records += usize::from(is_next);
     }
 
-    /// If the newest segment seems to end with an interrupted write, searches the bytes after it for records that
-    /// disprove this, see [`Self::count_record_disproving_torn_write`]. `length_word` is the word at byte `offset`. It
-    /// is zero or too large.
+    /// Searches the bytes after an apparently interrupted write for complete records, which can prove that the write
+    /// was not interrupted (see [`RECORDS_OF_TWO_SYNCED_WRITES`]). Does nothing if no interrupted write was found.
+    /// `length_word` is the unusable length word at byte `offset`: zero or too large.
     fn search_records_disproving_torn_write(
         &mut self,
         file: &File,
@@ -411,7 +410,8 @@ impl WalReader {
         let len = usize::try_from((segment_len - offset).min(MAX_RECORD_BYTES)).unwrap_or_default();
         let (mut bytes, mut word_now) = (vec![0; len], [0; 8]);
         file.read_exact_at(&mut bytes, offset)?;
-        // A running etcd may have continued the log at this position in the meantime. Then nothing is damaged.
+        // If the length word has changed since it was first read, a running etcd has appended records, and nothing is
+        // damaged.
         file.read_exact_at(&mut word_now, offset)?;
         if u64::from_le_bytes(word_now) != length_word {
             return Ok(());
@@ -525,8 +525,8 @@ impl WalReader {
     }
 }
 
-/// Decodes a WAL record. Fields that etcd does not write are an error, because the CRC of the data does not protect the
-/// field numbers.
+/// Decodes a WAL record. An unknown protobuf field is an error, because it can be a damaged field number. The CRC does
+/// not detect such damage, because it covers only the data of the record.
 fn decode_wal_record(bytes: &[u8]) -> std::result::Result<WalRecord, String> {
     let record = WalRecord::decode(bytes).map_err(|error| error.to_string())?;
     if record.encode_to_vec() == bytes { Ok(record) } else { Err("the record has unknown fields".to_owned()) }
@@ -545,8 +545,9 @@ pub(crate) fn find_nonzero_byte(file: &File, start_offset: u64, end_offset: u64)
             // Other errors mean that the file system can't find holes. So all bytes are read.
             Err(_) => {}
         }
-        // The hole after the data is not read. Otherwise the kernel would read ahead, and ext4 would then report the
-        // cached zeros of the hole as data. If the hole now begins at `offset`, its zeros are read, which is only slower.
+        // Reading stops at the next hole. Reading a hole makes the kernel cache more of its zeros, which ext4 then
+        // reports as data. If the file has changed and a hole now begins at `offset`, this hole is read, which is
+        // slower but correct.
         let data_end = seek(file, SeekFrom::Hole(offset)).ok().filter(|hole| *hole > offset).unwrap_or(end_offset);
         let wanted = usize::try_from(data_end.saturating_sub(offset)).map_or(chunk.len(), |len| len.min(chunk.len()));
         let read_len = file.read_at(chunk.get_mut(..wanted).unwrap_or_default(), offset)?;

@@ -52,7 +52,7 @@ impl TreeBuilder {
                 key.len()
             )));
         }
-        // The first element always passes this check, because `last_key` is empty before it.
+        // The first key of a bucket always passes the order check, because `last_key` is still empty.
         if key <= self.last_key.as_slice() {
             return Err(new_invalid_input_error("the keys of a bucket are not in ascending order".to_owned()));
         }
@@ -156,8 +156,8 @@ impl UnfinishedLeafPage {
         PAGE_HEADER_SIZE + self.entries.len() * ELEMENT_SIZE + self.data.len()
     }
 
-    /// Returns false if the element must begin a new page. The first two elements may make the page larger than
-    /// `page_size`, because it can have overflow pages.
+    /// Returns false if the element must begin a new page. The first two elements are accepted even if they exceed
+    /// `page_size`. The page then gets overflow pages.
     fn can_push_element(&self, page_size: usize, element_size: usize) -> bool {
         let count = self.entries.len();
         count == 0
@@ -204,7 +204,7 @@ struct UnfinishedBranchPage {
 
 impl UnfinishedBranchPage {
     /// Returns false if the branch page has no room for a child whose key has `key_size` bytes. The first three
-    /// children may make the page larger than `page_size`, because it can have overflow pages.
+    /// children are accepted even if they exceed `page_size`. The page then gets overflow pages.
     fn can_push_child(&self, page_size: usize, key_size: usize) -> bool {
         let used = PAGE_HEADER_SIZE + self.children.len() * ELEMENT_SIZE + self.key_bytes;
         let count = self.children.len();
@@ -217,7 +217,7 @@ impl UnfinishedBranchPage {
         self.children.push(child);
     }
 
-    /// Writes a branch page with the first `child_count` children. Only the other children remain in `self`.
+    /// Writes a branch page with the first `child_count` children, and removes these children from `self`.
     fn write_and_remove_first_children<W: Write + Seek>(
         &mut self,
         out: &mut PageWriter<W>,
