@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::channel;
 
 use bbolt::{
-    Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, VisitEntriesOneByOne, visit_entries_and_defects,
+    BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, visit_entries_and_defects,
 };
 use dcos_etcd::archive::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, Manifest, SnapshotFile};
 use dcos_etcd::encryption::Identities;
@@ -91,7 +91,7 @@ impl DatabaseVisitor for IgnoringVisitor {
         Some(())
     }
 
-    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), VisitEntriesOneByOne> {
+    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), BatchRejectedError> {
         Ok(())
     }
 }

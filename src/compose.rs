@@ -48,7 +48,7 @@ struct CreateRevisionAndVersion {
 /// [`Error::ArchiveExists`] if the file exists; [`Error::InvalidArgument`] for an empty key, an entry that is too large
 /// for a page, and the deletion of a key that does not exist; [`Error::Io`]. An incomplete file is deleted.
 pub fn make_snapshot_and_get_last_revision(path: &Path, changes: &[KeyChange]) -> Result<i64> {
-    let (database, revision) = build_database_and_last_revision(changes)?;
+    let (database, revision) = build_database_from_changes(changes)?;
     let mut file = File::create_new(path).map_err(|source| match source.kind() {
         io::ErrorKind::AlreadyExists => Error::ArchiveExists { path: path.to_owned() },
         _ => Error::Io { action: "creating", path: path.to_owned(), source },
@@ -61,7 +61,7 @@ pub fn make_snapshot_and_get_last_revision(path: &Path, changes: &[KeyChange]) -
     Ok(revision)
 }
 
-fn build_database_and_last_revision(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> {
+fn build_database_from_changes(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> {
     let mut live_keys = BTreeMap::new();
     let mut key_versions = EntryMap::new();
     let mut revision = FIRST_WRITE - 1;

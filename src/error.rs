@@ -219,7 +219,7 @@ pub enum Error {
     #[error(
         "stopped with {done} of {planned} changes confirmed: {cause}; fix the cause and run the command again: \
          finished changes are skipped{}",
-        build_message_end_about_conflicts(conflicts.len())
+        format_skipped_keys_warning(conflicts.len())
     )]
     PutBackStopped {
         /// Number of planned changes that etcd has confirmed, or that were not necessary because the key already had
@@ -310,7 +310,7 @@ impl Error {
 
 /// Converts an error while reading the file `path` to [`Error::Corrupt`] if it contains a [`Defect`], and else to
 /// [`Error::Io`].
-pub(crate) fn convert_inner_defect_or_io_error(error: io::Error, path: &Path) -> Error {
+pub(crate) fn convert_read_error(error: io::Error, path: &Path) -> Error {
     match error.downcast() {
         Ok(defect) => Error::Corrupt { path: path.to_owned(), defects: vec![defect] },
         Err(error) => Error::io("reading", path)(error),
@@ -330,7 +330,7 @@ pub(crate) fn resolve_proc_fd_path(path: &Path) -> PathBuf {
 /// other clients changed them. Returns an empty string if there are none.
 ///
 /// The next run would overwrite these keys, because it plans its changes from their new values.
-fn build_message_end_about_conflicts(conflict_count: usize) -> String {
+fn format_skipped_keys_warning(conflict_count: usize) -> String {
     match conflict_count {
         0 => String::new(),
         1 => "; 1 key was skipped because another client changed it, but the next run would overwrite it".to_owned(),

@@ -195,7 +195,7 @@ pub struct EndpointFacts {
     /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
     /// id. Empty if no other server has this member id.
     #[serde(skip)]
-    pub duplicate_id_proof: Vec<EndpointTermIndexAndRevision>,
+    pub duplicate_id_proof: Vec<EndpointStatusSample>,
 }
 
 impl EndpointFacts {
@@ -212,7 +212,7 @@ impl EndpointFacts {
 /// Raft term, raft index and revision of an endpoint at one moment. On one server, these numbers normally never
 /// decrease. Decreases between samples show that two servers use the same member id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct EndpointTermIndexAndRevision {
+pub struct EndpointStatusSample {
     /// Endpoint that returned the status.
     pub endpoint: String,
     /// Raft term.

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use bbolt::{Database, DatabaseVisitor, PageUsage, ReadAt, ReadErrorOrCancelled, visit_entries_and_defects};
+use bbolt::{CheckAbortedError, Database, DatabaseVisitor, PageCounts, ReadAt, visit_entries_and_defects};
 
 use crate::error::{Error, Result};
 
@@ -69,14 +69,14 @@ impl Progress for NoProgress {
 ///
 /// # Errors
 /// [`Error::Interrupted`], and [`Error::Io`] with the path `database`. A defect is not an error.
-pub(crate) fn visit_entries_and_defects_with_progress<R: ReadAt, V: DatabaseVisitor>(
+pub(crate) fn check_pages_with_progress<R: ReadAt, V: DatabaseVisitor>(
     database: &Database<R>,
     visitor: &mut V,
     progress: &dyn Progress,
-) -> Result<PageUsage> {
+) -> Result<PageCounts> {
     let report = |done, total| progress.should_continue_after_report(ProgressStage::Check, done, Some(total));
     visit_entries_and_defects(database, visitor, &report).map_err(|error| match error {
-        ReadErrorOrCancelled::Read(source) => Error::io("reading", Path::new("database"))(source),
-        ReadErrorOrCancelled::Cancelled => Error::Interrupted,
+        CheckAbortedError::Read(source) => Error::io("reading", Path::new("database"))(source),
+        CheckAbortedError::Cancelled => Error::Interrupted,
     })
 }

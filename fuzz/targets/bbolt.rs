@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use bbolt::{
-    AppendedEntry, Database, DatabaseVisitor, Defect, EntryRef, ReplacedBucketsAndAppendedEntry, VisitEntriesOneByOne,
+    AppendedEntry, BatchRejectedError, Database, DatabasePatch, DatabaseVisitor, Defect, EntryRef,
     visit_entries_and_defects,
 };
 use dcos_etcd_fuzz::{database, memory_limit, run_mutator};
@@ -44,8 +44,8 @@ impl DatabaseVisitor for VisitRecorder {
         None
     }
 
-    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), VisitEntriesOneByOne> {
-        Err(VisitEntriesOneByOne)
+    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), BatchRejectedError> {
+        Err(BatchRejectedError)
     }
 }
 
@@ -90,20 +90,15 @@ fuzz_target!(|bytes: &[u8]| {
         }
         let _ = opened.for_each_entry_from(&bucket, b"k", &mut |_| ControlFlow::Continue(()));
         let append = AppendedEntry { bucket: bucket.name().to_vec(), key: vec![0xff; 40], value: vec![1; 700] };
-        check_patch(
-            &bytes,
-            &opened,
-            ReplacedBucketsAndAppendedEntry { append: Some(append), ..ReplacedBucketsAndAppendedEntry::default() },
-            valid,
-        );
+        check_patch(&bytes, &opened, DatabasePatch { append: Some(append), ..DatabasePatch::default() }, valid);
     }
     assert!(!valid || entries == seen.entries, "{entries} entries are read, {} were visited", seen.entries);
     let replace = [(b"members".to_vec(), [(b"k".to_vec(), b"v".to_vec())].into())].into();
-    check_patch(&bytes, &opened, ReplacedBucketsAndAppendedEntry { replace, append: None }, valid);
+    check_patch(&bytes, &opened, DatabasePatch { replace, append: None }, valid);
 });
 
 /// Patches the database. If it was valid before, it must be valid afterwards.
-fn check_patch(bytes: &[u8], database: &Database<&Vec<u8>>, patch: ReplacedBucketsAndAppendedEntry, was_valid: bool) {
+fn check_patch(bytes: &[u8], database: &Database<&Vec<u8>>, patch: DatabasePatch, was_valid: bool) {
     let pages = match patch.create_pages_to_write(database) {
         Ok(pages) => pages,
         // A valid database can still reject a patch: the appended key may not be the greatest, or the transaction id or

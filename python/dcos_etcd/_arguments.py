@@ -88,8 +88,8 @@ def build_cluster_access(
         endpoints=convert_to_string_list(endpoints),
         tls=tls,
         user=user,
-        dial_timeout=check_timeout_and_get_seconds("dial_timeout", dial_timeout),
-        command_timeout=check_timeout_and_get_seconds("command_timeout", command_timeout),
+        dial_timeout=convert_timeout_to_seconds("dial_timeout", dial_timeout),
+        command_timeout=convert_timeout_to_seconds("command_timeout", command_timeout),
     )
 
 
@@ -100,7 +100,7 @@ def convert_to_string_list(comma_separated_text_or_items: str | Iterable[str]) -
     return list(comma_separated_text_or_items)
 
 
-def check_timeout_and_get_seconds(argument_name: str, timeout: float | timedelta) -> float:
+def convert_timeout_to_seconds(argument_name: str, timeout: float | timedelta) -> float:
     """Return a timeout in seconds, or raise `InvalidArgumentError` with the name of the argument."""
     seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):

@@ -58,7 +58,7 @@ class _TaskThread:
 
 
 @contextmanager
-def run_task_during_with_block(task: StartableTask[None], *, message_if_not_finished_in_time: str) -> Generator[None]:
+def run_task_in_background(task: StartableTask[None], *, message_if_not_finished_in_time: str) -> Generator[None]:
     """Run a task on another thread during a `with` block.
 
     The block begins after the task has sent the event `started`. Leaving the block cancels the task, and raises the

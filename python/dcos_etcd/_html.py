@@ -74,12 +74,12 @@ def _format_block_as_html(block: ReportBlock, max_rows: int | None) -> str:
 def _format_table_as_html(table: ReportTable, max_rows: int | None) -> str:
     classes = [' class="right"' if column in table.right_aligned else "" for column in table.columns]
 
-    def format_cells_without_row_tag(cell_tag: str, cells: tuple[str, ...]) -> str:
+    def format_html_cells(cell_tag: str, cells: tuple[str, ...]) -> str:
         pairs = zip(classes, cells, strict=True)
         return "".join(f"<{cell_tag}{css_class}>{_escape_to_html_line(cell)}</{cell_tag}>" for css_class, cell in pairs)
 
-    header = format_cells_without_row_tag("th", table.columns)
-    rows = [format_cells_without_row_tag("td", row) for row in table.rows[:max_rows]]
+    header = format_html_cells("th", table.columns)
+    rows = [format_html_cells("td", row) for row in table.rows[:max_rows]]
     if table.bar_lengths:
         longest = max(table.bar_lengths)
         header = f"<td></td>{header}"

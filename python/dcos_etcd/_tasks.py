@@ -67,7 +67,7 @@ class StartableTask(Generic[R]):
 
             yield handle_event
 
-    def cancel_or_add_completion_note(self, error: BaseException) -> None:
+    def cancel_after_error(self, error: BaseException) -> None:
         """Cancel the task and wait for its end. If it was already complete, add `completion_note` to the error."""
         if self.core_task.cancel_wait_and_check_success() and self.completion_note is not None:
             add_note(error, self.completion_note)
@@ -85,7 +85,7 @@ def run_task(task: StartableTask[R]) -> R:
                     handle_event(*event)
             return task.build_result(core_task.wait_for_result())
         except BaseException as error:
-            task.cancel_or_add_completion_note(error)
+            task.cancel_after_error(error)
             raise
 
 

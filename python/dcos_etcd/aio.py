@@ -114,7 +114,7 @@ async def _await_task(task: StartableTask[R]) -> R:
                 # A second cancellation does not end the wait: the task first deletes its temporary files.
                 with suppress(asyncio.CancelledError):
                     await asyncio.sleep(_FIRST_INTERVAL)
-            task.cancel_or_add_completion_note(error)
+            task.cancel_after_error(error)
             raise
 
 
@@ -153,7 +153,7 @@ async def _drill(
     identity: StrPath | None = None,
     progress: ProgressArgument = None,
 ) -> DrillResult:
-    return await drilling.drill_with_runner_and_store_result(
+    return await drilling.run_drill_with_runner(
         _AwaitingDrillTaskRunner(),
         path,
         members=members,

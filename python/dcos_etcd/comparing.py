@@ -28,7 +28,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, SnapshotWarning
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
-from dcos_etcd.reader import SnapshotAtRevision, convert_snapshot_for_core, get_requested_or_view_revision
+from dcos_etcd.reader import SnapshotAtRevision, convert_snapshot_for_core, resolve_revision_argument
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -145,8 +145,8 @@ def compare(
         _convert_compared_side_for_core(a, "at_a", at_a, identity, build_access),
         _convert_compared_side_for_core(b, "at_b", at_b, identity, build_access),
         prefix=encode_key("prefix", prefix),
-        revision_a=get_requested_or_view_revision("revision_a", revision_a, a),
-        revision_b=get_requested_or_view_revision("revision_b", revision_b, b),
+        revision_a=resolve_revision_argument("revision_a", revision_a, a),
+        revision_b=resolve_revision_argument("revision_b", revision_b, b),
         with_values=values,
         with_metadata=not only_keys,
         ignore_rewritten=ignore_rewritten,

@@ -373,20 +373,20 @@ def _build_endpoint_table(diagnosis: Diagnosis) -> ReportTable:
     names = {member.id: member.name for member in diagnosis.members}
     columns = ("ENDPOINT", "STATE", "VERSION", "DB SIZE", "IN USE", "REVISION", "READ")
 
-    def get_name_or_url(endpoint: EndpointFacts) -> str:
+    def get_endpoint_label(endpoint: EndpointFacts) -> str:
         return names.get(endpoint.member_id or "") or endpoint.endpoint
 
     rows = (
         (
-            get_name_or_url(endpoint),
+            get_endpoint_label(endpoint),
             _describe_endpoint_state(endpoint),
             endpoint.version,
             None if endpoint.db_size is None else format_size(endpoint.db_size),
             None if endpoint.db_size_in_use is None else format_size(endpoint.db_size_in_use),
             endpoint.revision,
-            _format_read_duration_or_failure(endpoint.linearizable),
+            _format_health_check_result(endpoint.linearizable),
         )
-        for endpoint in sorted(diagnosis.endpoints, key=get_name_or_url)
+        for endpoint in sorted(diagnosis.endpoints, key=get_endpoint_label)
     )
     return make_table("endpoints", columns, rows, right_aligned=columns[2:])
 
@@ -405,7 +405,7 @@ def _describe_endpoint_state(endpoint: EndpointFacts) -> str:
     return "leader" if endpoint.leader == endpoint.member_id else "follower"
 
 
-def _format_read_duration_or_failure(health: EndpointHealth | None) -> str | None:
+def _format_health_check_result(health: EndpointHealth | None) -> str | None:
     """Format the time that a read request took, or `failed`."""
     if health is None:
         return None

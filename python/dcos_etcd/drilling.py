@@ -141,7 +141,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
             data.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    coroutine = drill_with_runner_and_store_result(
+    coroutine = run_drill_with_runner(
         DrillTaskRunner(), path, members=members, at=at, revision=revision, identity=identity, progress=progress
     )
     try:
@@ -153,7 +153,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     raise AssertionError("the coroutine was suspended")
 
 
-async def drill_with_runner_and_store_result(
+async def run_drill_with_runner(
     runner: DrillTaskRunner,
     path: StrPath,
     *,
@@ -177,7 +177,7 @@ async def drill_with_runner_and_store_result(
     repository, source = await _choose_repository_and_source(runner, path, at, revision)
     started, failure = time.monotonic(), None
     try:
-        revision = await _drill_and_get_revision(runner, source, members, identity, progress)
+        revision = await _restore_and_test_cluster(runner, source, members, identity, progress)
     except (
         CorruptSnapshotError,
         MissingHashError,
@@ -337,7 +337,7 @@ def delete_directories_of_killed_drills() -> None:
                 shutil.rmtree(directory)
 
 
-async def _drill_and_get_revision(
+async def _restore_and_test_cluster(
     runner: DrillTaskRunner,
     source: _DrillSource,
     member_count: int,
@@ -374,8 +374,8 @@ async def _drill_and_get_revision(
         diagnosis = await runner.run_task(diagnose(cluster.endpoints, command_timeout=_HASH_TIMEOUT))
         with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
-                await _compare_keys_of_members(runner, cluster, snapshot)
-                await _compare_hashes_of_members(runner, diagnosis, snapshot, cluster.binaries.version)
+                await _check_members_have_snapshot_keys(runner, cluster, snapshot)
+                await _check_members_have_snapshot_hash(runner, diagnosis, snapshot, cluster.binaries.version)
                 await _write_and_read_key(runner, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
@@ -387,7 +387,9 @@ async def _drill_and_get_revision(
             return snapshot.revision
 
 
-async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot) -> None:
+async def _check_members_have_snapshot_keys(
+    runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot
+) -> None:
     """Raise `_RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
         # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
@@ -401,7 +403,7 @@ async def _compare_keys_of_members(runner: DrillTaskRunner, cluster: Cluster, sn
             )
 
 
-async def _compare_hashes_of_members(
+async def _check_members_have_snapshot_hash(
     runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
 ) -> None:
     """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""

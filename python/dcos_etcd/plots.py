@@ -62,7 +62,7 @@ def _plot_used_bytes_by_prefix(stats: SnapshotStats, ax: Axes | None, max_prefix
     axes.barh(range(len(bars)), live, color=_LIVE_COLOR, label="live keys and values")
     axes.barh(range(len(bars)), old, left=live, color=_HISTORY_COLOR, label="old versions")
     ends = [sum(both) for both in zip(live, old, strict=True)]
-    _label_horizontal_bars_and_adjust_axes(axes, labels, [f" {format_size(end)}" for end in ends], ends)
+    _label_horizontal_bars(axes, labels, [f" {format_size(end)}" for end in ends], ends)
     axes.set_title(f"Used space at revision {stats.revision}")
     _add_legend_below_axes(axes)
     return axes
@@ -100,7 +100,7 @@ def plot_database_sizes(diagnosis: Diagnosis, ax: Axes | None) -> Axes:
     free = [size - used for size, used in zip(sizes, in_use, strict=True)]
     axes.barh(range(len(endpoints)), free, left=in_use, color=_FREE_COLOR, label="free")
     notes = [f" {_describe_endpoint_size_and_role(facts)}" for facts in endpoints]
-    _label_horizontal_bars_and_adjust_axes(
+    _label_horizontal_bars(
         axes, [_shorten_and_escape_label(facts.name or facts.endpoint) for facts in endpoints], notes, sizes
     )
     databases = f"Databases of {len(endpoints)} members" if len(endpoints) != 1 else "Database of one member"
@@ -143,9 +143,7 @@ def _get_or_create_axes(ax: Axes | None, bar_count: int, plot_method_name: str) 
     return axes
 
 
-def _label_horizontal_bars_and_adjust_axes(
-    ax: Axes, labels: list[str], notes: list[str], bar_lengths: list[int]
-) -> None:
+def _label_horizontal_bars(ax: Axes, labels: list[str], notes: list[str], bar_lengths: list[int]) -> None:
     """Add a label to the left of each bar and a note to its right. The first bar is at the top."""
     ax.set_yticks(range(len(labels)), labels)
     ax.invert_yaxis()

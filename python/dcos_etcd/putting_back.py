@@ -29,7 +29,7 @@ from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredRequests
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
-from dcos_etcd.reader import convert_snapshot_for_core, get_requested_or_view_revision
+from dcos_etcd.reader import convert_snapshot_for_core, resolve_revision_argument
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -165,7 +165,7 @@ def _create_put_back_task(
         convert_snapshot_for_core(snapshot, at, identity),
         access=access,
         prefix=encode_key("prefix", prefix),
-        revision=get_requested_or_view_revision("revision", revision, snapshot),
+        revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
         skip_hash_check=skip_hash_check,
         apply_plan=apply_plan,

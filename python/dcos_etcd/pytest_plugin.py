@@ -297,11 +297,11 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     """Add the logs of the etcd servers to the report of a failed test."""
     report = yield
     if report.failed and report.when != "teardown":
-        report.sections += _collect_titles_and_server_logs(item)
+        report.sections += _collect_server_log_sections(item)
     return report
 
 
-def _collect_titles_and_server_logs(item: pytest.Item) -> Iterator[tuple[str, str]]:
+def _collect_server_log_sections(item: pytest.Item) -> Iterator[tuple[str, str]]:
     """Return a title and the last log lines for each server of a test.
 
     If a server became ready, its startup messages are left out.

@@ -148,7 +148,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             run_core_task_without_progress(object, self._core.build_index_in_memory())
         return self._core
 
-    def _find_entry_fields_or_none(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
+    def _find_entry_fields(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
         """Return the fields of the entry of a key. This may build the index, which may take long."""
         if self._core.has_index():
             return self._core.get_key(key, self.revision)
@@ -172,7 +172,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             return False
         if self._core.has_index():
             return self._core.contains_key(key_bytes, self.revision)
-        return self._find_entry_fields_or_none(key_bytes) is not None
+        return self._find_entry_fields(key_bytes) is not None
 
     def __getitem__(self, key: Key) -> Entry:
         """Return the entry of a key.
@@ -198,7 +198,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def get(self, key: Key, default: _T) -> Entry | _T: ...
     def get(self, key: Key, default: object = None) -> object:
         """Return the entry of a key, or `default` if the key does not exist at this revision."""
-        found = self._find_entry_fields_or_none(encode_key("key", key))
+        found = self._find_entry_fields(encode_key("key", key))
         return default if found is None else Entry._make(found)
 
     def items(self) -> ItemsView[bytes, Entry]:
@@ -480,7 +480,7 @@ def convert_snapshot_for_core(
     return snapshot._core
 
 
-def get_requested_or_view_revision(
+def resolve_revision_argument(
     argument_name: str, requested_revision: int | None, snapshot_or_endpoints: object
 ) -> int | None:
     """Return the requested revision. The default is the revision of an open snapshot, else `None` for the newest."""

@@ -23,8 +23,8 @@ from dcos_etcd._arguments import (
     STALL_TIMEOUT,
     build_cluster_access,
     check_integer,
-    check_timeout_and_get_seconds,
     convert_snapshot_path,
+    convert_timeout_to_seconds,
     convert_to_string_list,
 )
 from dcos_etcd._formats import format_age
@@ -118,7 +118,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
     """
     max_ages = [
-        None if age is None else timedelta(seconds=check_timeout_and_get_seconds(name, age))
+        None if age is None else timedelta(seconds=convert_timeout_to_seconds(name, age))
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
     ]
 
@@ -250,7 +250,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
         "monthly": keep_monthly,
     }
     rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-    rules["within_seconds"] = int(check_timeout_and_get_seconds("keep_within", keep_within)) if keep_within else 0
+    rules["within_seconds"] = int(convert_timeout_to_seconds("keep_within", keep_within)) if keep_within else 0
     return StartableTask(
         core_task=_core.prune_backups(convert_snapshot_path(path), rules, dry_run=dry_run),
         build_result=partial(build_model, PruneReport),
@@ -312,12 +312,12 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     core_task = _core.record_changes_and_back_up(
         convert_snapshot_path(path),
         access=target,
-        stall_timeout=check_timeout_and_get_seconds("stall_timeout", stall_timeout),
+        stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
         recipients=convert_to_string_list(recipients),
         allow_other_cluster=allow_other_cluster,
-        max_delay=check_timeout_and_get_seconds("max_delay", max_delay),
-        backup_interval=check_timeout_and_get_seconds("backup_every", backup_every),
+        max_delay=convert_timeout_to_seconds("max_delay", max_delay),
+        backup_interval=convert_timeout_to_seconds("backup_every", backup_every),
     )
     return StartableTask(
         core_task=core_task,
@@ -335,10 +335,10 @@ def make_background_recorder(
 
     @wraps(record_changes)
     def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        from dcos_etcd._background import run_task_during_with_block  # noqa: PLC0415 - the command line starts faster
+        from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
         message = f"the last changes were not saved, because {path} could not be written for a minute"
-        return run_task_during_with_block(
+        return run_task_in_background(
             get_task_creator(record_changes)(path, *args, **kwargs), message_if_not_finished_in_time=message
         )
 

@@ -91,7 +91,7 @@ pub(super) fn find_manifest_and_index_by_footer(
     let (manifest, table) = parse_manifest_section(codec, &section)?;
     let index = BlockIndex { codec, table };
     if !index.has_valid_offsets_and_lengths(manifest_offset)
-        || read_range(source, 0..index.first_block_offset())? != index.gzip_header_or_empty()
+        || read_range(source, 0..index.first_block_offset())? != index.bytes_before_first_block()
     {
         return Err(damaged("the list of blocks in the manifest does not match the archive"));
     }
@@ -159,7 +159,7 @@ impl BlockIndex {
 
     /// Returns the number of the block that contains the byte at `snapshot_offset`, and the snapshot offset at which this
     /// block starts.
-    pub(super) fn block_number_and_start_in_snapshot(&self, snapshot_offset: u64) -> (usize, u64) {
+    pub(super) fn locate_snapshot_block(&self, snapshot_offset: u64) -> (usize, u64) {
         let before = snapshot_offset / self.table.size;
         (usize::try_from(before).unwrap_or(usize::MAX).saturating_add(1), before * self.table.size)
     }
@@ -231,11 +231,11 @@ impl BlockIndex {
     }
 
     fn first_block_offset(&self) -> u64 {
-        self.gzip_header_or_empty().len() as u64
+        self.bytes_before_first_block().len() as u64
     }
 
     /// Returns the bytes of the archive before its first block: the gzip header, or nothing in a zstd archive.
-    fn gzip_header_or_empty(&self) -> &'static [u8] {
+    fn bytes_before_first_block(&self) -> &'static [u8] {
         if self.codec == Codec::Gzip { &GZIP_HEADER } else { &[] }
     }
 

@@ -9,7 +9,7 @@ use super::file_decompressor::FileDecompressor;
 use super::layout::TAR_BLOCK;
 use super::sequential_source::SourceError;
 use super::tar_header::TarBlock;
-use crate::error::{Error, Result, convert_inner_defect_or_io_error};
+use crate::error::{Error, Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
 
 /// Reads the decompressed content of a file from start to end.
@@ -47,7 +47,7 @@ impl<'a> DecompressedReader<'a> {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) => {
-                    return Err(convert_decompression_or_source_error(
+                    return Err(convert_decompressor_error(
                         error,
                         self.decompressor.offset_in_compressed_file(),
                         self.path,
@@ -84,9 +84,9 @@ impl<'a> DecompressedReader<'a> {
 
 /// Converts an error of the decompressor to [`Error::Corrupt`] if the compressed data is damaged, and to [`Error::Io`]
 /// if the file can't be read.
-pub(super) fn convert_decompression_or_source_error(error: io::Error, file_offset: u64, path: &Path) -> Error {
+pub(super) fn convert_decompressor_error(error: io::Error, file_offset: u64, path: &Path) -> Error {
     let error = match error.downcast::<SourceError>() {
-        Ok(SourceError(error)) => return convert_inner_defect_or_io_error(error, path),
+        Ok(SourceError(error)) => return convert_read_error(error, path),
         Err(error) => error,
     };
     let defect = if error.kind() == io::ErrorKind::UnexpectedEof {

@@ -66,7 +66,7 @@ impl Read for FileDecompressor<'_> {
             CodecReader::Gzip(slot) => loop {
                 let Some(decoder) = slot.as_mut() else { return Ok(0) };
                 let count = decoder.read(buf)?;
-                if count > 0 || buf.is_empty() || skip_zeros_and_check_end(decoder.get_mut())? {
+                if count > 0 || buf.is_empty() || skip_zeros_and_detect_eof(decoder.get_mut())? {
                     return Ok(count);
                 }
                 **slot = slot.take().map(|decoder| GzDecoder::new(decoder.into_inner()));
@@ -78,7 +78,7 @@ impl Read for FileDecompressor<'_> {
 /// Skips zero bytes after a gzip member, and returns whether the file ends there. Tapes and some copy tools add zero
 /// bytes to the end of a file, and `gzip` ignores them too. Returns false if another gzip member follows directly. Data
 /// after zero bytes is an error.
-fn skip_zeros_and_check_end(reader: &mut impl BufRead) -> io::Result<bool> {
+fn skip_zeros_and_detect_eof(reader: &mut impl BufRead) -> io::Result<bool> {
     let mut skipped = false;
     loop {
         let next = reader.fill_buf()?;

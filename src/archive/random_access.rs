@@ -121,7 +121,7 @@ impl ReadAt for RandomAccessArchive {
         }
         let (mut rest, mut offset) = (buf, offset);
         while !rest.is_empty() {
-            let (block_number, block_start) = self.index.block_number_and_start_in_snapshot(offset);
+            let (block_number, block_start) = self.index.locate_snapshot_block(offset);
             let block = self.read_block_through_cache(block_number)?;
             let start = usize::try_from(offset - block_start).map_err(io::Error::other)?;
             let found = block.get(start..).filter(|found| !found.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;

@@ -13,7 +13,7 @@ use std::thread::{self, Builder};
 use bbolt::{Defect, FileSource, ReadAt, read_newest_valid_meta};
 
 use super::blocks::{BlockDecompressor, BlockIndex, find_manifest_and_index_by_footer};
-use super::decompressed_reader::{DecompressedReader, convert_decompression_or_source_error};
+use super::decompressed_reader::{DecompressedReader, convert_decompressor_error};
 use super::file_decompressor::FileDecompressor;
 use super::format::{Codec, SnapshotFileFormat};
 use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
@@ -22,7 +22,7 @@ use super::random_access::RandomAccessArchive;
 use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
 use crate::durable::open_regular_file_unless_foreign_symlink;
 use crate::encryption::{DecryptedSource, Identities};
-use crate::error::{Error, Result, convert_inner_defect_or_io_error};
+use crate::error::{Error, Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
 use crate::size::format_size;
 #[cfg(feature = "client")]
@@ -123,14 +123,12 @@ impl SnapshotFile {
         let outcome = io::copy(&mut io::Read::take(&mut decompressor, HEAD_LEN as u64), &mut head);
         let format =
             SnapshotFileFormat::detect_format(decompressor.codec(), &head).map_err(|reason| match outcome {
-                Err(error) => {
-                    convert_decompression_or_source_error(error, decompressor.offset_in_compressed_file(), path)
-                }
+                Err(error) => convert_decompressor_error(error, decompressor.offset_in_compressed_file(), path),
                 Ok(_) => Error::NotASnapshot { path: path.to_owned(), reason },
             })?;
         let blocks = if format.is_tar {
             find_manifest_and_index_by_footer(&*source, format.codec)
-                .map_err(|error| convert_inner_defect_or_io_error(error, path))?
+                .map_err(|error| convert_read_error(error, path))?
         } else {
             None
         };
@@ -309,7 +307,7 @@ fn extract_next_blocks(
             return;
         }
         let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
-        let extracted = read.map_err(|error| convert_inner_defect_or_io_error(error, path)).and_then(|()| {
+        let extracted = read.map_err(|error| convert_read_error(error, path)).and_then(|()| {
             if let Some(offset) = index.block_offset_if_in_snapshot(number) {
                 target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
             }

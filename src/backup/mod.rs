@@ -20,8 +20,8 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use self::sender::{SnapshotStreamAndManifest, start_download_from_best_member};
-use self::writer::{NewFileOrObjectUpload, SnapshotChunks, WriterThreadChannels, start_writer_thread};
+use self::sender::{StartedDownload, start_download_from_best_member};
+use self::writer::{SnapshotChunks, UncommittedBackupFile, WriterThreadChannels, start_writer_thread};
 use crate::archive::{Codec, Manifest, SnapshotFileFormat};
 use crate::client::{ClusterAccess, EndpointConnector, SnapshotStream};
 use crate::encryption::{self, Recipients};
@@ -127,7 +127,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
     let start = start_download_from_best_member(&connector, options.stall_timeout);
-    let SnapshotStreamAndManifest { stream, manifest, skipped, mut warnings } =
+    let StartedDownload { stream, manifest, skipped, mut warnings } =
         Box::pin(state.run_with_progress_reports(start)).await?;
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => (path.to_owned(), new_file, None),
@@ -139,7 +139,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
                 extension = format!("{extension}.{}", encryption::EXTENSION);
             }
             let archive_path = repository.create_dir_and_choose_archive_path(manifest.revision, &extension)?;
-            let new_file = NewFileOrObjectUpload::create(&archive_path)?;
+            let new_file = UncommittedBackupFile::create(&archive_path)?;
             (archive_path, new_file, Some(repository))
         }
     };
@@ -158,7 +158,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         start_writer_thread(new_file, format, recipients, report, Arc::clone(&state))?;
     let max_rate = options.max_rate;
     let work = async {
-        receive_snapshot_while_writer_runs(stream, snapshot_sender, max_rate, &state).await?;
+        forward_snapshot_to_writer(stream, snapshot_sender, max_rate, &state).await?;
         let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
         result.recv().await.unwrap_or_else(|| Err(no_result()))
     };
@@ -183,7 +183,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
 
 /// Destination of a backup: one new file, or a repository.
 enum BackupDestination {
-    File(NewFileOrObjectUpload),
+    File(UncommittedBackupFile),
     /// The name of the new file contains the revision. So the file is created when the revision is known.
     Repository(Repository),
 }
@@ -198,7 +198,7 @@ impl BackupDestination {
             return Ok((SnapshotFileFormat { codec: Codec::Zstd, is_tar: true }, Self::Repository(repository)));
         }
         let format = choose_file_format(path, options)?;
-        Ok((format, Self::File(NewFileOrObjectUpload::create(path)?)))
+        Ok((format, Self::File(UncommittedBackupFile::create(path)?)))
     }
 }
 
@@ -308,7 +308,7 @@ impl Drop for CancelBackupOnDrop {
 }
 
 /// Receives the snapshot, and sends its bytes to the writer thread. Stops early if the writer thread has failed.
-async fn receive_snapshot_while_writer_runs(
+async fn forward_snapshot_to_writer(
     mut stream: SnapshotStream,
     writer: mpsc::Sender<SnapshotChunks>,
     max_bytes_per_second: Option<u64>,
@@ -316,7 +316,7 @@ async fn receive_snapshot_while_writer_runs(
 ) -> Result<()> {
     let (mut chunks, mut chunk_bytes, mut reported_bytes) = (Vec::new(), 0, 0);
     let mut next_read = Instant::now();
-    while let Some(chunk) = stream.next_chunk_of_database_and_hash().await? {
+    while let Some(chunk) = stream.next_snapshot_chunk().await? {
         if let Some(rate) = max_bytes_per_second {
             next_read = next_read_time(next_read, Instant::now(), chunk.len() as u64, rate);
         }

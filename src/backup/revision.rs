@@ -45,7 +45,7 @@ impl NewestRevisionFinder {
             meta.parse_and_set_field(&name, &value).ok()?;
         }
         // The first 8 bytes of a key in the bucket `key` are its main revision.
-        let last_key_revision = self.entries.last_key_start_or_zero()?.try_into().ok()?;
+        let last_key_revision = self.entries.last_key_prefix()?.try_into().ok()?;
         Some(meta.revision_after_server_start(last_key_revision))
     }
 
@@ -54,7 +54,7 @@ impl NewestRevisionFinder {
     ///
     /// A lower revision means that a different member sent the snapshot, or that the member has lost writes. If the
     /// database can't be read, the manifest is not changed.
-    pub(super) fn correct_manifest_and_get_warning(&self, manifest: &mut Manifest) -> Option<String> {
+    pub(super) fn correct_manifest_revision(&self, manifest: &mut Manifest) -> Option<String> {
         let reported_revision = manifest.revision;
         let received_revision =
             self.find_newest_revision_if_readable().filter(|received| *received < reported_revision)?;

@@ -27,7 +27,7 @@ use crate::version::EtcdVersion;
 const MAX_ATTEMPTS: u32 = 3;
 
 /// The open stream of a snapshot, its manifest, and warnings about the member that sends it.
-pub(super) struct SnapshotStreamAndManifest {
+pub(super) struct StartedDownload {
     pub(super) stream: SnapshotStream,
     /// Manifest of the snapshot. Its SHA-256 is empty, because the SHA-256 is not known yet.
     pub(super) manifest: Manifest,
@@ -37,7 +37,7 @@ pub(super) struct SnapshotStreamAndManifest {
 }
 
 /// A member that may be able to send a snapshot.
-struct SnapshotSource {
+struct SenderCandidate {
     connection: Connection,
     /// Status of the member. All fields are empty if the user can't read the status.
     status: MemberStatus,
@@ -45,12 +45,12 @@ struct SnapshotSource {
     unhealthy_reason: Option<RequestFailure>,
 }
 
-impl SnapshotSource {
-    fn priority(&self) -> SnapshotSourcePriority {
+impl SenderCandidate {
+    fn priority(&self) -> SenderPriority {
         if self.unhealthy_reason.is_none() {
-            return SnapshotSourcePriority { is_healthy: true, ..SnapshotSourcePriority::default() };
+            return SenderPriority { is_healthy: true, ..SenderPriority::default() };
         }
-        SnapshotSourcePriority {
+        SenderPriority {
             is_healthy: false,
             is_not_marked_corrupt: !is_member_marked_corrupt(&self.status),
             raft_applied_index: self.status.raft_applied_index,
@@ -65,7 +65,7 @@ impl SnapshotSource {
 /// All healthy members have the same priority, so they are tried in the given order. The raft term is ignored, because
 /// an isolated member keeps incrementing it.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct SnapshotSourcePriority {
+struct SenderPriority {
     is_healthy: bool,
     /// True if the member does not have the alarm CORRUPT.
     is_not_marked_corrupt: bool,
@@ -93,9 +93,9 @@ fn is_member_marked_corrupt(status: &MemberStatus) -> bool {
 pub(super) async fn start_download_from_best_member(
     connector: &EndpointConnector,
     stall_timeout: Duration,
-) -> Result<SnapshotStreamAndManifest> {
+) -> Result<StartedDownload> {
     let checks =
-        join_all(connector.endpoints().iter().map(|endpoint| connect_and_record_health(connector, endpoint))).await;
+        join_all(connector.endpoints().iter().map(|endpoint| probe_endpoint_health(connector, endpoint))).await;
     let (mut sources, mut skipped) = (Vec::new(), Vec::new());
     for (endpoint, checked) in connector.endpoints().iter().zip(checks) {
         let failure = match checked {
@@ -108,7 +108,7 @@ pub(super) async fn start_download_from_best_member(
         };
         skipped.extend(failure.map(|failure| (endpoint.to_string(), failure)));
     }
-    fail_if_sources_in_different_clusters(&sources)?;
+    fail_if_clusters_differ(&sources)?;
     sources.sort_by_key(|source| Reverse(source.priority()));
     let mut stream_error = None;
     for source in sources {
@@ -118,12 +118,12 @@ pub(super) async fn start_download_from_best_member(
             Ok(snapshot) => {
                 let skipped = skipped.into_iter();
                 let skipped = skipped.map(|(endpoint, failure)| SkippedEndpoint { endpoint, reason: failure.message });
-                return Ok(SnapshotStreamAndManifest { skipped: skipped.collect(), ..snapshot });
+                return Ok(StartedDownload { skipped: skipped.collect(), ..snapshot });
             }
             // If one member denies access, no other endpoint is tried, because all members have the same users and
             // roles.
             Err(SnapshotOpenError::Failed(failure)) if failure.is_denied() => {
-                return Err(denied_error_with_login_unavailable_reason(&source.connection, failure));
+                return Err(explain_denied_backup(&source.connection, failure));
             }
             Err(SnapshotOpenError::Failed(failure)) => failure,
             Err(SnapshotOpenError::Broken(error)) => {
@@ -141,10 +141,10 @@ pub(super) async fn start_download_from_best_member(
     }
 }
 
-async fn connect_and_record_health(
+async fn probe_endpoint_health(
     connector: &EndpointConnector,
     endpoint: &EndpointUrl,
-) -> RequestResult<SnapshotSource> {
+) -> RequestResult<SenderCandidate> {
     let connection = Box::pin(connector.connect(endpoint)).await?;
     let (status, read) = tokio::join!(connection.status(), connection.check_health_by_reading_key(true));
     let mut unhealthy_reason = read.err();
@@ -163,10 +163,10 @@ async fn connect_and_record_health(
         let message = "it has the alarm CORRUPT: its data differs from the other members".to_owned();
         unhealthy_reason = Some(RequestFailure { kind: FailureKind::ServerError, message });
     }
-    Ok(SnapshotSource { connection, status, unhealthy_reason })
+    Ok(SenderCandidate { connection, status, unhealthy_reason })
 }
 
-fn fail_if_sources_in_different_clusters(sources: &[SnapshotSource]) -> Result<()> {
+fn fail_if_clusters_differ(sources: &[SenderCandidate]) -> Result<()> {
     if distinct_nonzero_ids(sources.iter().map(|source| source.status.cluster_id)).len() < 2 {
         return Ok(());
     }
@@ -181,7 +181,7 @@ fn fail_if_sources_in_different_clusters(sources: &[SnapshotSource]) -> Result<(
     )))
 }
 
-fn denied_error_with_login_unavailable_reason(connection: &Connection, mut failure: RequestFailure) -> Error {
+fn explain_denied_backup(connection: &Connection, mut failure: RequestFailure) -> Error {
     if let Some(reason) = connection.login_unavailable_reason() {
         failure.message = format!(
             "{reason}, and etcd rejects the backup without a token. A client certificate (--cert, --key) works \
@@ -196,9 +196,9 @@ fn denied_error_with_login_unavailable_reason(connection: &Connection, mut failu
 /// If a different member answers at the endpoint after the start of the download, the download is started again.
 async fn start_download(
     connector: &EndpointConnector,
-    source: &SnapshotSource,
+    source: &SenderCandidate,
     stall_timeout: Duration,
-) -> std::result::Result<SnapshotStreamAndManifest, SnapshotOpenError> {
+) -> std::result::Result<StartedDownload, SnapshotOpenError> {
     let connection = &source.connection;
     let mut status = source.status.clone();
     let mut attempt = 1;
@@ -232,12 +232,12 @@ async fn start_download(
 
 /// Adds the manifest to an open stream, and warnings about the member that sends the snapshot.
 fn add_manifest_and_warnings(
-    source: &SnapshotSource,
+    source: &SenderCandidate,
     status_before_start: MemberStatus,
     statuses_after_start: &[MemberStatus],
     member_list: RequestResult<MemberList>,
     stream: SnapshotStream,
-) -> SnapshotStreamAndManifest {
+) -> StartedDownload {
     let mut status = status_before_start;
     let mut warnings = create_sender_warnings(source, &status);
     let list = member_list.unwrap_or_else(|failure| {
@@ -262,7 +262,7 @@ fn add_manifest_and_warnings(
         }
     }
     let manifest = create_manifest_without_hash(source.connection.endpoint(), status, list.members, &stream);
-    SnapshotStreamAndManifest { stream, manifest, skipped: Vec::new(), warnings }
+    StartedDownload { stream, manifest, skipped: Vec::new(), warnings }
 }
 
 /// Returns each id once. The id 0 is left out, because it means an unknown member or cluster.
@@ -274,7 +274,7 @@ fn join_hex_ids(ids: &BTreeSet<u64>) -> String {
     ids.iter().copied().map(hex_id).collect::<Vec<_>>().join(", ")
 }
 
-fn create_sender_warnings(source: &SnapshotSource, status: &MemberStatus) -> Vec<String> {
+fn create_sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(unhealthy_reason) = &source.unhealthy_reason {
         warnings.push(format!(

@@ -27,12 +27,12 @@ pub(super) type SnapshotChunks = Vec<Vec<u8>>;
 const MAX_QUEUED_MESSAGES: usize = 8;
 
 /// A new backup file, which gets its name only when it is complete.
-pub(super) enum NewFileOrObjectUpload {
+pub(super) enum UncommittedBackupFile {
     Local(NewFile),
     InObjectStore(Box<ObjectUpload>),
 }
 
-impl NewFileOrObjectUpload {
+impl UncommittedBackupFile {
     /// Creates a local file, or starts to upload an object.
     ///
     /// # Errors
@@ -58,7 +58,7 @@ pub(super) struct WriterThreadChannels {
 ///
 /// `incomplete_report` lacks the values that are known only at the end. The thread adds them.
 pub(super) fn start_writer_thread(
-    new_file: NewFileOrObjectUpload,
+    new_file: UncommittedBackupFile,
     format: SnapshotFileFormat,
     recipients: Recipients,
     incomplete_report: BackupReport,
@@ -81,7 +81,7 @@ pub(super) fn start_writer_thread(
 
 /// Writes the snapshot to a new file while it is hashed and encrypted, and gives the file its name.
 fn write_backup_file(
-    new_file: NewFileOrObjectUpload,
+    new_file: UncommittedBackupFile,
     format: SnapshotFileFormat,
     recipients: &Recipients,
     report: BackupReport,
@@ -90,7 +90,7 @@ fn write_backup_file(
 ) -> Result<BackupReport> {
     let path = report.path.clone();
     match new_file {
-        NewFileOrObjectUpload::Local(file) => {
+        UncommittedBackupFile::Local(file) => {
             let out = WritebackWriter::new(file.file());
             let (_, mut report) = write_snapshot_and_check_hash(out, format, recipients, report, state, messages)?;
             report.archive_size = file.file().metadata().map_err(Error::io("writing", &path))?.len();
@@ -100,7 +100,7 @@ fn write_backup_file(
             file.commit_without_overwriting()?;
             Ok(report)
         }
-        NewFileOrObjectUpload::InObjectStore(upload) => {
+        UncommittedBackupFile::InObjectStore(upload) => {
             let (upload, mut report) =
                 write_snapshot_and_check_hash(*upload, format, recipients, report, state, messages)?;
             report.archive_size = upload.finish_and_check_upload(|| state.mark_commit_started_unless_cancelled())?;
@@ -122,7 +122,7 @@ fn write_snapshot_and_check_hash<W: Write>(
     let path = report.path.clone();
     let write_error = |error: io::Error| Error::io("writing", &path)(error);
     let database_bytes = report.manifest.size;
-    let out = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(out, recipients).map_err(write_error)?;
+    let out = OptionallyEncryptedWriter::start_output_file(out, recipients).map_err(write_error)?;
     let mut writer = SnapshotWriter::new(out, format, database_bytes + HASH_LEN).map_err(write_error)?;
     let (mut hasher, mut received_hash, mut missing_bytes) = (Context::new(&SHA256), Vec::new(), database_bytes);
     let mut revision_finder = NewestRevisionFinder::new(database_bytes, format.is_written_with_block_index());
@@ -149,7 +149,7 @@ fn write_snapshot_and_check_hash<W: Write>(
         let reason = format!("the received data has the SHA-256 {computed}, but the server sent {announced}");
         return Err(Error::SnapshotTransfer { endpoint: report.endpoint, received: database_bytes + HASH_LEN, reason });
     }
-    report.warnings.extend(revision_finder.correct_manifest_and_get_warning(&mut report.manifest));
+    report.warnings.extend(revision_finder.correct_manifest_revision(&mut report.manifest));
     let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions_if_complete());
     let out = finished.and_then(OptionallyEncryptedWriter::finish_file).map_err(write_error)?;
     Ok((out, report))

@@ -26,7 +26,7 @@ impl<'a> BackupComparison<'a> {
     /// Compares the next recorded change with the backup. Each change must be passed once, in order of revision.
     /// Returns false if the backup has a different change at this revision, or if it lacks a change that is newer than
     /// its last compaction.
-    pub(super) fn add_change_and_check_fit(&mut self, at: RevisionKey, stored_value: &[u8]) -> Result<bool, Defect> {
+    pub(super) fn compare_next_change(&mut self, at: RevisionKey, stored_value: &[u8]) -> Result<bool, Defect> {
         let database = self.backup.database();
         let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(false) };
         let value_in_backup = database.get(&bucket, &at.to_bytes())?;

@@ -49,7 +49,7 @@ pub struct ChangeFileHeader {
     /// already expired.
     pub leases: BTreeMap<i64, i64>,
     /// Compactions: the newest one before the first revision, and those that were found while the file was recorded.
-    pub compactions: Vec<FoundCompaction>,
+    pub compactions: Vec<RecordedCompaction>,
     /// Hashes of the key space that a member of the cluster has computed.
     pub hashes: Vec<MemberHash>,
 }
@@ -69,7 +69,7 @@ impl ChangeFileHeader {
 
     /// Returns whether a revision may have been written at `unix_millis` or earlier, although it was received later.
     #[must_use]
-    pub fn can_revision_be_older_than(&self, unix_millis: u64, revision: i64) -> bool {
+    pub fn can_have_been_written_by(&self, unix_millis: u64, revision: i64) -> bool {
         self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
@@ -110,7 +110,7 @@ pub struct RevisionsWrittenWhileDisconnected {
 
 /// A compaction of the cluster, and the revision at which the recorder noticed it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FoundCompaction {
+pub struct RecordedCompaction {
     /// Revision of the compaction.
     pub revision: i64,
     /// Last recorded revision at the time when the recorder noticed the compaction.

@@ -48,7 +48,7 @@ pub struct BackupWithChanges<'a> {
 }
 
 /// An entry of bucket `key` in the backup or in a change file.
-struct BackupOrRecordedEntry<'a> {
+struct EntryWithSource<'a> {
     at: RevisionKey,
     /// The encoded value.
     stored_value: &'a [u8],
@@ -57,10 +57,10 @@ struct BackupOrRecordedEntry<'a> {
 }
 
 /// Function that receives an entry of bucket `key`.
-type EntryVisitor<'a> = dyn FnMut(&BackupOrRecordedEntry<'_>) -> Result<()> + 'a;
+type EntryVisitor<'a> = dyn FnMut(&EntryWithSource<'_>) -> Result<()> + 'a;
 
 /// Values from the headers of the change files, which are needed to write and check a new database.
-struct LeaseTtlsAndMemberHash {
+struct ChangeHeaderSummary {
     /// Revision of the last compaction, or 0 if there was none.
     compact_revision: i64,
     /// Recorded times to live of leases.
@@ -82,7 +82,7 @@ impl BackupWithChanges<'_> {
         let compact_revision = self.find_last_compaction()?;
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
-        let mut header_values = LeaseTtlsAndMemberHash { compact_revision, lease_ttls: BTreeMap::new(), hash: None };
+        let mut header_values = ChangeHeaderSummary { compact_revision, lease_ttls: BTreeMap::new(), hash: None };
         let mut states = KeyStates::new(new_compaction);
         // The entries that a compaction removes are known only after all entries up to its revision were read.
         if new_compaction > 0 {
@@ -102,7 +102,7 @@ impl BackupWithChanges<'_> {
     /// # Errors
     /// The errors of [`write_database`](Self::write_database).
     pub fn check_that_backup_contains_changes(&self, progress: &dyn Progress) -> Result<()> {
-        let mut unused = LeaseTtlsAndMemberHash { compact_revision: 0, lease_ttls: BTreeMap::new(), hash: None };
+        let mut unused = ChangeHeaderSummary { compact_revision: 0, lease_ttls: BTreeMap::new(), hash: None };
         self.check_and_visit_changes_after_backup(self.revision, &mut unused, progress, &mut |_| Ok(()))
     }
 
@@ -133,7 +133,7 @@ impl BackupWithChanges<'_> {
     fn visit_entries(
         &self,
         last_revision: i64,
-        header_values: &mut LeaseTtlsAndMemberHash,
+        header_values: &mut ChangeHeaderSummary,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
     ) -> Result<()> {
@@ -159,7 +159,7 @@ impl BackupWithChanges<'_> {
             if at.revision.main > last_revision {
                 return Ok(ControlFlow::Break(()));
             }
-            visit(&BackupOrRecordedEntry { at, stored_value: entry.value, change_file: None })?;
+            visit(&EntryWithSource { at, stored_value: entry.value, change_file: None })?;
             done += (entry.key.len() + entry.value.len()) as u64;
             if done >= next_report {
                 next_report = done + REPORT_STEP;
@@ -183,7 +183,7 @@ impl BackupWithChanges<'_> {
     fn check_and_visit_changes_after_backup(
         &self,
         last_revision: i64,
-        header_values: &mut LeaseTtlsAndMemberHash,
+        header_values: &mut ChangeHeaderSummary,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
     ) -> Result<()> {
@@ -222,14 +222,10 @@ impl BackupWithChanges<'_> {
                 for (sub, change) in (0..).zip(&recorded.changes) {
                     let at = RevisionKey { revision: Revision { main: revision, sub }, tombstone: change.is_deletion };
                     if revision > backup_revision {
-                        visit(&BackupOrRecordedEntry {
-                            at,
-                            stored_value: change.stored_value,
-                            change_file: Some(name),
-                        })?;
+                        visit(&EntryWithSource { at, stored_value: change.stored_value, change_file: Some(name) })?;
                         continue;
                     }
-                    let compared = comparison.add_change_and_check_fit(at, change.stored_value);
+                    let compared = comparison.compare_next_change(at, change.stored_value);
                     if !compared.map_err(|defect| self.corrupt_backup_error(defect))? {
                         return Err(other_history("the backup has another change with this revision"));
                     }
@@ -248,8 +244,8 @@ impl BackupWithChanges<'_> {
     }
 
     /// Adds an entry to `states`. Checks that it follows from the entries before it, unless it is in the backup.
-    fn add_entry(&self, states: &mut KeyStates, entry: &BackupOrRecordedEntry<'_>) -> Result<()> {
-        let BackupOrRecordedEntry { at, stored_value, change_file } = *entry;
+    fn add_entry(&self, states: &mut KeyStates, entry: &EntryWithSource<'_>) -> Result<()> {
+        let EntryWithSource { at, stored_value, change_file } = *entry;
         let corrupt = |code, reason: &str| {
             let message = format!("revision {}: {reason}", at.revision.main);
             self.corrupt_error(change_file, Defect::new(code, message))
@@ -268,7 +264,7 @@ impl BackupWithChanges<'_> {
         &self,
         new_compaction: i64,
         states: &mut KeyStates,
-        header_values: &mut LeaseTtlsAndMemberHash,
+        header_values: &mut ChangeHeaderSummary,
         empty_file: &File,
         progress: &dyn Progress,
     ) -> Result<()> {
@@ -349,7 +345,7 @@ impl BackupWithChanges<'_> {
     }
 }
 
-impl LeaseTtlsAndMemberHash {
+impl ChangeHeaderSummary {
     /// Takes the lease TTLs from the header of the next change file. Also takes the header's newest hash that can be
     /// compared with the new database, whose revision is `last_revision`.
     fn add_ttls_and_hash(&mut self, header: &ChangeFileHeader, last_revision: i64) {

@@ -34,7 +34,7 @@ use bbolt::ReadAt;
 use serde::{Deserialize, Serialize};
 
 pub use self::change_file::{
-    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, FoundCompaction, MemberHash, RecordedChange, RecordedRevision,
+    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, MemberHash, RecordedChange, RecordedCompaction, RecordedRevision,
     RevisionsWrittenWhileDisconnected, encode_revision,
 };
 use self::compression::corrupt_file_error;
@@ -43,7 +43,7 @@ pub use self::database::BackupWithChanges;
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
 use crate::clock::{current_unix_millis, format_rfc3339};
 use crate::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
-use crate::error::{Error, Result, convert_inner_defect_or_io_error};
+use crate::error::{Error, Result, convert_read_error};
 use crate::store::LocalOrRemoteDir;
 
 /// Directory of the change files in a repository.
@@ -205,9 +205,9 @@ impl ChangeLog {
         let next = revision + 1;
         let next_file = files.find_first_file_started_since(unix_seconds);
         let is_uncertain = if next <= header.last_revision {
-            header.can_revision_be_older_than(unix_millis, next)
+            header.can_have_been_written_by(unix_millis, next)
         } else if let Some(next_file) = next_file.filter(|file| file.contains_revision(next)) {
-            self.read_file(&next_file, identities)?.header.can_revision_be_older_than(unix_millis, next)
+            self.read_file(&next_file, identities)?.header.can_have_been_written_by(unix_millis, next)
         } else {
             // The revisions in between were never recorded.
             next_file.is_some_and(|file| file.first_revision > next)
@@ -230,7 +230,7 @@ impl ChangeLog {
     /// Writes a compressed change file, which appears only when it is complete. Returns its size in bytes.
     pub fn write_file(&self, name: &ChangeFileName, compressed: &[u8], recipients: &Recipients) -> Result<u64> {
         let encrypt = || {
-            let mut writer = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(Vec::new(), recipients)?;
+            let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), recipients)?;
             writer.write_all(compressed)?;
             writer.finish_file()
         };
@@ -252,6 +252,6 @@ fn decrypt_if_encrypted(content: Vec<u8>, path: &Path, identities: &Identities) 
         return Ok(Arc::unwrap_or_clone(content));
     };
     let mut compressed = vec![0; usize::try_from(decrypted.len()).unwrap_or_default()];
-    decrypted.read_exact_at(&mut compressed, 0).map_err(|error| convert_inner_defect_or_io_error(error, path))?;
+    decrypted.read_exact_at(&mut compressed, 0).map_err(|error| convert_read_error(error, path))?;
     Ok(compressed)
 }

@@ -27,7 +27,7 @@ const BACKUP_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const MAX_BACKUP_RETRY_PAUSE: Duration = Duration::from_mins(1);
 
 /// Result of [`back_up_if_due`].
-pub(super) enum BackupOrTimeUntilNext {
+pub(super) enum ScheduledBackupOutcome {
     /// A new backup.
     Complete(Box<BackupReport>),
     /// The newest backup is new enough. The next one is due after this time.
@@ -36,7 +36,7 @@ pub(super) enum BackupOrTimeUntilNext {
 
 /// Returns when the first change after the last gap was received, as Unix time in seconds. Returns 0 if there are no
 /// changes, or if this time is in the future, because the clock was wrong.
-fn find_start_time_of_newest_changes(files: &ChangeFileList) -> u64 {
+fn find_newest_history_start_time(files: &ChangeFileList) -> u64 {
     let newest = files.find_newest_file();
     let first = newest.and_then(|newest| files.list_files_back_to_gap(newest).last());
     first.map(|first| first.first_arrival).filter(|start| !is_from_future(*start)).unwrap_or_default()
@@ -96,7 +96,7 @@ pub(super) async fn back_up_if_due(
     options: BackupOptions,
     min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
-) -> Result<BackupOrTimeUntilNext> {
+) -> Result<ScheduledBackupOutcome> {
     let repository_path = path.clone();
     let back_up = move |is_cancelled| {
         let progress = Arc::new(BackupThreadProgress { progress, is_cancelled });
@@ -137,20 +137,20 @@ fn back_up_on_this_thread(
     options: &BackupOptions,
     min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
-) -> Result<BackupOrTimeUntilNext> {
+) -> Result<ScheduledBackupOutcome> {
     if let Some(interval) = min_interval {
-        let start_of_changes = find_start_time_of_newest_changes(&ChangeLog::at_path_or_url(path)?.list_files()?);
+        let start_of_changes = find_newest_history_start_time(&ChangeLog::at_path_or_url(path)?.list_files()?);
         let backups = Repository::at_path_or_url(path)?.list_unchecked_backups()?;
         let remaining = find_time_until_next_backup(interval, start_of_changes, &backups, current_unix_seconds());
         if !remaining.is_zero() {
-            return Ok(BackupOrTimeUntilNext::NotDue(remaining));
+            return Ok(ScheduledBackupOutcome::NotDue(remaining));
         }
     }
     let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::io("backing up to", path))?;
     let result = runtime.block_on(Box::pin(backup(path, options, progress)));
     // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
     runtime.shutdown_background();
-    Ok(BackupOrTimeUntilNext::Complete(Box::new(result?)))
+    Ok(ScheduledBackupOutcome::Complete(Box::new(result?)))
 }
 
 #[cfg(test)]
@@ -195,7 +195,7 @@ mod tests {
             "20261217T060004Z-20261217T060005Z.r8-r9.0000000000000002-0000000000000003.zst",
         ]
         .map(|name| ChangeFileName::parse_name(name).unwrap());
-        let find_start = |names: &[ChangeFileName]| find_start_time_of_newest_changes(&names.iter().copied().collect());
+        let find_start = |names: &[ChangeFileName]| find_newest_history_start_time(&names.iter().copied().collect());
 
         assert_eq!(find_start(&[]), 0);
         assert_eq!(find_start(&names), names[0].first_arrival);

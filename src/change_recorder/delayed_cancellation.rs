@@ -35,7 +35,7 @@ impl DelayedCancellation {
 
     /// Marks the recording as started, so that a cancellation is delayed from now on. The first call also runs
     /// `on_start`.
-    pub(super) fn report_start_and_delay_cancellation(&self) {
+    pub(super) fn mark_recording_started(&self) {
         if !self.has_started.swap(true, Ordering::Relaxed) {
             (self.on_start)();
         }

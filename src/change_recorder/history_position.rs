@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::change_log::{
-    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, ChangeLog, FoundCompaction, GapReason, RecordingStatus,
+    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, ChangeLog, GapReason, RecordedCompaction, RecordingStatus,
 };
 use crate::encryption::Identities;
 use crate::error::Result;
@@ -39,7 +39,7 @@ pub(super) struct HistoryPosition {
     /// True if there is a backup to which a restore can add the changes.
     pub(super) has_backup: bool,
     /// Last known compaction.
-    pub(super) compaction: FoundCompaction,
+    pub(super) compaction: RecordedCompaction,
     /// Hashes of the last revisions.
     recent_hashes: BTreeMap<i64, [u8; 32]>,
 }
@@ -52,7 +52,7 @@ impl HistoryPosition {
         compact_revision: i64,
         reason: GapReason,
     ) -> Self {
-        let compaction = FoundCompaction { revision: compact_revision, found_at: last_revision };
+        let compaction = RecordedCompaction { revision: compact_revision, found_at: last_revision };
         Self { cluster_id, last_revision, last_file_id: reason.into(), compaction, ..Self::default() }
     }
 
@@ -68,7 +68,7 @@ impl HistoryPosition {
             ..Self::default()
         };
         for name in files.list_files_back_to_gap(newest) {
-            position.read_hashes_and_header_from_file(change_log, &name)?;
+            position.load_from_change_file(change_log, &name)?;
             if name.first_revision <= newest.last_revision - COMPARED_REVISIONS || name.is_encrypted {
                 break;
             }
@@ -78,7 +78,7 @@ impl HistoryPosition {
 
     /// Adds the hashes of the last revisions in a change file. From the last file, also takes the cluster id, the last
     /// compaction, and the time until which all changes were recorded.
-    fn read_hashes_and_header_from_file(&mut self, change_log: &ChangeLog, name: &ChangeFileName) -> Result<()> {
+    fn load_from_change_file(&mut self, change_log: &ChangeLog, name: &ChangeFileName) -> Result<()> {
         let file = change_log.read_file(name, &Identities::default())?;
         if name.id == self.last_file_id {
             self.cluster_id.clone_from(&file.header.cluster_id);
@@ -173,7 +173,7 @@ impl HistoryPosition {
     /// Returns the recording status to write after all queued files. Returns `None` if there is no backup yet, or if
     /// `recorded_until` has not advanced since the last status. An old status is never repeated, because it could
     /// overwrite the newer status of another recorder.
-    pub(super) fn get_unqueued_recording_status(&self) -> Option<RecordingStatus> {
+    pub(super) fn get_status_to_write(&self) -> Option<RecordingStatus> {
         let status = RecordingStatus { saved_until: self.recorded_until / 1000, last_revision: self.last_revision };
         (self.has_backup && self.has_new_status).then_some(status)
     }
@@ -192,7 +192,7 @@ impl HistoryPosition {
     pub(super) fn set_compaction_if_newer(&mut self, revision: i64) -> bool {
         let is_new = revision > self.compaction.revision;
         if is_new {
-            self.compaction = FoundCompaction { revision, found_at: self.last_revision };
+            self.compaction = RecordedCompaction { revision, found_at: self.last_revision };
         }
         is_new
     }
@@ -236,17 +236,14 @@ mod tests {
         position.add_next_revision(b"6");
         // The recorder is slower than the cluster.
         position.set_awaited_revision_if_none(9, 2000);
-        assert_eq!(position.get_unqueued_recording_status(), None);
+        assert_eq!(position.get_status_to_write(), None);
 
         position.add_next_revision(b"7");
 
-        assert_eq!(
-            position.get_unqueued_recording_status(),
-            Some(RecordingStatus { saved_until: 1, last_revision: 7 })
-        );
+        assert_eq!(position.get_status_to_write(), Some(RecordingStatus { saved_until: 1, last_revision: 7 }));
         position.set_status_queued();
         position.set_awaited_revision_if_none(9, 3000);
-        assert_eq!(position.get_unqueued_recording_status(), None);
+        assert_eq!(position.get_status_to_write(), None);
         assert_eq!(position.recorded_until, 1000);
     }
 }

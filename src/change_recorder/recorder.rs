@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::backup_thread::{
-    BackupOrTimeUntilNext, back_up_if_due, choose_backup_retry_pause, refuse_repository_of_other_cluster,
+    ScheduledBackupOutcome, back_up_if_due, choose_backup_retry_pause, refuse_repository_of_other_cluster,
 };
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
@@ -101,7 +101,7 @@ pub(super) struct Recorder {
     /// Leases whose time to live could not be requested yet.
     lease_ids_without_ttl: BTreeSet<i64>,
     before_watch: UnrecordedRevisionsBeforeWatch,
-    backup: BackgroundWork<Result<BackupOrTimeUntilNext>>,
+    backup: BackgroundWork<Result<ScheduledBackupOutcome>>,
     /// Time at which the next backup is due, or at which the recorder checks this again.
     next_backup: Instant,
     /// True if the history needs a backup that was not started yet.
@@ -122,7 +122,7 @@ pub(super) struct Recorder {
     /// Hashes that were not written to a file yet.
     new_hashes: Vec<MemberHash>,
     /// Newest revision of the cluster when the recorder was cancelled.
-    newest_at_cancellation: Option<i64>,
+    final_revision_to_record: Option<i64>,
 }
 
 impl Recorder {
@@ -142,7 +142,7 @@ impl Recorder {
             });
         if let Some(position) = &mut position {
             // The first backup of an earlier recorder may have failed.
-            let restorable = Repository::at_path_or_url(path)?.find_newest_changes_if_restorable(None);
+            let restorable = Repository::at_path_or_url(path)?.find_newest_range_if_restorable(None);
             position.has_backup = restorable.is_ok_and(|changes| changes.is_some());
         }
         let needs_backup = position.as_ref().is_some_and(|position| !position.has_backup);
@@ -170,7 +170,7 @@ impl Recorder {
             hash: None,
             next_hash: Instant::now(),
             new_hashes: Vec::new(),
-            newest_at_cancellation: None,
+            final_revision_to_record: None,
         })
     }
 
@@ -263,7 +263,7 @@ impl Recorder {
         }
         let progress = Arc::clone(&self.progress);
         let mut connection =
-            progress.run_until_cancelled(Box::pin(self.connect_and_continue_or_begin_history(endpoint))).await??;
+            progress.run_until_cancelled(Box::pin(self.connect_and_choose_history(endpoint))).await??;
         let first_revision = self.choose_first_watched_revision();
         let mut watch = progress.run_until_cancelled(connection.watch_all_keys(first_revision)).await??;
         let mut ticks = interval(TICK.min(self.options.max_delay));
@@ -276,7 +276,7 @@ impl Recorder {
                     match message? {
                         WatchMessage::Revisions(revisions) => {
                             for received in revisions {
-                                self.add_or_compare_revision(&received)?;
+                                self.handle_received_revision(&received)?;
                                 let is_full = |open: &UnfinishedFile| open.file.encoded_changes_len() >= MAX_FILE_LEN;
                                 if self.unfinished_file.as_ref().is_some_and(is_full) {
                                     self.complete_and_queue_unfinished_file(Some(&connection)).await?;
@@ -291,7 +291,7 @@ impl Recorder {
                 }
                 _ = ticks.tick() => {
                     if self.has_started {
-                        progress.report_start_and_delay_cancellation();
+                        progress.mark_recording_started();
                     }
                     // A history without a backup can't be restored. So a due backup is started even if the recorder was just
                     // cancelled.
@@ -299,7 +299,7 @@ impl Recorder {
                     let written = self.writer.report().size;
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
-                            && self.has_received_newest_at_cancellation(&mut connection).await?)
+                            && self.has_reached_final_revision(&mut connection).await?)
                     {
                         self.complete_and_queue_unfinished_file(Some(&connection)).await?;
                         return Ok(());
@@ -329,8 +329,8 @@ impl Recorder {
                         }
                     }
                 }
-                result = wait_for_background_work_or_forever(&mut self.backup) => self.handle_backup_result(result)?,
-                result = wait_for_background_work_or_forever(&mut self.hash) => {
+                result = wait_for_background_work(&mut self.backup) => self.handle_backup_result(result)?,
+                result = wait_for_background_work(&mut self.hash) => {
                     self.new_hashes.extend(result.hash);
                     self.next_hash = Instant::now() + result.duration.saturating_mul(HASH_PAUSE_FACTOR);
                 }
@@ -339,18 +339,18 @@ impl Recorder {
     }
 
     /// Returns whether the recorder has reached the revision that the cluster had when this function was first called.
-    async fn has_received_newest_at_cancellation(&mut self, connection: &mut Connection) -> RecordingResult<bool> {
-        let newest = if let Some(newest) = self.newest_at_cancellation {
+    async fn has_reached_final_revision(&mut self, connection: &mut Connection) -> RecordingResult<bool> {
+        let newest = if let Some(newest) = self.final_revision_to_record {
             newest
         } else {
             let read = connection.read_revision_and_store_cluster_id(READ_KEY);
-            *self.newest_at_cancellation.insert(self.progress.run_until_cancelled(read).await??)
+            *self.final_revision_to_record.insert(self.progress.run_until_cancelled(read).await??)
         };
         Ok(self.position.as_ref().is_some_and(|position| position.last_revision >= newest))
     }
 
     /// Connects to an endpoint. Begins a new history if the recorder can't continue after the recorded changes.
-    async fn connect_and_continue_or_begin_history(&mut self, endpoint: &EndpointUrl) -> RecordingResult<Connection> {
+    async fn connect_and_choose_history(&mut self, endpoint: &EndpointUrl) -> RecordingResult<Connection> {
         let mut connection = Box::pin(self.connector.connect(endpoint)).await?;
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         let cluster_id = hex_id(connection.cluster_id_or_zero());
@@ -422,7 +422,7 @@ impl Recorder {
 
     /// Adds the changes of a revision to the unfinished file. If the revision was already recorded, compares its
     /// changes with the recorded ones instead.
-    fn add_or_compare_revision(&mut self, received: &ReceivedRevision) -> RecordingResult<()> {
+    fn handle_received_revision(&mut self, received: &ReceivedRevision) -> RecordingResult<()> {
         let changes = received.changes.iter();
         let encoded = encode_revision(
             changes
@@ -530,7 +530,7 @@ impl Recorder {
 
     /// If the recording status is due, queues all received changes for the writer thread, and then the status.
     async fn queue_changes_and_status_if_due(&mut self, connection: &Connection) -> RecordingResult<()> {
-        let status = self.position.as_ref().and_then(HistoryPosition::get_unqueued_recording_status);
+        let status = self.position.as_ref().and_then(HistoryPosition::get_status_to_write);
         if let Some(status) = status.filter(|_| Instant::now() >= self.next_status && self.writer.has_room_in_queue()) {
             self.complete_and_queue_unfinished_file(Some(connection)).await?;
             if self.writer.queue_status_if_room(status)
@@ -555,14 +555,14 @@ impl Recorder {
         self.backup = Some(Box::pin(back_up_if_due(path, options, min_interval, progress)));
     }
 
-    fn handle_backup_result(&mut self, result: Result<BackupOrTimeUntilNext>) -> RecordingResult<()> {
+    fn handle_backup_result(&mut self, result: Result<ScheduledBackupOutcome>) -> RecordingResult<()> {
         let has_new_history_begun = self.needs_backup;
         if result.is_ok() {
             self.failed_backups = 0;
         }
         let pause = match result {
-            Ok(BackupOrTimeUntilNext::NotDue(remaining)) => remaining,
-            Ok(BackupOrTimeUntilNext::Complete(report)) => {
+            Ok(ScheduledBackupOutcome::NotDue(remaining)) => remaining,
+            Ok(ScheduledBackupOutcome::Complete(report)) => {
                 (self.notify)(format!("backup: {}", report.path.display()));
                 report.warnings.iter().for_each(|warning| (self.notify)(format!("warning: {warning}")));
                 self.has_started = true;
@@ -602,7 +602,7 @@ impl Recorder {
 }
 
 /// Waits for the result of background work. Waits forever if there is none.
-async fn wait_for_background_work_or_forever<T>(work: &mut BackgroundWork<T>) -> T {
+async fn wait_for_background_work<T>(work: &mut BackgroundWork<T>) -> T {
     let Some(running) = work else { return pending().await };
     let result = running.await;
     *work = None;

@@ -21,7 +21,7 @@ const MAX_QUEUED_TASKS: usize = 4;
 
 /// Number of small change files between two writes of a merged file. Each merged file contains all changes since the
 /// last full one. So a restore reads few files, although a small file is written every few seconds.
-const MERGED_FILES: usize = 100;
+const FILES_PER_MERGE: usize = 100;
 
 /// Uncompressed length in bytes at which a merged change file is full, and the next one begins. Large files save space,
 /// because later versions of a value compress well if an earlier version is in the same file.
@@ -56,7 +56,7 @@ struct ChangeFileMerger {
 
 impl ChangeFileMerger {
     /// Adds a file. Returns the name and the bytes of the merged file if it must be written now.
-    fn add_and_get_merged_if_due(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
+    fn merge_next_file(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
         let continued = self.merged.take().filter(|(name, _)| name.id == small.name.previous_id);
         let (name, merged) = if let Some((name, mut merged)) = continued {
             let ChangeFileName { first_arrival, first_revision, previous_id, .. } = name;
@@ -71,7 +71,7 @@ impl ChangeFileMerger {
             || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
         let mut due = None;
         // A file that was large enough from the start is not written again.
-        if (is_complete || self.unwritten_files >= MERGED_FILES) && name != small.name {
+        if (is_complete || self.unwritten_files >= FILES_PER_MERGE) && name != small.name {
             self.unwritten_files = 0;
             due = Some((name, merged.to_bytes()?));
         }
@@ -107,7 +107,7 @@ impl WriterThread {
                 }
             };
             self.write_until_successful(&queued.name, &queued.file.compress()?)?;
-            if let Some((name, compressed)) = merger.add_and_get_merged_if_due(&queued)? {
+            if let Some((name, compressed)) = merger.merge_next_file(&queued)? {
                 self.write_until_successful(&name, &compressed)?;
             }
             cleaner.delete_some_files(&self.change_log, Instant::now());
@@ -271,7 +271,7 @@ mod tests {
             };
             let file = make_file(revision, previous_id, &value);
             previous_id = file.name.id;
-            if let Some((name, content)) = merger.add_and_get_merged_if_due(&file).unwrap() {
+            if let Some((name, content)) = merger.merge_next_file(&file).unwrap() {
                 assert_eq!((name.id, name.last_revision), (previous_id, revision));
                 assert_eq!(
                     [name.first_arrival, name.last_arrival],
@@ -298,7 +298,7 @@ mod tests {
             make_file(3, ChangeFileId::NONE, &large),
             make_file(9, ChangeFileId::NONE, &large),
         ] {
-            assert!(merger.add_and_get_merged_if_due(&file).unwrap().is_none());
+            assert!(merger.merge_next_file(&file).unwrap().is_none());
         }
     }
 }

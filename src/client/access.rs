@@ -59,7 +59,7 @@ impl ClusterAccess {
     }
 
     /// Checks the timeouts, the user name, and that a certificate and its private key are given together.
-    pub(super) fn check_timeouts_user_and_tls_options(&self) -> Result<()> {
+    pub(super) fn check_connection_options(&self) -> Result<()> {
         if self.dial_timeout.is_zero() || self.command_timeout.is_zero() {
             return Err(Error::invalid_argument("--dial-timeout and --command-timeout must be greater than 0"));
         }
@@ -180,7 +180,7 @@ mod tests {
         let mut access = ClusterAccess::new(vec!["a:2379".to_owned()]);
         access.tls = Some(TlsOptions { cert: Some("c.pem".into()), ..TlsOptions::default() });
 
-        assert!(access.check_timeouts_user_and_tls_options().unwrap_err().to_string().contains("--key"));
+        assert!(access.check_connection_options().unwrap_err().to_string().contains("--key"));
     }
 
     #[test]

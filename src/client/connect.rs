@@ -44,7 +44,7 @@ impl EndpointConnector {
     /// # Errors
     /// `InvalidArgument` for endpoints, timeouts or files that can't work, `Io` for files that can't be read.
     pub fn new(access: &ClusterAccess) -> Result<Self> {
-        access.check_timeouts_user_and_tls_options()?;
+        access.check_connection_options()?;
         let tls_config = load_tls_files(&access.tls.clone().unwrap_or_default())?;
         let (endpoints, requires_leader) = (access.parse_endpoints()?, false);
         Ok(Self { endpoints, tls_config, requires_leader, access: access.clone() })
@@ -116,7 +116,7 @@ impl EndpointConnector {
         if let Some((name, password)) = &self.access.user {
             let options = options.with_user(name.clone(), password.clone()).with_auto_token_refresh(true);
             let login_request = Client::from_channel(Channel::Tonic(channel), Some(options));
-            Box::pin(connection.log_in_unless_unavailable(login_request)).await?;
+            Box::pin(connection.log_in_if_possible(login_request)).await?;
         }
         Ok(connection)
     }
@@ -181,7 +181,7 @@ impl Connection {
     ///
     /// The `Authenticate` request needs a leader. A `Status` request needs no leader, and is sent at the same time. So
     /// the client finds out within one timeout whether the member is alive.
-    async fn log_in_unless_unavailable(
+    async fn log_in_if_possible(
         &mut self,
         login_request: impl Future<Output = std::result::Result<Client, etcd_client::Error>>,
     ) -> RequestResult<()> {
@@ -212,7 +212,7 @@ impl Connection {
 ///
 /// # Errors
 /// The errors of [`EndpointConnector::new`] and [`all_endpoints_failed_error`].
-pub(super) async fn request_until_endpoint_succeeds<T, R: Future<Output = RequestResult<T>>>(
+pub(super) async fn try_endpoints_in_order<T, R: Future<Output = RequestResult<T>>>(
     access: &ClusterAccess,
     send_request: impl Fn(Connection) -> R,
 ) -> Result<(Connection, T)> {

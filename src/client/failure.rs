@@ -86,7 +86,7 @@ impl RequestFailure {
 
     /// Creates the failure for a connection that could not be opened.
     pub(super) fn from_transport_error(error: &tonic::transport::Error, connection_state: ConnectionState) -> Self {
-        failure_from_connection_error(&join_error_and_cause_messages(error), connection_state)
+        failure_from_connection_error(&format_error_chain(error), connection_state)
     }
 
     /// Converts an error of the etcd client library to a failure with advice.
@@ -94,7 +94,7 @@ impl RequestFailure {
         match error {
             // If `source()` returns a cause, tonic created the error on this machine. Errors from the server have none.
             etcd_client::Error::GRpcStatus(status) if status.source().is_some() => {
-                failure_from_connection_error(&join_error_and_cause_messages(status), connection_state)
+                failure_from_connection_error(&format_error_chain(status), connection_state)
             }
             etcd_client::Error::GRpcStatus(status) => {
                 failure_from_server_error(status.code(), status.message(), connection_state)
@@ -112,23 +112,23 @@ impl RequestFailure {
     /// Returns whether the request may succeed if the client sends it again.
     pub fn is_transient(&self) -> bool {
         self.is_unanswered()
-            || self.contains_any_in_message(&NOT_EXECUTED_ERRORS)
-            || self.contains_any_in_message(&UNKNOWN_OUTCOME_ERRORS)
+            || self.message_contains_any(&NOT_EXECUTED_ERRORS)
+            || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server may have executed the request, or may still execute it later. An example is a server
     /// that was paused when it received the request.
     pub fn has_unknown_outcome(&self) -> bool {
-        self.is_unanswered() || self.contains_any_in_message(&UNKNOWN_OUTCOME_ERRORS)
+        self.is_unanswered() || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server rejected the request because the auth token is older than the last change of users or
     /// roles.
-    pub(super) fn is_caused_by_outdated_token(&self) -> bool {
-        self.contains_any_in_message(&OUTDATED_TOKEN_ERRORS)
+    pub(super) fn is_auth_revision_outdated(&self) -> bool {
+        self.message_contains_any(&OUTDATED_TOKEN_ERRORS)
     }
 
-    fn contains_any_in_message(&self, texts: &[&str]) -> bool {
+    fn message_contains_any(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.message.contains(text))
     }
 
@@ -251,7 +251,7 @@ fn failure_from_connection_error(message: &str, connection_state: ConnectionStat
 
 /// Joins the messages of an error and its causes with `": "`. Many libraries repeat the message of the cause, so
 /// repeated messages are skipped.
-fn join_error_and_cause_messages(error: &(dyn StdError + 'static)) -> String {
+fn format_error_chain(error: &(dyn StdError + 'static)) -> String {
     let mut parts: Vec<String> = Vec::new();
     let mut next: Option<&(dyn StdError + 'static)> = Some(error);
     while let Some(error) = next {

@@ -4,7 +4,7 @@ use etcd_client::proto::PbKeyValue;
 use etcd_client::{GetOptions, KvClient, WatchOptions};
 
 use super::access::{ClusterAccess, EndpointUrl};
-use super::connect::{Connection, request_until_endpoint_succeeds};
+use super::connect::{Connection, try_endpoints_in_order};
 use super::failure::{RequestFailure, RequestResult};
 use super::requests::ClusterMetadata;
 use crate::error::{Error, Result};
@@ -90,8 +90,8 @@ impl ClusterKeyReader {
     ///
     /// # Errors
     /// `Denied` if the cluster uses authentication and the user does not have the role root. `Refused`, `Unavailable`.
-    pub async fn read_cluster_data_except_keys(&self) -> Result<ClusterMetadata> {
-        self.connection.read_cluster_data_except_keys().await.map_err(|failure| failure.into_error(self.endpoint()))
+    pub async fn read_cluster_metadata(&self) -> Result<ClusterMetadata> {
+        self.connection.read_cluster_metadata().await.map_err(|failure| failure.into_error(self.endpoint()))
     }
 
     /// Returns the maximum number of keys in the next page.
@@ -124,7 +124,7 @@ impl ClusterKeyReader {
                 let (start, options) = (start.clone(), options.clone());
                 async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(start, Some(options)).await }
             };
-            let answer = self.connection.send_kv_request_and_renew_token("Range", get).await;
+            let answer = self.connection.send_kv_request("Range", get).await;
             let page = match answer {
                 Ok(page) => page.0,
                 Err(failure) if failure.is_answer_too_large() && self.limit > 1 => {
@@ -196,7 +196,7 @@ pub(super) async fn connect_and_read_newest_revision(
         let newest_revision = connection.read_revision_and_store_cluster_id(readable_key).await?;
         Ok((connection.expected_cluster_id, newest_revision))
     };
-    let (mut connection, (cluster_id, newest_revision)) = request_until_endpoint_succeeds(access, request).await?;
+    let (mut connection, (cluster_id, newest_revision)) = try_endpoints_in_order(access, request).await?;
     connection.expected_cluster_id = cluster_id;
     Ok((connection, newest_revision))
 }
@@ -208,7 +208,7 @@ impl Connection {
         let get = |mut client: KvClient| async move {
             client.get(readable_key, Some(GetOptions::new().with_count_only())).await
         };
-        let answer = self.send_kv_request_and_renew_token("a linearizable read", get).await?.0;
+        let answer = self.send_kv_request("a linearizable read", get).await?.0;
         let header = answer.header.unwrap_or_default();
         self.expected_cluster_id = Some(header.cluster_id);
         Ok(header.revision)

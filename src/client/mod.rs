@@ -20,7 +20,7 @@ pub use failure::{FailureKind, RequestFailure, RequestResult};
 pub use keys::ClusterKeyReader;
 pub use requests::{ClusterMetadata, member_list};
 pub use snapshot_stream::{SnapshotOpenError, SnapshotStream};
-pub use transaction::{ClusterWriter, ConditionalWrite, WriteAction, WrittenOrConditionFailed};
+pub use transaction::{ClusterWriter, ConditionalWrite, TransactionOutcome, WriteAction};
 pub use watch::{KeySpaceWatch, ReceivedChange, ReceivedRevision, WatchMessage};
 
 pub(crate) use connect::all_endpoints_failed_error;

@@ -5,7 +5,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::time::timeout;
 
 use super::access::ClusterAccess;
-use super::connect::{Connection, request_until_endpoint_succeeds};
+use super::connect::{Connection, try_endpoints_in_order};
 use super::failure::{FailureKind, RequestFailure, RequestResult};
 use crate::error::Result;
 use crate::facts::{Alarm, HashKv, Member, MemberList, MemberStatus, ResponseHeaderWithoutRevision};
@@ -72,7 +72,7 @@ impl MayContainClusterId for WatchStream {}
 /// every endpoint.
 pub async fn member_list(access: &ClusterAccess) -> Result<MemberList> {
     let request = |connection: Connection| async move { connection.local_member_list().await };
-    Ok(request_until_endpoint_succeeds(access, request).await?.1)
+    Ok(try_endpoints_in_order(access, request).await?.1)
 }
 
 impl Connection {
@@ -106,7 +106,7 @@ impl Connection {
     ///
     /// A signed token (`--auth-token=jwt`) is outdated after each change of users or roles. etcd's own client also gets
     /// a new token in this case (`shouldRefreshToken` in `client/v3/retry_interceptor.go`).
-    pub(super) async fn send_kv_request_and_renew_token<T: MayContainClusterId, R>(
+    pub(super) async fn send_kv_request<T: MayContainClusterId, R>(
         &self,
         request_name: &str,
         request: impl Fn(KvClient) -> R,
@@ -117,7 +117,7 @@ impl Connection {
         let mut tokens = 0;
         loop {
             match self.send_request(request_name, request(self.client.kv_client())).await {
-                Err(failure) if failure.is_caused_by_outdated_token() && tokens < MAX_NEW_TOKENS => {
+                Err(failure) if failure.is_auth_revision_outdated() && tokens < MAX_NEW_TOKENS => {
                     tokens += 1;
                     // A client that uses a certificate instead of a password has no auth token. In this case
                     // `refresh_token` sends nothing, and only the request is sent again.
@@ -201,7 +201,7 @@ impl Connection {
             let options = options.clone();
             async move { client.get("health", Some(options)).await }
         };
-        match self.send_kv_request_and_renew_token(request_name, get).await {
+        match self.send_kv_request(request_name, get).await {
             Err(failure) if failure.kind != FailureKind::PermissionDenied => Err(failure),
             _ => Ok(()),
         }
@@ -219,7 +219,7 @@ impl Connection {
     }
 
     /// Reads the members, alarms, leases, users, roles and storage version of the cluster.
-    pub(super) async fn read_cluster_data_except_keys(&self) -> RequestResult<ClusterMetadata> {
+    pub(super) async fn read_cluster_metadata(&self) -> RequestResult<ClusterMetadata> {
         Ok(ClusterMetadata {
             members: self.local_member_list().await?.members,
             alarms: self.alarms().await?,

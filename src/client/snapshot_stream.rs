@@ -36,7 +36,7 @@ pub struct SnapshotStream {
     storage_version: String,
     database_len: u64,
     received_bytes: u64,
-    /// Bytes of the first message, until [`SnapshotStream::next_chunk_of_database_and_hash`] returns them.
+    /// Bytes of the first message, until [`SnapshotStream::next_snapshot_chunk`] returns them.
     first_chunk: Option<Vec<u8>>,
 }
 
@@ -53,7 +53,7 @@ impl SnapshotStream {
     /// Requests a snapshot from a member, and waits for the first message.
     ///
     /// `stall_timeout` is the maximum time without a received byte. It also applies to later calls of
-    /// [`next_chunk_of_database_and_hash`](Self::next_chunk_of_database_and_hash). Time that the caller spends between
+    /// [`next_snapshot_chunk`](Self::next_snapshot_chunk). Time that the caller spends between
     /// two calls does not count.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl SnapshotStream {
     /// # Errors
     /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if the
     /// server sent more or fewer bytes than it announced.
-    pub async fn next_chunk_of_database_and_hash(&mut self) -> Result<Option<Vec<u8>>> {
+    pub async fn next_snapshot_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first_chunk) = self.first_chunk.take() {
             return Ok(Some(first_chunk));
         }

@@ -52,7 +52,7 @@ pub struct ConditionalWrite {
 
 /// Result of a transaction that depends on the revisions of its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WrittenOrConditionFailed {
+pub enum TransactionOutcome {
     /// The conditions were met, and all changes were executed.
     Written,
     /// No change was executed, because at least one key has a different revision. The map contains the current
@@ -106,16 +106,13 @@ impl ClusterWriter {
     /// Executes all changes in one transaction. If a key has a different revision than expected, no change is executed.
     ///
     /// If a request gets no answer, it is sent again. The server may have executed the first request. The second
-    /// request then returns [`WrittenOrConditionFailed::ConditionFailed`], because the keys have changed. The server
+    /// request then returns [`TransactionOutcome::ConditionFailed`], because the keys have changed. The server
     /// may also execute the first request later, see
     /// [`last_write_endpoints_with_unknown_outcome`](Self::last_write_endpoints_with_unknown_outcome).
     ///
     /// # Errors
     /// The failure of the last attempt.
-    pub async fn write_in_one_transaction(
-        &mut self,
-        writes: &[ConditionalWrite],
-    ) -> RequestResult<WrittenOrConditionFailed> {
+    pub async fn write_in_one_transaction(&mut self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
         self.last_write_endpoints_with_unknown_outcome.clear();
         let mut tries = 0;
         loop {
@@ -164,7 +161,7 @@ impl ClusterWriter {
         false
     }
 
-    async fn send_transaction(&self, writes: &[ConditionalWrite]) -> RequestResult<WrittenOrConditionFailed> {
+    async fn send_transaction(&self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
         let (mut conditions, mut operations, mut reads) = (Vec::new(), Vec::new(), Vec::new());
         for ConditionalWrite { key, mod_revision, write } in writes {
             conditions.push(Compare::mod_revision(key.clone(), CompareOp::Equal, *mod_revision));
@@ -182,9 +179,9 @@ impl ClusterWriter {
             let txn = txn.clone();
             async move { client.txn(txn).await }
         };
-        let answer = self.connection.send_kv_request_and_renew_token("Txn", request).await?.0;
+        let answer = self.connection.send_kv_request("Txn", request).await?.0;
         if answer.succeeded {
-            return Ok(WrittenOrConditionFailed::Written);
+            return Ok(TransactionOutcome::Written);
         }
         let mut found = BTreeMap::new();
         for response in answer.responses {
@@ -192,13 +189,13 @@ impl ClusterWriter {
                 found.extend(range.kvs.into_iter().map(|one| (one.key, one.mod_revision)));
             }
         }
-        Ok(WrittenOrConditionFailed::ConditionFailed(found))
+        Ok(TransactionOutcome::ConditionFailed(found))
     }
 
     async fn send_read_request(&self, key: &[u8]) -> RequestResult<Option<KeyVersion>> {
         let get =
             |client: KvClient| async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(key, None).await };
-        let answer = self.connection.send_kv_request_and_renew_token("Range", get).await?.0;
+        let answer = self.connection.send_kv_request("Range", get).await?.0;
         Ok(answer.kvs.into_iter().next().map(KeyVersion::from))
     }
 }

@@ -148,7 +148,7 @@ impl Connection {
             let options = options.clone();
             async move { client.get(SMALLEST_KEY, Some(options)).await }
         };
-        match self.send_kv_request_and_renew_token("a serializable read", get).await {
+        match self.send_kv_request("a serializable read", get).await {
             Ok(_) => Ok(known_compaction),
             Err(failure) if failure.message.contains("required revision has been compacted") => {
                 let found = self.fetch_last_compacted_revision(SMALLEST_KEY, revision).await?;

@@ -5,7 +5,7 @@ use std::vec::IntoIter;
 
 use super::source::KeySource;
 use crate::error::Result;
-use crate::history::KeyVersionDigest;
+use crate::history::KeyMetadataAndValueHash;
 use crate::progress::Progress;
 
 /// Kind of difference between a key in key space A (the old state) and in key space B (the new state).
@@ -39,7 +39,7 @@ impl KeyChangeKind {
 
     /// Returns how a key has changed, or `None` if its value, lease, revisions and version are equal. `old` is `None`
     /// for an added key, and `new` is `None` for a removed key.
-    fn classify_change(old: Option<&KeyVersionDigest>, new: Option<&KeyVersionDigest>) -> Option<Self> {
+    fn classify_change(old: Option<&KeyMetadataAndValueHash>, new: Option<&KeyMetadataAndValueHash>) -> Option<Self> {
         let (Some(old), Some(new)) = (old, new) else {
             return Some(if old.is_some() { Self::Removed } else { Self::Added });
         };
@@ -61,9 +61,9 @@ pub struct KeyDifference {
     /// Kind of the change from A to B.
     pub change: KeyChangeKind,
     /// Digest of the key in A, or `None` if A does not have the key.
-    pub a: Option<KeyVersionDigest>,
+    pub a: Option<KeyMetadataAndValueHash>,
     /// Digest of the key in B, or `None` if B does not have the key.
-    pub b: Option<KeyVersionDigest>,
+    pub b: Option<KeyMetadataAndValueHash>,
     /// Value of the key in A. `None` if A does not have the key, or if the comparison returns no values.
     pub value_a: Option<Vec<u8>>,
     /// Value of the key in B. `None` if B does not have the key, or if the comparison returns no values.
@@ -110,7 +110,7 @@ impl KeyDiffCounts {
 /// Keys of one key space that were read and not compared yet.
 #[derive(Debug, Default)]
 struct KeysWaitingForComparison {
-    keys: IntoIter<(Vec<u8>, KeyVersionDigest)>,
+    keys: IntoIter<(Vec<u8>, KeyMetadataAndValueHash)>,
     /// True if the key space has no more keys to read.
     is_complete: bool,
 }
@@ -126,7 +126,7 @@ impl KeysWaitingForComparison {
     }
 
     /// Replaces the waiting keys with `batch`. An empty batch marks the end of the key space.
-    fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyVersionDigest)>) {
+    fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyMetadataAndValueHash)>) {
         *self = Self { is_complete: batch.is_empty(), keys: batch.into_iter() };
     }
 
@@ -141,7 +141,7 @@ impl KeysWaitingForComparison {
     ) -> Result<()> {
         let other_keys = end_near_last_key_of.keys.as_slice();
         let page_end_hint =
-            source.max_keys_in_page_if_cluster().and_then(|max_keys| other_keys.iter().take(max_keys + 1).next_back());
+            source.cluster_page_key_limit().and_then(|max_keys| other_keys.iter().take(max_keys + 1).next_back());
         let keys = source.next_key_digests(page_end_hint.map(|(key, _)| key.as_slice()), keep_values, progress).await?;
         self.store_next_batch(keys);
         Ok(())
@@ -181,7 +181,7 @@ impl KeyDifferenceFinder {
         let (needs_a, needs_b) = (self.a.needs_more_keys(), self.b.needs_more_keys());
         // If a cluster is compared with a snapshot and both need new keys, the snapshot is read first. Then the next
         // request to the cluster can end at the last key that was read from the snapshot.
-        if needs_a && !(needs_b && source_a.max_keys_in_page_if_cluster().is_some()) {
+        if needs_a && !(needs_b && source_a.cluster_page_key_limit().is_some()) {
             self.a.read_next_keys(source_a, &self.b, keep_values, progress).await?;
         } else if needs_b {
             self.b.read_next_keys(source_b, &self.a, keep_values, progress).await?;
@@ -231,9 +231,9 @@ mod tests {
     type TestVersion = (Vec<u8>, i64, i64);
     type TestKeys = BTreeMap<Vec<u8>, TestVersion>;
 
-    fn digest(version: &TestVersion) -> KeyVersionDigest {
+    fn digest(version: &TestVersion) -> KeyMetadataAndValueHash {
         let (value, lease, mod_revision) = version.clone();
-        KeyVersionDigest::from(&KeyVersion { value, mod_revision, lease, ..KeyVersion::default() })
+        KeyMetadataAndValueHash::from(&KeyVersion { value, mod_revision, lease, ..KeyVersion::default() })
     }
 
     /// Compares two key spaces. `batch_keys` is the number of keys in each batch of A and B.

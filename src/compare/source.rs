@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::client::ClusterKeyReader;
 use crate::error::Result;
-use crate::history::{KeyCursor, KeyRange, KeyVersionDigest, SnapshotReader};
+use crate::history::{KeyCursor, KeyMetadataAndValueHash, KeyRange, SnapshotReader};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::KeyVersion;
 
@@ -62,7 +62,7 @@ impl KeySource {
     }
 
     /// Returns the maximum number of keys that the next request to a cluster returns, or `None` for a snapshot.
-    pub(super) fn max_keys_in_page_if_cluster(&self) -> Option<usize> {
+    pub(super) fn cluster_page_key_limit(&self) -> Option<usize> {
         match self {
             Self::Snapshot { .. } => None,
             Self::Cluster { keys, .. } => Some(keys.max_keys_in_next_page()),
@@ -81,7 +81,7 @@ impl KeySource {
         page_end_hint: Option<&[u8]>,
         keep_values: bool,
         progress: &dyn Progress,
-    ) -> Result<Vec<(Vec<u8>, KeyVersionDigest)>> {
+    ) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
         match self {
             Self::Snapshot { cursor, .. } => cursor.next_digests(progress),
             Self::Cluster { keys, page, received } => {

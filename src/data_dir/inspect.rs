@@ -12,7 +12,7 @@ use bbolt::{Database, Defect, FileSource};
 use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
-use super::verify::open_with_len_if_regular_file;
+use super::verify::open_if_regular_file;
 use crate::error::{Error, Result};
 use crate::hex::hex_id;
 use crate::progress::Progress;
@@ -113,8 +113,8 @@ pub fn inspect_member_dir(
         ..MemberInspection::default()
     };
     let snap_dir = data_dir.join("member").join("snap");
-    found.inspect_database_and_add_results(&snap_dir.join("db"), check_pages, progress)?;
-    found.inspect_raft_files_and_add_results(wal_dir, &snap_dir)?;
+    found.inspect_database(&snap_dir.join("db"), check_pages, progress)?;
+    found.inspect_raft_files(wal_dir, &snap_dir)?;
     found.name = found.member_id.as_ref().and_then(|id| {
         let known = found.members.iter().chain(&found.log_members).filter(|member| member.id == *id);
         known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
@@ -123,13 +123,8 @@ pub fn inspect_member_dir(
 }
 
 impl MemberInspection {
-    fn inspect_database_and_add_results(
-        &mut self,
-        path: &Path,
-        check_pages: bool,
-        progress: &dyn Progress,
-    ) -> Result<()> {
-        let Some((file, len)) = open_with_len_if_regular_file(path)? else {
+    fn inspect_database(&mut self, path: &Path, check_pages: bool, progress: &dyn Progress) -> Result<()> {
+        let Some((file, len)) = open_if_regular_file(path)? else {
             if self.exists {
                 self.defects.push(Defect::new("database-missing", format!("{}: no such file", path.display())));
             }
@@ -144,7 +139,7 @@ impl MemberInspection {
             }
         };
         if check_pages {
-            self.check_pages_and_add_results(&database, path, progress)?;
+            self.check_database_pages(&database, path, progress)?;
         }
         // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
         let entries = |name| {
@@ -161,7 +156,7 @@ impl MemberInspection {
         Ok(())
     }
 
-    fn check_pages_and_add_results(
+    fn check_database_pages(
         &mut self,
         database: &Database<FileSource>,
         path: &Path,
@@ -177,7 +172,7 @@ impl MemberInspection {
         Ok(())
     }
 
-    fn inspect_raft_files_and_add_results(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
+    fn inspect_raft_files(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
         if !wal_dir.is_dir() {
             if self.exists {
                 self.defects.push(Defect::new("wal-missing", format!("{}: no such directory", wal_dir.display())));
@@ -209,7 +204,7 @@ impl MemberInspection {
         // applied.
         let committed = self.commit.max(self.applied_index).unwrap_or_default();
         for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
-            apply_change_or_fill_missing_name(&mut members, &entry.change, entry.index > raft_index);
+            apply_membership_change(&mut members, &entry.change, entry.index > raft_index);
         }
         self.log_members = members.into_values().collect();
         Ok(())
@@ -246,7 +241,7 @@ fn read_newest_valid_snap_file_members(snap_dir: &Path, wal: &WalSummary) -> Res
     for snapshot in wal.valid_snapshot_records().collect::<Vec<_>>().into_iter().rev() {
         let name = snap::snap_file_name(snapshot.term, snapshot.index);
         let path = snap_dir.join(&name);
-        let Some((file, _)) = open_with_len_if_regular_file(&path)? else { continue };
+        let Some((file, _)) = open_if_regular_file(&path)? else { continue };
         let mut bytes = Vec::new();
         file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
         match snap::parse_snap_file(&bytes) {
@@ -277,7 +272,7 @@ struct ConfChangeMemberJson {
 ///
 /// `is_newer_than_snap_file` is false for a change that the `.snap` file already contains. Such a change only adds the
 /// name of the member, because the members in a `.snap` file are read without names.
-fn apply_change_or_fill_missing_name(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
+fn apply_membership_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
     let id = change.node_id;
     let context = serde_json::from_slice::<ConfChangeMemberJson>(&change.context).ok();
     let known = members.get_mut(&id);
@@ -347,11 +342,7 @@ mod tests {
         let mut members: MembersById = before.iter().map(|known| (7, known.clone())).collect();
         for (change_type, node_id, context) in changes {
             let (change_type, context) = (*change_type, context.as_bytes().to_vec());
-            apply_change_or_fill_missing_name(
-                &mut members,
-                &ConfChange { id: 0, change_type, node_id: *node_id, context },
-                true,
-            );
+            apply_membership_change(&mut members, &ConfChange { id: 0, change_type, node_id: *node_id, context }, true);
         }
         members.into_values().collect()
     }

@@ -65,7 +65,7 @@ fn find_unexpected_files(dirs: &[&Path], expected_files: &[&PathBuf; 3]) -> Resu
 /// Returns a defect if the file at `path` does not consist of `expected_bytes` and then only zeros, up to a length of
 /// `expected_len` bytes.
 fn compare_with_zero_padded_bytes(path: &Path, expected_bytes: &[u8], expected_len: u64) -> Result<Option<Defect>> {
-    let Some((file, len)) = open_with_len_if_regular_file(path)? else {
+    let Some((file, len)) = open_if_regular_file(path)? else {
         return Ok(Some(build_missing_file_defect(path)));
     };
     let zeros_start = expected_bytes.len() as u64;
@@ -89,7 +89,7 @@ fn compare_with_zero_padded_bytes(path: &Path, expected_bytes: &[u8], expected_l
 /// Opens the database at `database_path`, and compares the cluster membership in the database with
 /// `expected_membership`. Returns the first difference, or the defects that prevent reading the database.
 fn find_membership_defects(database_path: &Path, expected_membership: &InitialMembership) -> Result<Vec<Defect>> {
-    let Some((file, len)) = open_with_len_if_regular_file(database_path)? else {
+    let Some((file, len)) = open_if_regular_file(database_path)? else {
         return Ok(vec![build_missing_file_defect(database_path)]);
     };
     let checked = Database::open(FileSource::new(file, len))
@@ -131,7 +131,7 @@ fn check_membership(
 
 /// Opens the file at `path`, and returns it with its size in bytes. Returns `None` if there is no regular file at this
 /// path.
-pub(super) fn open_with_len_if_regular_file(path: &Path) -> Result<Option<(File, u64)>> {
+pub(super) fn open_if_regular_file(path: &Path) -> Result<Option<(File, u64)>> {
     use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
     let opened =
         durable::open_regular_file_unless_foreign_symlink(path).and_then(|file| Ok((file.metadata()?.len(), file)));

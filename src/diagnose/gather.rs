@@ -12,7 +12,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::rules::{MIN_INDEX_LAG, count_samples_lower_than_previous, is_from_different_servers};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
-use crate::facts::{EndpointFacts, EndpointTermIndexAndRevision, Member, MemberStatus, TestReadResult};
+use crate::facts::{EndpointFacts, EndpointStatusSample, Member, MemberStatus, TestReadResult};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
 /// protects against a member list with a huge number of URLs.
@@ -31,7 +31,7 @@ const MAX_COMPARISONS: usize = 3;
 pub(super) async fn gather_facts_of_all_members(connector: &EndpointConnector) -> Vec<EndpointFacts> {
     let mut answers = send_requests_to_all_members(connector).await;
     compare_servers_with_equal_member_ids(&mut answers).await;
-    let mut answers = name_members_and_drop_duplicates(answers);
+    let mut answers = keep_one_answer_per_server(answers);
     recheck_raft_index_of_lagging_members(&mut answers).await;
     request_key_hashes(&mut answers).await;
     answers.into_iter().map(|answer| answer.facts).collect()
@@ -60,9 +60,7 @@ async fn send_requests_to_all_members(connector: &EndpointConnector) -> Vec<Endp
         for (endpoint, expected_member_id) in endpoints.drain(..) {
             let report_order = asked.len();
             if report_order < MAX_ENDPOINTS && asked.insert(endpoint.normalized_url().to_owned()) {
-                waiting.push(
-                    get_answers_unless_wrong_member(connector, endpoint, report_order, expected_member_id).boxed(),
-                );
+                waiting.push(query_endpoint(connector, endpoint, report_order, expected_member_id).boxed());
             }
         }
         let Some(answer) = waiting.next().await else { break };
@@ -83,7 +81,7 @@ async fn send_requests_to_all_members(connector: &EndpointConnector) -> Vec<Endp
 ///
 /// Returns `None` if the endpoint is in a member list, but a different member answers there. For example, each member
 /// may list `localhost`.
-async fn get_answers_unless_wrong_member(
+async fn query_endpoint(
     connector: &EndpointConnector,
     endpoint: EndpointUrl,
     report_order: usize,
@@ -228,7 +226,7 @@ async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) 
             if (known.member_id, known.cluster_id) != (found.member_id, found.cluster_id) {
                 continue;
             }
-            let samples = sample_status_until_proven_two_servers(server, answer).await;
+            let samples = sample_status_alternately(server, answer).await;
             if !is_from_different_servers(&samples) {
                 answer.is_duplicate_endpoint = true;
                 answer.facts.duplicate_id_proof.clear();
@@ -245,12 +243,9 @@ async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) 
 /// Requests the status of two endpoints alternately, until the answers prove that the endpoints belong to two servers,
 /// or until the maximum number of comparisons is reached. If an endpoint does not answer, or another member answers
 /// there, the returned list is shorter.
-async fn sample_status_until_proven_two_servers(
-    first: &EndpointAnswers,
-    second: &EndpointAnswers,
-) -> Vec<EndpointTermIndexAndRevision> {
+async fn sample_status_alternately(first: &EndpointAnswers, second: &EndpointAnswers) -> Vec<EndpointStatusSample> {
     let is_writable = second.facts.linearizable.as_ref().is_some_and(|read| read.healthy);
-    let mut samples: Vec<EndpointTermIndexAndRevision> =
+    let mut samples: Vec<EndpointStatusSample> =
         request_status_sample_if_same_member(first).await.into_iter().collect();
     for _ in 0..MAX_COMPARISONS {
         if samples.is_empty() || is_from_different_servers(&samples) {
@@ -274,10 +269,10 @@ async fn sample_status_until_proven_two_servers(
     samples
 }
 
-async fn request_status_sample_if_same_member(answer: &EndpointAnswers) -> Option<EndpointTermIndexAndRevision> {
+async fn request_status_sample_if_same_member(answer: &EndpointAnswers) -> Option<EndpointStatusSample> {
     let MemberStatus { member_id, raft_term, raft_index, revision, .. } = request_status(answer).await?;
     let endpoint = answer.facts.endpoint.clone();
-    let sample = EndpointTermIndexAndRevision { endpoint, raft_term, raft_index, revision };
+    let sample = EndpointStatusSample { endpoint, raft_term, raft_index, revision };
     Some(sample).filter(|_| Some(member_id) == answer.facts.member_id)
 }
 
@@ -287,7 +282,7 @@ async fn request_status(endpoint: &EndpointAnswers) -> Option<MemberStatus> {
 
 /// Adds the member id and name to each answer, and keeps only one answer of each server. If an endpoint did not answer,
 /// the member lists show to which member the endpoint belongs.
-fn name_members_and_drop_duplicates(mut answers: Vec<EndpointAnswers>) -> Vec<EndpointAnswers> {
+fn keep_one_answer_per_server(mut answers: Vec<EndpointAnswers>) -> Vec<EndpointAnswers> {
     let lists = answers.iter().filter_map(|answer| answer.facts.member_list.clone());
     let members: Vec<Member> = lists.flat_map(|list| list.members).collect();
     let has_url = |member: &&Member, url: &str| member.client_urls.iter().any(|own_url| is_same_url(own_url, url));
@@ -414,7 +409,7 @@ mod tests {
 
     /// Returns the endpoint, the reachability and the member name of each entry that is kept.
     fn kept_entries(answers: Vec<EndpointAnswers>) -> Vec<(String, bool, String)> {
-        let kept = name_members_and_drop_duplicates(answers).into_iter().map(|answer| answer.facts);
+        let kept = keep_one_answer_per_server(answers).into_iter().map(|answer| answer.facts);
         kept.map(|facts| (facts.endpoint, facts.reachable, facts.name.unwrap())).collect()
     }
 
@@ -462,7 +457,7 @@ mod tests {
 
     #[test]
     fn recognizes_a_learner_without_status_by_the_member_list() {
-        let kept = name_members_and_drop_duplicates(vec![answer("http://10.0.0.3:2379", Some(3), Some(3))]);
+        let kept = keep_one_answer_per_server(vec![answer("http://10.0.0.3:2379", Some(3), Some(3))]);
 
         assert_eq!(kept[0].facts.is_learner, Some(true));
     }

@@ -62,7 +62,7 @@ impl NewFile {
     /// [`Error::ArchiveExists`] if `path` exists, even as a broken symbolic link. [`Error::InvalidArgument`] if `path`
     /// has no file name. [`Error::Io`] if the directory is missing, or is not readable and writable.
     pub fn create_uncommitted(path: &Path) -> Result<Self> {
-        Self::create_uncommitted_with(path, try_create_file_to_name_later)
+        Self::create_uncommitted_with(path, try_create_linkable_temp_file)
     }
 
     /// Creates the new file like [`NewFile::create_uncommitted`], but with the function `create_unnamed_file`, which
@@ -156,7 +156,7 @@ fn reserve_name_and_rename(temp_path: &Path, destination: &Path) -> io::Result<(
 
 /// Creates a file without a name that can get a name later. Returns `None` if the file system doesn't support
 /// `O_TMPFILE`, or if `/proc` isn't mounted.
-fn try_create_file_to_name_later(directory: &Path) -> io::Result<Option<File>> {
+fn try_create_linkable_temp_file(directory: &Path) -> io::Result<Option<File>> {
     Ok(try_create_unnamed_file(directory)?.filter(|file| fs::symlink_metadata(proc_fd_path(file)).is_ok()))
 }
 
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     /// Both ways to create the file: without a name, and with a temporary name.
-    const WAYS: [Way; 2] = [try_create_file_to_name_later, |_| Ok(None)];
+    const WAYS: [Way; 2] = [try_create_linkable_temp_file, |_| Ok(None)];
 
     type Way = fn(&Path) -> io::Result<Option<File>>;
 

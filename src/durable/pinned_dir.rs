@@ -81,7 +81,7 @@ impl PinnedDir {
                 "/proc is not mounted, and root needs it to open files safely: run 'mount -t proc proc /proc'";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
         }
-        let ResolvedPathWithOpenParent { parent, name, real_path } = resolve_path_and_open_parent(path)?;
+        let ResolvedPath { parent, name, real_path } = resolve_path_and_open_parent(path)?;
         Ok(Self { directory: open_subdir(&parent, &name)?, real_path })
     }
 
@@ -169,7 +169,7 @@ pub(super) fn open_unless_foreign_symlink(path: &Path, flags: OFlags, mode: Mode
     if !geteuid().is_root() || path.as_os_str().is_empty() {
         return Ok(openat(CWD, path, flags, mode)?.into());
     }
-    let ResolvedPathWithOpenParent { parent, name, .. } = resolve_path_and_open_parent(path)?;
+    let ResolvedPath { parent, name, .. } = resolve_path_and_open_parent(path)?;
     // If the path ends with a link in `/proc`, the kernel follows this link. That is safe, because no user can replace
     // the link. It is necessary, because the link can lead to a file without a name.
     let flags = if is_in_proc(&parent)? { flags } else { flags | OFlags::NOFOLLOW };
@@ -189,7 +189,7 @@ fn is_in_proc(file: impl AsFd) -> io::Result<bool> {
 }
 
 /// A path without symbolic links, with its open parent directory.
-struct ResolvedPathWithOpenParent {
+struct ResolvedPath {
     parent: OwnedFd,
     /// Last part of the resolved path. The file may not exist. It is a symbolic link only in `/proc`.
     name: OsString,
@@ -199,7 +199,7 @@ struct ResolvedPathWithOpenParent {
 
 /// Resolves the symbolic links in `path`. Returns an error if root would follow a symbolic link that belongs to another
 /// user.
-fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenParent> {
+fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPath> {
     let mut rest = split_into_names_last_first(&absolute(path)?);
     let mut directory = open_root_dir()?;
     let mut real_path = PathBuf::from("/");
@@ -219,14 +219,14 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenP
         };
         if rest.is_empty() && matches!(found, Err(Errno::NOENT)) {
             real_path.push(&name);
-            return Ok(ResolvedPathWithOpenParent { parent: directory, name, real_path });
+            return Ok(ResolvedPath { parent: directory, name, real_path });
         }
         let found = found?;
         let status = fstat(&found)?;
         if FileType::from_raw_mode(status.st_mode) != FileType::Symlink {
             real_path.push(&name);
             if rest.is_empty() {
-                return Ok(ResolvedPathWithOpenParent { parent: directory, name, real_path });
+                return Ok(ResolvedPath { parent: directory, name, real_path });
             }
             directory = found;
             continue;
@@ -248,7 +248,7 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenP
             real_path.push(target);
             match openat(&directory, &name, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) {
                 Err(Errno::NOTDIR) if rest.is_empty() => {
-                    return Ok(ResolvedPathWithOpenParent { parent: directory, name, real_path });
+                    return Ok(ResolvedPath { parent: directory, name, real_path });
                 }
                 opened => directory = opened?,
             }
@@ -260,7 +260,7 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPathWithOpenP
         }
         rest.extend(split_into_names_last_first(&target));
     }
-    Ok(ResolvedPathWithOpenParent { parent: directory, name: ".".into(), real_path })
+    Ok(ResolvedPath { parent: directory, name: ".".into(), real_path })
 }
 
 /// Splits `path` into its names, the last name first.

@@ -49,7 +49,7 @@ pub(super) fn create_private_dir(parent: &PinnedDir, name: &OsStr) -> io::Result
 /// A locked temporary directory that only the user of this process can access, and the directory [`INNER_DIR`] in it.
 /// Both stay on disk when this value is dropped.
 #[derive(Debug)]
-pub(super) struct OuterAndInnerTempDir {
+pub(super) struct PrivateTempDir {
     pub(super) outer_dir: PinnedDir,
     pub(super) inner_dir: PinnedDir,
 }
@@ -57,7 +57,7 @@ pub(super) struct OuterAndInnerTempDir {
 /// Creates a private temporary directory in `parent`. Its name is `prefix` and a random number.
 ///
 /// Deletes the temporary directories with the same prefix that killed processes left.
-pub(super) fn clean_up_and_create_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<OuterAndInnerTempDir> {
+pub(super) fn create_private_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<PrivateTempDir> {
     let create = |path: &Path| create_private_dir(parent, path.file_name().unwrap_or_default());
     let (_, outer_dir) = create_and_lock_at_temp_path(&parent.proc_fd_path(), prefix, create)?;
     let owner = outer_dir.file().metadata()?.uid();
@@ -69,7 +69,7 @@ pub(super) fn clean_up_and_create_temp_dir(parent: &PinnedDir, prefix: &OsStr) -
     // The lock stays on the inner directory when it becomes the new data directory. On a file system without locks, the
     // error is ignored.
     let _ = inner_dir.file().try_lock();
-    Ok(OuterAndInnerTempDir { outer_dir, inner_dir })
+    Ok(PrivateTempDir { outer_dir, inner_dir })
 }
 
 /// Deletes the directory `name` in `parent` if it is a private temporary directory of `owner`, and if no process has

@@ -14,7 +14,7 @@ use super::created_parents::CreatedParentsGuard;
 use super::dir_destination::{DestinationState, DirDestination, list_names_without_restore_leftovers};
 use super::mounts::find_mount_point_at_or_below;
 use super::pinned_dir::PinnedDir;
-use super::private_dir::{INNER_DIR, clean_up_and_create_temp_dir};
+use super::private_dir::{INNER_DIR, create_private_temp_dir};
 use super::remove_tree::remove_dir_content;
 use super::sync::{OwnerIds, set_owner_and_sync_tree, set_owner_if_given, sync_dir};
 use crate::clock::{current_unix_seconds, format_file_name_timestamp};
@@ -104,7 +104,7 @@ impl StagedDir {
             Some(empty) if destination.state == DestinationState::Empty => (empty, None),
             old_dir => (PinnedDir::open(parent).map_err(Error::io("opening directory", parent))?, old_dir),
         };
-        let temp_dirs = clean_up_and_create_temp_dir(&public_dir, &destination.build_temp_dir_name_prefix())
+        let temp_dirs = create_private_temp_dir(&public_dir, &destination.build_temp_dir_name_prefix())
             .map_err(Error::io("creating a directory in", public_dir.real_path()))?;
         Ok(Self {
             destination,
@@ -148,7 +148,7 @@ impl StagedDir {
     ///
     /// The sync must be complete before the directory is moved to its destination. Otherwise a power failure could
     /// leave empty files.
-    pub fn set_dir_mode_and_tree_owner_and_sync(&self) -> Result<()> {
+    pub fn set_permissions_and_sync(&self) -> Result<()> {
         let set_mode = |directory: &PinnedDir| {
             let changed = directory.file().set_permissions(Permissions::from_mode(self.new_mode));
             changed.map_err(Error::io("changing the mode of", directory.real_path()))

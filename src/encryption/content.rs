@@ -16,7 +16,7 @@ use ring::rand::{self, SystemRandom};
 use super::derive_cipher;
 use super::header::{FIRST_LINE, HeaderError, read_header, write_header};
 use super::keys::{FileKey, Identities, Recipients};
-use crate::error::{Error, Result, convert_inner_defect_or_io_error};
+use crate::error::{Error, Result, convert_read_error};
 
 /// Length of each chunk in bytes. Only the last chunk can be shorter.
 const CHUNK_LEN: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub struct OptionallyEncryptedWriter<W: Write> {
 impl<W: Write> OptionallyEncryptedWriter<W> {
     /// Starts a new file. If there are recipients, writes the header of the encryption. Otherwise the file is not
     /// encrypted.
-    pub fn start_file_encrypted_if_recipients(mut out: W, recipients: &Recipients) -> io::Result<Self> {
+    pub fn start_output_file(mut out: W, recipients: &Recipients) -> io::Result<Self> {
         let mut cipher = None;
         if !recipients.0.is_empty() {
             let start = create_header_and_cipher(recipients);
@@ -154,7 +154,7 @@ impl DecryptedSource {
         let last_byte = len.saturating_sub(1);
         opened
             .read_exact_at(&mut vec![0; usize::from(len > 0)], last_byte)
-            .map_err(|error| convert_inner_defect_or_io_error(error, path))?;
+            .map_err(|error| convert_read_error(error, path))?;
         Ok(Some(opened))
     }
 }

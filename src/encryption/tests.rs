@@ -33,7 +33,7 @@ fn encrypt(content: &[u8]) -> Vec<u8> {
     let other = MontgomeryPoint::mul_base_clamped([7; 32]).to_bytes();
     let mut recipients = Recipients::parse_public_keys(&[PUBLIC_KEY.to_owned()]).unwrap();
     recipients.0.insert(0, other);
-    let mut writer = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(Vec::new(), &recipients).unwrap();
+    let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
     writer.write_all(content).unwrap();
     writer.finish_file().unwrap()
 }
@@ -56,7 +56,7 @@ fn decrypts_a_file_of_age() {
 fn decrypts_a_file_with_the_maximum_number_of_recipients() {
     let mut public_keys = vec![PUBLIC_KEY.to_owned(); keys::MAX_RECIPIENTS];
     let recipients = Recipients::parse_public_keys(&public_keys).unwrap();
-    let writer = OptionallyEncryptedWriter::start_file_encrypted_if_recipients(Vec::new(), &recipients).unwrap();
+    let writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
     open(&writer.finish_file().unwrap(), &read_private_key(PRIVATE_KEY).unwrap()).unwrap();
 
     public_keys.push(PUBLIC_KEY.to_owned());

@@ -55,7 +55,7 @@ impl From<&KeyBucketEntry<'_>> for KeyVersion {
 /// Metadata of a key version, and the hash of its value. With digests, two key spaces can be compared without keeping
 /// their values in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct KeyVersionDigest {
+pub struct KeyMetadataAndValueHash {
     /// Size of the value in bytes.
     pub size: u64,
     /// Main revision of the put that created the key.
@@ -70,7 +70,7 @@ pub struct KeyVersionDigest {
     pub hash: [u8; 16],
 }
 
-impl From<&KeyVersion> for KeyVersionDigest {
+impl From<&KeyVersion> for KeyMetadataAndValueHash {
     fn from(entry: &KeyVersion) -> Self {
         let sha256 = digest(&SHA256, &entry.value);
         Self {
@@ -151,13 +151,13 @@ impl KeyCursor {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
-    pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, KeyVersionDigest)>> {
+    pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
         let entries = self.take_next_live_entries(DIGEST_BATCH_LIMITS);
         let mut digests = vec![Default::default(); entries.len()];
         visit_entries_in_file_order(&self.store, &self.index, &entries, progress, &mut |position, stored| {
             if let Some(digest) = digests.get_mut(position) {
                 let entry = KeyVersion::from(stored);
-                let key_digest = KeyVersionDigest::from(&entry);
+                let key_digest = KeyMetadataAndValueHash::from(&entry);
                 *digest = (entry.key, key_digest);
             }
         })?;

@@ -43,7 +43,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use cursor::{KeyCursor, KeyVersionDigest};
+pub use cursor::{KeyCursor, KeyMetadataAndValueHash};
 pub use facts::LeaseWithKeys;
 pub use hash_kv::{HashKvVariant, KeySpaceHash};
 pub use index::KeyIndex;

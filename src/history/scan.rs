@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::index::KeyBucketEntrySet;
 use super::range::KeyRange;
-use super::store::{EntryReadProgress, SnapshotReader, check_order_and_store_revision};
+use super::store::{EntryReadProgress, SnapshotReader, check_revision_ascends};
 use crate::error::Result;
 use crate::progress::Progress;
 use crate::schema::{KeyBucketEntry, Revision};
@@ -92,7 +92,7 @@ impl RevisionScan {
             }
             let stored = KeyBucketEntry::parse_entry(&element)
                 .map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
-            check_order_and_store_revision(&mut self.previous, stored.at.revision, &element)
+            check_revision_ascends(&mut self.previous, stored.at.revision, &element)
                 .map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
             if stored.at.revision.main > self.last_revision {
                 return Ok(ControlFlow::Break(()));

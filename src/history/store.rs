@@ -43,7 +43,7 @@ const INDEX_PAUSE: Duration = Duration::from_millis(1);
 pub struct SnapshotReader {
     path: PathBuf,
     format: SnapshotFileFormat,
-    database: Database<DatabaseFileOrArchive>,
+    database: Database<DatabaseStorage>,
     key_bucket: Bucket,
     meta: MetaBucketContents,
     last_key_revision: i64,
@@ -59,14 +59,14 @@ pub struct SnapshotReader {
 
 /// Storage from which the pages of an open database are read.
 #[derive(Debug)]
-pub(super) enum DatabaseFileOrArchive {
+pub(super) enum DatabaseStorage {
     /// An uncompressed database file: the opened file, or a temporary copy that was extracted from an archive.
     File(FileSource),
     /// An archive. Its blocks are decompressed when they are read.
     Archive(RandomAccessArchive),
 }
 
-impl ReadAt for DatabaseFileOrArchive {
+impl ReadAt for DatabaseStorage {
     fn len(&self) -> u64 {
         match self {
             Self::File(file) => file.len(),
@@ -135,16 +135,16 @@ impl SnapshotReader {
 
     fn from_snapshot_file(snapshot_file: &SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (snapshot_file.path(), snapshot_file.format());
-        let (source, extraction_warning) = open_database_and_warn_if_extracted(snapshot_file, extraction_progress)?;
+        let (source, extraction_warning) = open_or_extract_database(snapshot_file, extraction_progress)?;
         let mut warnings = Vec::from_iter(extraction_warning);
         let corrupt = |defects| Error::Corrupt { path: path.to_owned(), defects };
         let database = Database::open(source).map_err(corrupt)?;
         if format == SnapshotFileFormat::DATABASE {
-            warnings.extend(snapshot::warn_if_not_a_snapshot(path, is_archive_or_has_hash(&database), &database));
+            warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_stored_sha256(&database), &database));
         }
         warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
         let read = open_key_bucket_and_read_meta(&database);
-        fail_if_file_has_other_txid(path, format, &database)?;
+        fail_if_txid_changed(path, format, &database)?;
         let KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision } =
             read.map_err(|defect| corrupt(vec![defect]))?;
         if let Some(found) = meta.unsupported_storage_version() {
@@ -184,7 +184,7 @@ impl SnapshotReader {
     /// [`Error::Corrupt`]; [`Error::Io`]; [`Error::Interrupted`].
     pub fn check_hash_trailer_if_uncompressed(&self, progress: &dyn Progress) -> Result<()> {
         match (self.format, self.database.source()) {
-            (SnapshotFileFormat::DATABASE, DatabaseFileOrArchive::File(file)) => {
+            (SnapshotFileFormat::DATABASE, DatabaseStorage::File(file)) => {
                 snapshot::check_hash_or_length_alignment(&self.path, file.file(), progress)
             }
             _ => Ok(()),
@@ -271,7 +271,7 @@ impl SnapshotReader {
             if let Some(index) = self.get_index_if_complete() {
                 return Ok(index);
             }
-            bytes = self.extend_index_unless_busy_or_complete()?.unwrap_or(bytes);
+            bytes = self.try_extend_index()?.unwrap_or(bytes);
             if self.index.get().is_none() {
                 progress.report_progress(ProgressStage::Read, bytes, Some(self.database_size()))?;
             }
@@ -281,7 +281,7 @@ impl SnapshotReader {
     /// Adds the next entries to the index. Returns the number of bytes that were read for the whole index so far.
     /// Returns `None` if another thread has completed the index. If another thread is building a part of it, sleeps for
     /// a short time, and then also returns `None`.
-    fn extend_index_unless_busy_or_complete(&self) -> Result<Option<IndexedBytesSoFar>> {
+    fn try_extend_index(&self) -> Result<Option<IndexedBytesSoFar>> {
         let mut shared = match self.partial_index.try_lock() {
             Ok(shared) => shared,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -356,8 +356,8 @@ impl SnapshotReader {
     /// Returns the archive from which the database is read, or `None` if it is read from an uncompressed file.
     pub(super) fn archive(&self) -> Option<&RandomAccessArchive> {
         match self.database.source() {
-            DatabaseFileOrArchive::File(_) => None,
-            DatabaseFileOrArchive::Archive(archive) => Some(archive),
+            DatabaseStorage::File(_) => None,
+            DatabaseStorage::Archive(archive) => Some(archive),
         }
     }
 
@@ -408,17 +408,13 @@ impl SnapshotReader {
     /// bbolt reuses the pages that older transactions freed. So after a write, the data that was read may be a mix of
     /// two transactions.
     pub(super) fn fail_if_database_changed_since_open(&self) -> Result<()> {
-        fail_if_file_has_other_txid(&self.path, self.format, &self.database)
+        fail_if_txid_changed(&self.path, self.format, &self.database)
     }
 }
 
 /// Returns an error if the transaction id in the file shows that another process wrote to `database` since the database
 /// was opened. Archives are not checked, because etcd never writes to them.
-fn fail_if_file_has_other_txid(
-    path: &Path,
-    format: SnapshotFileFormat,
-    database: &Database<DatabaseFileOrArchive>,
-) -> Result<()> {
+fn fail_if_txid_changed(path: &Path, format: SnapshotFileFormat, database: &Database<DatabaseStorage>) -> Result<()> {
     if format != SnapshotFileFormat::DATABASE {
         return Ok(());
     }
@@ -450,7 +446,7 @@ impl PartialKeyIndex {
     fn add_entry_to_index(&mut self, element: &EntryRef<'_>) -> std::result::Result<(), Defect> {
         let stored = KeyBucketEntry::parse_entry(element)?;
         let RevisionKey { revision, tombstone } = stored.at;
-        check_order_and_store_revision(&mut self.last, revision, element)?;
+        check_revision_ascends(&mut self.last, revision, element)?;
         let pushed =
             self.builder.add_entry_without_order_check(stored.kv.key, revision, tombstone, stored.kv.value.len());
         pushed.map_err(|defect| defect.on_page(element.page).at_offset(element.offset))
@@ -487,7 +483,7 @@ impl<'a> EntryReadProgress<'a> {
 /// `revision` in `last_revision` for the next call.
 ///
 /// The revisions must ascend, because entries are searched by revision in the bucket `key`.
-pub(super) fn check_order_and_store_revision(
+pub(super) fn check_revision_ascends(
     last_revision: &mut Option<Revision>,
     revision: Revision,
     element: &EntryRef<'_>,
@@ -500,29 +496,27 @@ pub(super) fn check_order_and_store_revision(
 }
 
 /// Returns whether the SHA-256 of the database is stored at the end of the file. This is always true for archives.
-fn is_archive_or_has_hash(database: &Database<DatabaseFileOrArchive>) -> bool {
+fn has_stored_sha256(database: &Database<DatabaseStorage>) -> bool {
     match database.source() {
-        DatabaseFileOrArchive::File(file) => {
-            file.file().metadata().is_ok_and(|metadata| has_hash_trailer(metadata.len()))
-        }
-        DatabaseFileOrArchive::Archive(_) => true,
+        DatabaseStorage::File(file) => file.file().metadata().is_ok_and(|metadata| has_hash_trailer(metadata.len())),
+        DatabaseStorage::Archive(_) => true,
     }
 }
 
 /// Opens the database in `snapshot_file` for reading. Returns a warning if the database had to be extracted into a
 /// temporary file.
-fn open_database_and_warn_if_extracted(
+fn open_or_extract_database(
     snapshot_file: &SnapshotFile,
     progress: &dyn Progress,
-) -> Result<(DatabaseFileOrArchive, Option<String>)> {
+) -> Result<(DatabaseStorage, Option<String>)> {
     if let Some(file) = snapshot_file.local_uncompressed_database_file() {
         let path = snapshot_file.path();
         let len = read_database_lengths_and_trailer(path, file)?.database_len;
         let file = file.try_clone().map_err(Error::io("opening", path))?;
-        return Ok((DatabaseFileOrArchive::File(FileSource::new(file, len)), None));
+        return Ok((DatabaseStorage::File(FileSource::new(file, len)), None));
     }
     if let Some(archive) = snapshot_file.open_for_random_access() {
-        return Ok((DatabaseFileOrArchive::Archive(archive), None));
+        return Ok((DatabaseStorage::Archive(archive), None));
     }
     let file = snapshot::extract_to_temp_file_checking_hash(snapshot_file, progress)?;
     let warning = format!(
@@ -530,5 +524,5 @@ fn open_database_and_warn_if_extracted(
         snapshot_file.path().display(),
         format_size(file.len())
     );
-    Ok((DatabaseFileOrArchive::File(file), Some(warning)))
+    Ok((DatabaseStorage::File(file), Some(warning)))
 }

@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::plan::{PlannedChange, PlannedChangeKind, PutBackPlan};
-use crate::client::{
-    ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, WriteAction, WrittenOrConditionFailed,
-};
+use crate::client::{ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, TransactionOutcome, WriteAction};
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::size::format_size;
@@ -89,7 +87,7 @@ pub struct PutBackReport {
 impl PutBackReport {
     /// Returns the number of planned changes that are done. Some of them may have been made by another client.
     #[must_use]
-    pub fn count_written_and_already_correct(&self) -> u64 {
+    pub fn count_completed_changes(&self) -> u64 {
         self.created + self.updated + self.deleted + self.already_correct
     }
 
@@ -116,7 +114,7 @@ struct RejectedChangeSummary {
 }
 
 impl RejectedChangeSummary {
-    fn count_rejected_change_and_keep_first(&mut self, change_index: usize, failure: RequestFailure) {
+    fn record_rejected_change(&mut self, change_index: usize, failure: RequestFailure) {
         self.count += 1;
         self.first.get_or_insert((change_index, failure));
     }
@@ -194,7 +192,7 @@ impl PutBackPlan {
             Error::Interrupted => Error::Interrupted,
             cause => {
                 let report = run.lock_report();
-                let (done, planned) = (report.count_written_and_already_correct(), self.len() as u64);
+                let (done, planned) = (report.count_completed_changes(), self.len() as u64);
                 let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
                 Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
             }
@@ -294,9 +292,9 @@ impl PutBackRun<'_> {
             if batch.is_empty() {
                 continue;
             }
-            match self.write_transaction_and_get_retries(&batch, values).await {
+            match self.try_write_changes(&batch, values).await {
                 Ok(retries) => batches.push(retries),
-                Err(failure) => batches.extend(self.split_rejected_batch_or_record_change(batch, failure)?),
+                Err(failure) => batches.extend(self.handle_rejected_batch(batch, failure)?),
             }
         }
         Ok(())
@@ -308,11 +306,7 @@ impl PutBackRun<'_> {
     ///
     /// A put with a lease requires the permission to write all keys of the lease (`checkLeasePuts` in etcd's
     /// `server/etcdserver/apply_auth.go`). So the keys of a lease are allowed or denied together.
-    fn split_rejected_batch_or_record_change(
-        &mut self,
-        mut batch: Vec<usize>,
-        failure: RequestFailure,
-    ) -> Result<Vec<Vec<usize>>> {
+    fn handle_rejected_batch(&mut self, mut batch: Vec<usize>, failure: RequestFailure) -> Result<Vec<Vec<usize>>> {
         let is_denied = failure.kind == FailureKind::PermissionDenied;
         let is_too_large = TOO_LARGE.iter().any(|text| failure.message.contains(text));
         let is_lease_missing = failure.message.contains(LEASE_NOT_FOUND);
@@ -322,10 +316,10 @@ impl PutBackRun<'_> {
         if let &[change_index] = batch.as_slice() {
             let lease = self.lease_in_request(change_index);
             if is_denied {
-                self.denied.count_rejected_change_and_keep_first(change_index, failure.clone());
+                self.denied.record_rejected_change(change_index, failure.clone());
                 self.denied_leases.extend(Some(lease).filter(|lease| *lease != 0));
             } else if is_too_large {
-                self.too_large.count_rejected_change_and_keep_first(change_index, failure);
+                self.too_large.record_rejected_change(change_index, failure);
                 return Ok(parts);
             } else if is_lease_missing && self.missing_leases.insert(lease) {
                 // The lease is missing in the cluster, so the next attempt writes the key without a lease.
@@ -362,7 +356,7 @@ impl PutBackRun<'_> {
 
     /// Writes changes in one transaction. If another client changed some of the keys, etcd writes none of the changes.
     /// Then the changes of all other keys are returned, and the caller must write them in a new transaction.
-    async fn write_transaction_and_get_retries(
+    async fn try_write_changes(
         &mut self,
         change_indexes: &[usize],
         values: &ValuesByKey,
@@ -381,7 +375,7 @@ impl PutBackRun<'_> {
         });
         let writes: Vec<ConditionalWrite> = writes.collect();
         let outcome = self.writer.write_in_one_transaction(&writes).await;
-        let Ok(WrittenOrConditionFailed::ConditionFailed(found)) = outcome else {
+        let Ok(TransactionOutcome::ConditionFailed(found)) = outcome else {
             // A request that got no answer is sent again, but etcd may still execute the first copy later. If all keys
             // of the request are new, and another client deletes them, the late copy creates them again. So this case
             // is reported. If one of the keys existed before, its `mod_revision` has changed, and the condition of the
@@ -404,7 +398,7 @@ impl PutBackRun<'_> {
             change_indexes.iter().copied().partition(|at| self.plan.planned_change(*at).is_none_or(is_unchanged));
         let mut checked = Ok(());
         for at in &changed {
-            checked = self.reread_changed_key_and_record_result(*at, &found, values).await;
+            checked = self.check_key_for_conflict(*at, &found, values).await;
             if checked.is_err() {
                 break;
             }
@@ -443,7 +437,7 @@ impl PutBackRun<'_> {
 
     /// Reads the current value of a key that was changed since the plan was made. Reports the key as a conflict, unless
     /// it already has the planned value. `live_revisions` has the current `mod_revision` of each key, for the report.
-    async fn reread_changed_key_and_record_result(
+    async fn check_key_for_conflict(
         &mut self,
         change_index: usize,
         live_revisions: &BTreeMap<Vec<u8>, i64>,

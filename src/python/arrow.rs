@@ -107,7 +107,7 @@ impl ArrowBatchReader {
             while !scan.is_finished() {
                 let mut columns = ArrowBatchBuilder::default();
                 let read = scan.visit_remaining_entries_until_break(&*thread_stop, &mut |stored| {
-                    columns.push_row_and_break_if_full(&stored, keys_only)
+                    columns.push_row(&stored, keys_only)
                 });
                 let failed = read.is_err();
                 // Sending a batch fails if the consumer has closed the stream.
@@ -161,7 +161,7 @@ struct ArrowBatchBuilder {
 }
 
 impl ArrowBatchBuilder {
-    fn push_row_and_break_if_full(&mut self, stored: &KeyBucketEntry<'_>, keys_only: bool) -> ControlFlow<()> {
+    fn push_row(&mut self, stored: &KeyBucketEntry<'_>, keys_only: bool) -> ControlFlow<()> {
         let kv = &stored.kv;
         let value = if keys_only { b"" } else { kv.value };
         self.key.append_value(kv.key);

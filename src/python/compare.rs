@@ -9,24 +9,24 @@ use pyo3::types::{PyBytes, PyDict, PyList};
 use super::access::ClusterAccessFromPython;
 use super::cluster_metadata::{ClusterMetadataDict, LeaseDict};
 use super::progress::TaskReporter;
-use super::reader::{OpenSnapshotAtRevision, PathOrSnapshotReader, PathOrSnapshotReaderFromPython};
+use super::reader::{LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython};
 use super::report::report_to_dict;
 use super::work::PyStartableTask;
 use crate::client::{ClusterAccess, ClusterKeyReader};
 use crate::compare::{KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
 use crate::error::Result;
-use crate::history::{KeyRange, KeyVersionDigest};
+use crate::history::{KeyMetadataAndValueHash, KeyRange};
 use crate::progress::Progress;
 
 /// A snapshot or a cluster, as Python passes it to a comparison.
 #[derive(FromPyObject)]
 pub(super) enum SnapshotOrClusterFromPython<'py> {
-    Snapshot(PathOrSnapshotReaderFromPython<'py>),
+    Snapshot(SnapshotInputFromPython<'py>),
     Cluster(ClusterAccessFromPython),
 }
 
 /// One side of a comparison: a snapshot or a cluster, and the revision at which its keys are read.
-struct SnapshotOrClusterAtRevision {
+struct ComparisonSide {
     source: SnapshotOrCluster,
     /// Revision at which the keys are read, or `None` for the newest revision.
     revision: Option<i64>,
@@ -36,7 +36,7 @@ struct SnapshotOrClusterAtRevision {
 }
 
 enum SnapshotOrCluster {
-    Snapshot(PathOrSnapshotReader),
+    Snapshot(LazySnapshotReader),
     Cluster(ClusterAccess),
 }
 
@@ -100,7 +100,7 @@ pub(super) fn compare_key_spaces(
 }
 
 async fn compare_sides_and_send_differences(
-    (mut a, mut b): (SnapshotOrClusterAtRevision, SnapshotOrClusterAtRevision),
+    (mut a, mut b): (ComparisonSide, ComparisonSide),
     options: &ComparisonOptions,
     reporter: &TaskReporter,
 ) -> Result<ComparisonSummary> {
@@ -108,8 +108,8 @@ async fn compare_sides_and_send_differences(
     // problems should be reported immediately.
     a.store_newest_revision_if_cluster(&options.range).await?;
     b.store_newest_revision_if_cluster(&options.range).await?;
-    let mut warnings = a.open_if_snapshot_and_get_warnings(reporter)?;
-    warnings.extend(b.open_if_snapshot_and_get_warnings(reporter)?);
+    let mut warnings = a.open_snapshot_file_if_any(reporter)?;
+    warnings.extend(b.open_snapshot_file_if_any(reporter)?);
     let with_metadata = options.with_metadata && a.is_at_newest_revision() && b.is_at_newest_revision();
     // The cluster is read after the snapshot, because building the index of a snapshot can take minutes. During
     // this time, the revision of the cluster could be compacted.
@@ -132,7 +132,7 @@ async fn compare_sides_and_send_differences(
         remaining -= found.len();
         if !found.is_empty() {
             reporter
-                .send_event_and_pause_if_required("found", |py| (differences_to_list(py, found)?,).into_pyobject(py))?;
+                .send_event_with_optional_pause("found", |py| (differences_to_list(py, found)?,).into_pyobject(py))?;
         }
     }
     let mut counts = comparer.counts_so_far();
@@ -149,16 +149,16 @@ async fn compare_sides_and_send_differences(
 }
 
 impl SnapshotOrClusterFromPython<'_> {
-    fn at_revision(self, py: Python<'_>, revision: Option<i64>) -> PyResult<SnapshotOrClusterAtRevision> {
+    fn at_revision(self, py: Python<'_>, revision: Option<i64>) -> PyResult<ComparisonSide> {
         let source = match self {
-            Self::Snapshot(snapshot) => SnapshotOrCluster::Snapshot(snapshot.into_path_or_reader(py)?),
+            Self::Snapshot(snapshot) => SnapshotOrCluster::Snapshot(snapshot.into_lazy_reader(py)?),
             Self::Cluster(access) => SnapshotOrCluster::Cluster(access.into_cluster_access()?),
         };
-        Ok(SnapshotOrClusterAtRevision { source, revision, newest_revision: 0 })
+        Ok(ComparisonSide { source, revision, newest_revision: 0 })
     }
 }
 
-impl SnapshotOrClusterAtRevision {
+impl ComparisonSide {
     /// Checks that the user can read the keys of a cluster, and stores its newest revision. Does nothing for a
     /// snapshot.
     async fn store_newest_revision_if_cluster(&mut self, range: &KeyRange) -> Result<()> {
@@ -171,7 +171,7 @@ impl SnapshotOrClusterAtRevision {
 
     /// Opens a snapshot file, stores its newest revision, and returns the warnings about the file. Does nothing for a
     /// cluster.
-    fn open_if_snapshot_and_get_warnings(&mut self, progress: &dyn Progress) -> Result<Vec<String>> {
+    fn open_snapshot_file_if_any(&mut self, progress: &dyn Progress) -> Result<Vec<String>> {
         let SnapshotOrCluster::Snapshot(source) = &mut self.source else { return Ok(Vec::new()) };
         let OpenSnapshotAtRevision { reader, revision, new_warnings } =
             source.get_or_open_snapshot(self.revision, progress)?;
@@ -206,7 +206,7 @@ impl SnapshotOrClusterAtRevision {
             SnapshotOrCluster::Cluster(access) => {
                 let keys = ClusterKeyReader::open(access, range.start(), range.end_key(), self.revision).await?;
                 let metadata = if with_metadata {
-                    Some(ClusterMetadataDict::from_cluster(keys.read_cluster_data_except_keys().await?))
+                    Some(ClusterMetadataDict::from_cluster(keys.read_cluster_metadata().await?))
                 } else {
                     None
                 };
@@ -220,7 +220,7 @@ impl SnapshotOrClusterAtRevision {
 fn differences_to_list(py: Python<'_>, differences: Vec<KeyDifference>) -> PyResult<Bound<'_, PyList>> {
     let list = PyList::empty(py);
     for difference in differences {
-        let entry = |digest: Option<KeyVersionDigest>, value: Option<Vec<u8>>| {
+        let entry = |digest: Option<KeyMetadataAndValueHash>, value: Option<Vec<u8>>| {
             digest.map(|digest| {
                 let (key, value) = (PyBytes::new(py, &difference.key), PyBytes::new(py, &value.unwrap_or_default()));
                 (key, value, digest.create_revision, digest.mod_revision, digest.version, digest.lease)

@@ -65,7 +65,7 @@ impl TaskReporter {
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the task is cancelled.
-    pub(super) fn send_event_and_pause_if_required(
+    pub(super) fn send_event_with_optional_pause(
         &self,
         handler_name: &'static str,
         to_arguments: impl for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyTuple>> + Send + 'static,
@@ -120,7 +120,7 @@ impl Progress for TaskReporter {
         }
         *last_progress = Some((stage, Instant::now()));
         drop(last_progress);
-        self.send_event_and_pause_if_required("progress", move |py| {
+        self.send_event_with_optional_pause("progress", move |py| {
             (stage.stage_name(), done_bytes, total_bytes).into_pyobject(py)
         })
         .is_ok()

@@ -9,7 +9,7 @@ use pyo3::types::{PyBytes, PyDict, PyList};
 
 use super::access::ClusterAccessFromPython;
 use super::progress::TaskReporter;
-use super::reader::{OpenSnapshotAtRevision, PathOrSnapshotReaderFromPython};
+use super::reader::{OpenSnapshotAtRevision, SnapshotInputFromPython};
 use super::report::report_to_dict;
 use super::work::PyStartableTask;
 use crate::put_back::{PutBackOptions, PutBackPlan, PutBackReport};
@@ -38,7 +38,7 @@ pub(super) struct PyPutBackPlan {
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn plan_and_optionally_put_back(
     py: Python<'_>,
-    snapshot: PathOrSnapshotReaderFromPython<'_>,
+    snapshot: SnapshotInputFromPython<'_>,
     access: ClusterAccessFromPython,
     prefix: Vec<u8>,
     revision: Option<i64>,
@@ -46,7 +46,7 @@ pub(super) fn plan_and_optionally_put_back(
     skip_hash_check: bool,
     apply_plan: bool,
 ) -> PyResult<PyStartableTask> {
-    let mut snapshot = snapshot.into_path_or_reader(py)?;
+    let mut snapshot = snapshot.into_lazy_reader(py)?;
     let access = access.into_cluster_access()?;
     let mut options = PutBackOptions { access, prefix, revision, delete_extra, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {

@@ -61,13 +61,13 @@ pub(super) struct PyKeyCursor(KeyCursor);
 /// repository, `at` is an optional Unix time in seconds, and `identity` is the optional path of a file with private
 /// keys.
 #[derive(FromPyObject)]
-pub(super) enum PathOrSnapshotReaderFromPython<'py> {
+pub(super) enum SnapshotInputFromPython<'py> {
     Reader(Bound<'py, PySnapshotReader>),
     Path(PathBuf, Option<u64>, Option<PathBuf>),
 }
 
 /// A snapshot that is either open already, or is opened from its path on first use.
-pub(super) enum PathOrSnapshotReader {
+pub(super) enum LazySnapshotReader {
     Reader(Arc<SnapshotReader>),
     Path {
         /// Path or URL of a snapshot file or a repository.
@@ -87,18 +87,18 @@ pub(super) struct OpenSnapshotAtRevision {
     pub(super) new_warnings: Vec<String>,
 }
 
-impl PathOrSnapshotReaderFromPython<'_> {
-    pub(super) fn into_path_or_reader(self, py: Python<'_>) -> PyResult<PathOrSnapshotReader> {
+impl SnapshotInputFromPython<'_> {
+    pub(super) fn into_lazy_reader(self, py: Python<'_>) -> PyResult<LazySnapshotReader> {
         match self {
-            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(PathOrSnapshotReader::Reader),
+            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(LazySnapshotReader::Reader),
             Self::Path(path, at, identity) => {
-                Ok(PathOrSnapshotReader::Path { path, at, identities: read_identities(identity)? })
+                Ok(LazySnapshotReader::Path { path, at, identities: read_identities(identity)? })
             }
         }
     }
 }
 
-impl PathOrSnapshotReader {
+impl LazySnapshotReader {
     /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded revision.
     ///
     /// # Errors
@@ -161,7 +161,7 @@ pub(super) fn open_snapshot(
     revision: Option<i64>,
     identity: Option<PathBuf>,
 ) -> Result<PyStartableTask> {
-    let mut snapshot = PathOrSnapshotReader::Path { path, at: at_unix_seconds, identities: read_identities(identity)? };
+    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: read_identities(identity)? };
     let work = move |reporter: &TaskReporter| snapshot.get_or_open_snapshot(revision, reporter);
     Ok(PyStartableTask::from_blocking_function(work, |py, OpenSnapshotAtRevision { reader, revision, .. }| {
         let path = reader.path().to_owned();

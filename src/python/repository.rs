@@ -20,7 +20,7 @@ use crate::repository::{DrillResult, KeepRules, Repository, StoredBackup};
 pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask {
     let work = move |_: &TaskReporter| {
         let repository = Repository::at_path_or_url(&path)?;
-        let (backups, drills) = repository.check_newest_backups_and_read_drills()?;
+        let (backups, drills) = repository.list_backups_and_drill_results()?;
         let status = ChangeLog::at_path_or_url(&path)?.read_status()?;
         Ok((backups, drills, repository.list_recorded_revision_ranges()?, status))
     };

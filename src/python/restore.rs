@@ -116,7 +116,7 @@ fn find_newest_changes_for_warning(
     if snapshot.backup.is_none() || snapshot.built_file.is_some() || snapshot.revision.is_some() {
         return Ok(None);
     }
-    Repository::at_path_or_url(repository_path)?.find_newest_changes_if_restorable(at)
+    Repository::at_path_or_url(repository_path)?.find_newest_range_if_restorable(at)
 }
 
 /// Returns a warning if changes were recorded after the last revision of a restored backup.

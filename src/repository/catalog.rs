@@ -9,7 +9,7 @@ use super::BackupProblem;
 use crate::change_log::parse_revision_in_file_name;
 use crate::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
 use crate::hex::generate_random_hex;
-use crate::store::StoredFile;
+use crate::store::ListedFile;
 
 /// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have different
 /// names, and no store must check whether a name exists.
@@ -90,14 +90,14 @@ pub(super) struct BackupsAndOrphanedManifests {
     pub(super) backups: Vec<StoredBackup>,
     /// Manifests without an archive, from interrupted deletions. Archives without a manifest are not listed, because
     /// they can be good backups: an archive appears only when it is complete.
-    pub(super) incomplete: Vec<StoredFile>,
+    pub(super) incomplete: Vec<ListedFile>,
 }
 
 /// The files of one backup.
 #[derive(Default)]
 struct FilesOfOneBackup<'a> {
-    manifest: Option<&'a StoredFile>,
-    archive: Option<&'a StoredFile>,
+    manifest: Option<&'a ListedFile>,
+    archive: Option<&'a ListedFile>,
     is_encrypted: bool,
 }
 
@@ -105,7 +105,7 @@ struct FilesOfOneBackup<'a> {
 ///
 /// `path_or_url_of` returns the path or URL of a file.
 pub(super) fn find_backups_and_orphaned_manifests(
-    files: &[StoredFile],
+    files: &[ListedFile],
     path_or_url_of: impl Fn(&str) -> PathBuf,
 ) -> BackupsAndOrphanedManifests {
     let mut files_by_backup: BTreeMap<_, FilesOfOneBackup<'_>> = BTreeMap::new();
@@ -171,7 +171,7 @@ mod tests {
         ];
         let modified = SystemTime::UNIX_EPOCH;
         let files: Vec<_> =
-            names.iter().map(|name| StoredFile { name: (*name).to_owned(), size: 7, modified }).collect();
+            names.iter().map(|name| ListedFile { name: (*name).to_owned(), size: 7, modified }).collect();
 
         let BackupsAndOrphanedManifests { backups: found, incomplete } =
             find_backups_and_orphaned_manifests(&files, |name| name.into());

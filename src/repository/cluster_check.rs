@@ -84,7 +84,7 @@ fn has_alternating_clusters(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMem
 
 /// Returns the warning for a list or a manifest that can't be read. A missing file needs no warning: the repository is
 /// new, or `prune` has just deleted the backup.
-fn warn_that_check_was_not_possible(error: &Error) -> Option<String> {
+fn format_skipped_check_warning(error: &Error) -> Option<String> {
     let is_missing = matches!(error, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound);
     (!is_missing).then(|| format!("can't check whether this repository contains backups of another cluster: {error}"))
 }
@@ -100,7 +100,7 @@ impl Repository {
         let backups = match self.list_unchecked_backups() {
             Ok(backups) => backups,
             Err(_) if allow_other_cluster => return Ok(Vec::new()),
-            Err(error) => return Ok(warn_that_check_was_not_possible(&error).into_iter().collect()),
+            Err(error) => return Ok(format_skipped_check_warning(&error).into_iter().collect()),
         };
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
         let clock_warning = is_from_future(newest.created_at).then(|| {
@@ -111,7 +111,7 @@ impl Repository {
             )
         });
         let cluster_warning =
-            if allow_other_cluster { None } else { self.refuse_other_cluster_or_find_warning(new, &backups)? };
+            if allow_other_cluster { None } else { self.check_backups_are_of_same_cluster(new, &backups)? };
         Ok(clock_warning.into_iter().chain(cluster_warning).collect())
     }
 
@@ -123,7 +123,7 @@ impl Repository {
 
     /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
     /// restored, or if the newest manifest can't be read.
-    fn refuse_other_cluster_or_find_warning(
+    fn check_backups_are_of_same_cluster(
         &self,
         new: &ClusterIdAndMembers,
         backups: &[StoredBackup],
@@ -136,7 +136,7 @@ impl Repository {
         let warning_about_manifest = OnceCell::new();
         let mut stored = backups.take(MAX_COMPARED_BACKUPS).filter_map(|backup| {
             let read = self.read_cluster_in_manifest(backup);
-            if let Some(warning) = read.as_ref().err().and_then(warn_that_check_was_not_possible) {
+            if let Some(warning) = read.as_ref().err().and_then(format_skipped_check_warning) {
                 warning_about_manifest.get_or_init(|| warning);
             }
             let cluster = read.ok()?;

@@ -74,7 +74,7 @@ impl Repository {
         let mut files = Vec::new();
         for file in dir.list()? {
             let finished_at = file.name.strip_suffix(EXTENSION).and_then(parse_end_time_of_drill);
-let Some(finished_at) = finished_at.filter(|finished_at| *finished_at >= unix_seconds) else {
+            let Some(finished_at) = finished_at.filter(|finished_at| *finished_at >= unix_seconds) else {
                 continue;
             };
             let text = match dir.read(&file.name) {

@@ -36,7 +36,7 @@ pub(crate) fn is_from_future(created_at: u64) -> bool {
 }
 
 /// Sets the problem of each backup that is from the future, or whose last test restore has failed. No archive is checked.
-pub(super) fn set_problems_except_incomplete<'a>(
+pub(super) fn mark_future_and_unrestorable_backups<'a>(
     backups: &mut [StoredBackup],
     drills: impl IntoIterator<Item = &'a DrillResult>,
 ) {
@@ -56,9 +56,9 @@ impl Repository {
     ///
     /// Checking an archive needs a read of its manifest. So the check begins with the newest backup, and stops at the
     /// first good one. If a manifest can't be read, the archive is treated as complete.
-    pub fn check_newest_backups_and_read_drills(&self) -> Result<(Vec<StoredBackup>, Vec<DrillResult>)> {
+    pub fn list_backups_and_drill_results(&self) -> Result<(Vec<StoredBackup>, Vec<DrillResult>)> {
         let (mut backups, drills) = (self.list_unchecked_backups()?, self.read_drill_results()?);
-        set_problems_except_incomplete(&mut backups, &drills);
+        mark_future_and_unrestorable_backups(&mut backups, &drills);
         for backup in backups.iter_mut().rev() {
             let _ = self.set_problem_if_incomplete(backup);
             if backup.problem.is_none() {
@@ -74,7 +74,7 @@ impl Repository {
         let drills = self.read_drill_files_since(backup.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
         let mut checked = backup.clone();
         let results = drills.iter().flatten().map(|(_, result)| result);
-        set_problems_except_incomplete(std::slice::from_mut(&mut checked), results);
+        mark_future_and_unrestorable_backups(std::slice::from_mut(&mut checked), results);
         let _ = self.set_problem_if_incomplete(&mut checked);
         match checked.problem? {
             BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
@@ -88,9 +88,9 @@ impl Repository {
     ///
     /// No older backup is chosen automatically, because the members of a cluster could then get different backups.
     pub fn bad_backup_error(&self, bad: &StoredBackup, problem: &str, at: Option<u64>) -> Error {
-        let (backups, _) = self.check_newest_backups_and_read_drills().unwrap_or_default();
+        let (backups, _) = self.list_backups_and_drill_results().unwrap_or_default();
         let good = backups.iter().rfind(|backup| backup.problem.is_none() && backup.created_at <= bad.created_at);
-        let advice = match (good, self.find_newest_changes_if_restorable(at)) {
+        let advice = match (good, self.find_newest_range_if_restorable(at)) {
             (Some(good), Ok(Some(changes))) if changes.last_revision > good.revision => format!(
                 "To restore all recorded changes, pass --revision {}. The newest good backup is {}",
                 changes.last_revision,

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use super::catalog::{BackupsAndOrphanedManifests, manifest_file_name};
-use super::problem::{MAX_CLOCK_DIFFERENCE, set_problems_except_incomplete};
+use super::problem::{MAX_CLOCK_DIFFERENCE, mark_future_and_unrestorable_backups};
 use super::revision::is_backup_of_recorded_cluster;
 use super::{BackupProblem, DrillResult, KeepRules, Repository, StoredBackup};
 use crate::change_log::{COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog};
@@ -59,7 +59,7 @@ impl Repository {
     fn prune_at(&self, rules: &KeepRules, dry_run: bool, now: SystemTime) -> Result<PruneReport> {
         let BackupsAndOrphanedManifests { mut backups, incomplete } = self.list_backups_and_orphaned_manifests()?;
         let drills = self.read_drill_files_since(0)?;
-        set_problems_except_incomplete(&mut backups, drills.iter().map(|(_, result)| result));
+        mark_future_and_unrestorable_backups(&mut backups, drills.iter().map(|(_, result)| result));
         let mut checked_names = BTreeSet::new();
         let mut keep = loop {
             let keep = rules.find_rules_for_backups(&backups)?;
@@ -86,7 +86,7 @@ impl Repository {
             backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect();
         let change_log = ChangeLog::at_path_or_url(&self.path)?;
         let change_files = change_log.list_files()?;
-        let mut unneeded_change_files = find_files_superseded_by_old_files(&change_log, &change_files, now)?;
+        let mut unneeded_change_files = find_deletable_superseded_files(&change_log, &change_files, now)?;
         unneeded_change_files.extend(find_unneeded_change_files(&change_files, &decisions));
         let report = PruneReport {
             decisions,
@@ -117,7 +117,7 @@ impl Repository {
 
 /// Returns the files whose changes are also in a merged file that was not written recently, in the order in which they must
 /// be deleted.
-fn find_files_superseded_by_old_files(
+fn find_deletable_superseded_files(
     change_log: &ChangeLog,
     files: &ChangeFileList,
     now: SystemTime,
@@ -456,7 +456,7 @@ mod tests {
         let keep: Vec<String> = report.decisions.iter().map(|decision| decision.keep.join(", ")).collect();
         assert_eq!(keep, ["last", "incomplete", "newest, last"]);
         let list_problems = || -> Vec<_> {
-            let (backups, _) = repository.check_newest_backups_and_read_drills().unwrap();
+            let (backups, _) = repository.list_backups_and_drill_results().unwrap();
             backups.into_iter().map(|backup| backup.problem).collect()
         };
         assert_eq!(list_problems(), [None; 3]);

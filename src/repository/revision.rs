@@ -120,7 +120,7 @@ impl Repository {
     /// Returns the newest recorded range that began before the time `at` (Unix time in seconds). The range can end
     /// after `at`, because change files are not split. Returns `None` if there is no such range, or if no backup fits
     /// to it, so that it can't be restored. Older ranges are not searched.
-    pub fn find_newest_changes_if_restorable(&self, at: Option<u64>) -> Result<Option<RecordedRevisionRange>> {
+    pub fn find_newest_range_if_restorable(&self, at: Option<u64>) -> Result<Option<RecordedRevisionRange>> {
         let files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
         let Some(newest_file) = files.find_newest_file_started_before(at.unwrap_or(u64::MAX)) else { return Ok(None) };
         let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();

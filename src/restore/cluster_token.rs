@@ -11,11 +11,7 @@ const DIGEST_LEN: usize = 8;
 
 /// Returns the token of the new cluster. If [`RestoreOptions::derive_token`] is true, it has a suffix that is derived
 /// from the snapshot. `snapshot_sha256` is the hash of the snapshot's database in hex.
-pub(super) fn build_token_with_suffix_if_requested(
-    options: &RestoreOptions,
-    snapshot_sha256: &str,
-    snapshot_revision: i64,
-) -> String {
+pub(super) fn build_cluster_token(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revision: i64) -> String {
     let mut token = options.bootstrap.initial_cluster_token.clone();
     if options.derive_token {
         token.push_str(&derive_token_suffix(options, snapshot_sha256, snapshot_revision));

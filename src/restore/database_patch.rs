@@ -21,7 +21,7 @@
 
 use std::collections::BTreeMap;
 
-use bbolt::{AppendedEntry, Database, Defect, EntryMap, ReadAt, ReplacedBucketsAndAppendedEntry};
+use bbolt::{AppendedEntry, Database, DatabasePatch, Defect, EntryMap, ReadAt};
 
 use crate::error::{Error, Result};
 use crate::hex::hex_id;
@@ -61,7 +61,7 @@ pub fn plan_bucket_changes<R: ReadAt>(
     membership: &InitialMembership,
     bumped_revision: Option<i64>,
     removals: AuthAndLeaseOptions,
-) -> std::result::Result<ReplacedBucketsAndAppendedEntry, Defect> {
+) -> std::result::Result<DatabasePatch, Defect> {
     let bump = bumped_revision.map(|main| Revision { main, sub: 0 });
     let members = membership.members.iter().map(|member| {
         // In the bucket `members`, the key of a member is its id in lower-case hex, without leading zeros.
@@ -87,7 +87,7 @@ pub fn plan_bucket_changes<R: ReadAt>(
         key: revision.to_bytes().to_vec(),
         value: Vec::new(),
     });
-    Ok(ReplacedBucketsAndAppendedEntry { replace, append })
+    Ok(DatabasePatch { replace, append })
 }
 
 fn plan_meta_bucket_entries<R: ReadAt>(

@@ -27,7 +27,7 @@ const MAX_DEPTH: u32 = 32;
 ///
 /// The owner of `old_dir` may change files during the copy. So each subdirectory is opened relative to its open parent
 /// directory, and symbolic links are not followed.
-pub(super) fn copy_existing_files_and_get_names<'a>(
+pub(super) fn copy_extra_files<'a>(
     old_dir: &PinnedDir,
     new_dir: &Path,
     names: &'a [String],
@@ -144,10 +144,7 @@ mod tests {
         symlink("client", old.join("fixtures/link")).unwrap();
         let names = ["absent".to_owned(), "fixtures".to_owned()];
 
-        assert_eq!(
-            copy_existing_files_and_get_names(&PinnedDir::open(&old).unwrap(), &new, &names, None).unwrap(),
-            ["fixtures"]
-        );
+        assert_eq!(copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &names, None).unwrap(), ["fixtures"]);
 
         let key = new.join("fixtures/client/key.pem");
         assert_eq!(fs::read(&key).unwrap(), b"key");
@@ -165,9 +162,7 @@ mod tests {
         rustix::fs::mknodat(CWD, old.join("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
 
         for (name, message) in [("pipe", "not a regular file"), ("deep", "more than 32 levels")] {
-            let error =
-                copy_existing_files_and_get_names(&PinnedDir::open(&old).unwrap(), &new, &[name.to_owned()], None)
-                    .unwrap_err();
+            let error = copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &[name.to_owned()], None).unwrap_err();
             assert!(error.to_string().contains(message), "{error}");
         }
     }
@@ -189,13 +184,7 @@ mod tests {
             lchown(old.join(path), Some(65534), None).unwrap();
         }
 
-        copy_existing_files_and_get_names(
-            &PinnedDir::open(&old).unwrap(),
-            &new,
-            &["fixtures".to_owned()],
-            Some((1234, 1234)),
-        )
-        .unwrap();
+        copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &["fixtures".to_owned()], Some((1234, 1234))).unwrap();
 
         for (path, owner, mode) in
             [("fixtures", 1234, 0o755), ("fixtures/own", 1234, 0o644), ("fixtures/linked", 0, 0o600)]

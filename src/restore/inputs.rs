@@ -38,7 +38,7 @@ pub(super) enum WalDestination {
 impl<'o> CheckedRestoreInputs<'o> {
     /// Checks the options, and the data and WAL directories. The snapshot is not read, and nothing is changed.
     pub(super) fn check_options_and_dirs(snapshot_path: &'o Path, options: &'o RestoreOptions) -> Result<Self> {
-        options.check_values_and_contradictions()?;
+        options.check_restore_options()?;
         let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
         derive_membership(&options.bootstrap)?;
         // If the snapshot is missing, the error is reported later, when the snapshot is opened.

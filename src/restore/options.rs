@@ -78,7 +78,7 @@ impl RestoreOptions {
     }
 
     /// Returns an error if options are invalid or contradict each other. The snapshot is not read.
-    pub(super) fn check_values_and_contradictions(&self) -> Result<()> {
+    pub(super) fn check_restore_options(&self) -> Result<()> {
         self.rewrite.check_option_values()?;
         for name in &self.copy_entries {
             let mut components = Path::new(name).components();

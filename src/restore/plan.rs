@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use bbolt::{Defect, ReplacedBucketsAndAppendedEntry};
+use bbolt::{DatabasePatch, Defect};
 
 use crate::durable::run_while_repeatedly_syncing_file;
 use crate::error::{Error, Result};
@@ -13,7 +13,7 @@ use crate::progress::Progress;
 use crate::raft::{BootstrapConfig, InitialMembership, derive_membership};
 use crate::snapshot::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
 
-use super::cluster_token::build_token_with_suffix_if_requested;
+use super::cluster_token::build_cluster_token;
 use super::database_patch;
 use super::inputs::CheckedRestoreInputs;
 use super::options::RestoreOptions;
@@ -35,17 +35,14 @@ pub(super) struct RestorePlan<'p> {
     /// The revision after `--bump-revision`, or `None` without this option.
     pub(super) bumped_revision: Option<i64>,
     /// The new content of the buckets that the restore replaces, and the entry that `--bump-revision` appends.
-    changes: ReplacedBucketsAndAppendedEntry,
+    changes: DatabasePatch,
 }
 
 impl<'p> RestorePlan<'p> {
     pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, snapshot: &'p VerifiedSnapshot) -> Result<Self> {
         let CheckedRestoreInputs { snapshot_path: path, options, .. } = *inputs;
-        let cluster_token = build_token_with_suffix_if_requested(
-            options,
-            &snapshot.database_sha256(),
-            snapshot.contents().current_revision(),
-        );
+        let cluster_token =
+            build_cluster_token(options, &snapshot.database_sha256(), snapshot.contents().current_revision());
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
         let revision = options.rewrite.choose_revision_to_restore(snapshot.contents())?;

@@ -18,7 +18,7 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
     let mut warnings = verified.warnings;
     warnings.retain(|warning| !content_warnings.contains(warning));
     warnings.extend(rewrite::collect_content_warnings(&options.rewrite, snapshot.contents(), rewritten));
-    warnings.extend(warn_if_bump_not_above_snapshot(plan));
+    warnings.extend(warn_if_revision_bump_too_small(plan));
     warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
     RestoreReport {
         path: path.to_path_buf(),
@@ -45,7 +45,7 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
 
 /// Returns a warning if the revision after `--bump-revision` is not higher than the revision of the snapshot. Clients
 /// of the old cluster have seen the revision of the snapshot, and would not notice that the restored data is older.
-fn warn_if_bump_not_above_snapshot(plan: &RestorePlan<'_>) -> Option<String> {
+fn warn_if_revision_bump_too_small(plan: &RestorePlan<'_>) -> Option<String> {
     let seen = plan.snapshot.contents().current_revision();
     let to = plan.bumped_revision.filter(|to| *to <= seen)?;
     let least = seen.saturating_sub(plan.revision);

@@ -128,16 +128,16 @@ fn move_member_and_handle_old_dir(
     let options = inputs.options;
     let size = report.rewritten.as_ref().map_or(report.database_size, |rewritten| rewritten.database_size);
     progress.report_progress(ProgressStage::Sync, 0, Some(size))?;
-    let copied = staged.prepare_move_and_get_copied_extras()?;
+    let copied = staged.prepare_dirs_for_move()?;
     report.steps.extend(copied.iter().map(|name| format!("copy {name} from the old data directory")));
     let should_continue = || progress.should_continue_after_report(ProgressStage::Sync, size, Some(size));
-    let new_dir = staged.move_and_get_data_dir(move_hooks, &should_continue)?;
+    let new_dir = staged.move_dirs_into_place(move_hooks, &should_continue)?;
 
     // The new directory is already at its destination, so the restore can't be cancelled any more. A cancellation only
     // stops the deletion of the old directory.
     report.replaced = new_dir.renamed_old_dir_path();
     if options.existing == NonEmptyDataDirPolicy::Discard {
-        delete_old_dir_and_add_result(&new_dir, &should_continue, &mut report);
+        delete_old_data_dir(&new_dir, &should_continue, &mut report);
     }
     if let Some(old_dir) = &report.replaced {
         report.steps.push(format!("keep the old data directory as {}", old_dir.display()));
@@ -151,7 +151,7 @@ fn move_member_and_handle_old_dir(
 
 /// Deletes the old data directory (`--discard-old`), and adds the result to `report`. If the deletion fails, `report`
 /// gets a warning, and the restore is still successful.
-fn delete_old_dir_and_add_result(new_dir: &StagedDir, should_continue: &dyn Fn() -> bool, report: &mut RestoreReport) {
+fn delete_old_data_dir(new_dir: &StagedDir, should_continue: &dyn Fn() -> bool, report: &mut RestoreReport) {
     let Some(old_dir) = &report.replaced else { return };
     // The locks are checked again, because an etcd may have been started in the old data directory just before the new
     // directory replaced it.

@@ -20,7 +20,7 @@ use crate::durable::{StagedDir, sync_dir};
 use crate::error::{Error, Result};
 use crate::raft::wal;
 
-use super::extras::copy_existing_files_and_get_names;
+use super::extras::copy_extra_files;
 use super::inputs::{CheckedRestoreInputs, DISABLED_SEGMENT, WalDestination};
 
 /// Callbacks that a restore calls just before and just after the new data directory is moved to its destination.
@@ -93,23 +93,23 @@ impl<'d> StagedMember<'d> {
     ///
     /// Then copies the extra files of the old data directory (`copy_entries`), and returns the names of those that
     /// exist.
-    pub(super) fn prepare_move_and_get_copied_extras(&self) -> Result<Vec<&str>> {
-        self.data.set_dir_mode_and_tree_owner_and_sync()?;
+    pub(super) fn prepare_dirs_for_move(&self) -> Result<Vec<&str>> {
+        self.data.set_permissions_and_sync()?;
         if let Some(wal) = &self.separate_wal {
             disable_wal(&wal.new_dir_proc_fd_path())?;
-            wal.set_dir_mode_and_tree_owner_and_sync()?;
+            wal.set_permissions_and_sync()?;
         }
         let Some(old_dir) = self.data.dir_to_replace() else { return Ok(Vec::new()) };
         // The extra files are copied after the owner of all other files was set, because some of them keep the owner of
         // the original.
         let names = &self.inputs.options.copy_entries;
-        copy_existing_files_and_get_names(old_dir, &self.new_data_dir_proc_fd_path(), names, self.data.new_owner())
+        copy_extra_files(old_dir, &self.new_data_dir_proc_fd_path(), names, self.data.new_owner())
     }
 
     /// Moves the new data and WAL directories to their destinations. Returns the new data directory.
     ///
     /// `should_continue` is called once, before the first change at the destination. It returns false to cancel.
-    pub(super) fn move_and_get_data_dir(
+    pub(super) fn move_dirs_into_place(
         self,
         move_hooks: &dyn MoveHooks,
         should_continue: &dyn Fn() -> bool,

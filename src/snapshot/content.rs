@@ -2,17 +2,17 @@
 
 use std::ops::ControlFlow;
 
-use bbolt::{Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageUsage, ReadAt, VisitEntriesOneByOne};
+use bbolt::{BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt};
 
 use crate::error::{DefectCodeAndMessage, Result};
-use crate::progress::{Progress, visit_entries_and_defects_with_progress};
+use crate::progress::{Progress, check_pages_with_progress};
 use crate::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
     buckets, parse_big_endian_u64, parse_member_id,
 };
 
 use super::crc::combine_crcs;
-use super::live_key_counter::{HashedPutOrDeletion, KeyHasherAndLeaseChecker, LiveKeyCounter, MAX_LEASES};
+use super::live_key_counter::{HashedKeyOperation, KeyHasherAndLeaseChecker, LiveKeyCounter, MAX_LEASES};
 
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
@@ -137,13 +137,13 @@ impl DatabaseSummary {
     /// more than 10,000 defects, the last one in the list says how many are left out.
     ///
     /// # Errors
-    /// The errors of [`visit_entries_and_defects_with_progress`].
+    /// The errors of [`check_pages_with_progress`].
     pub fn read_and_check<R: ReadAt>(
         database: &Database<R>,
         progress: &dyn Progress,
-    ) -> Result<(Self, PageUsage, Vec<Defect>)> {
-        let mut checker = EntryChecker::new(LiveKeyCounter::new(read_leases_unless_many_or_damaged(database)));
-        let page_usage = visit_entries_and_defects_with_progress(database, &mut checker, progress)?;
+    ) -> Result<(Self, PageCounts, Vec<Defect>)> {
+        let mut checker = EntryChecker::new(LiveKeyCounter::new(try_read_lease_ids(database)));
+        let page_usage = check_pages_with_progress(database, &mut checker, progress)?;
         let (contents, defects) = checker.finish_checks();
         Ok((contents, page_usage, defects))
     }
@@ -275,7 +275,7 @@ impl EntryChecker {
             return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
         }
         self.last_revision = Some(at.revision);
-        let version = CheckedKeyFields::parse_and_check(at, value)?;
+        let version = KeyNameAndLease::parse_and_check(at, value)?;
         self.contents.wrong_mod_revisions += u64::from(version.has_wrong_mod_revision);
         let operation = self.counter.hasher().hash_key_and_check_lease(version.key, version.lease, at.tombstone);
         self.counter.apply_operation(operation);
@@ -329,10 +329,10 @@ impl DatabaseVisitor for EntryChecker {
     fn add_accumulated_entries(
         &mut self,
         accumulator: KeyEntryAccumulator,
-    ) -> std::result::Result<(), VisitEntriesOneByOne> {
+    ) -> std::result::Result<(), BatchRejectedError> {
         let (Some(first), Some(last)) = (accumulator.first, accumulator.last) else { return Ok(()) };
         if self.last_revision == Some(first) {
-            return Err(VisitEntriesOneByOne);
+            return Err(BatchRejectedError);
         }
         self.last_revision = Some(last);
         self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
@@ -355,7 +355,7 @@ struct KeyEntryAccumulator {
     wrong_mod_revisions: u64,
     first: Option<Revision>,
     last: Option<Revision>,
-    operations: Vec<HashedPutOrDeletion>,
+    operations: Vec<HashedKeyOperation>,
 }
 
 impl KeyEntryAccumulator {
@@ -366,12 +366,12 @@ impl KeyEntryAccumulator {
 }
 
 impl EntryAccumulator for KeyEntryAccumulator {
-    fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), VisitEntriesOneByOne> {
-        let at = RevisionKey::parse_database_key(element.key).map_err(|_| VisitEntriesOneByOne)?;
+    fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), BatchRejectedError> {
+        let at = RevisionKey::parse_database_key(element.key).map_err(|_| BatchRejectedError)?;
         if self.last == Some(at.revision) || self.operations.len() >= MAX_OPERATIONS {
-            return Err(VisitEntriesOneByOne);
+            return Err(BatchRejectedError);
         }
-        let version = CheckedKeyFields::parse_and_check(at, element.value).map_err(|_| VisitEntriesOneByOne)?;
+        let version = KeyNameAndLease::parse_and_check(at, element.value).map_err(|_| BatchRejectedError)?;
         self.first = self.first.or(Some(at.revision));
         self.last = Some(at.revision);
         self.revisions += 1;
@@ -387,14 +387,14 @@ impl EntryAccumulator for KeyEntryAccumulator {
 }
 
 /// The key name and the lease id from a valid entry of bucket `key`.
-struct CheckedKeyFields<'a> {
+struct KeyNameAndLease<'a> {
     key: &'a [u8],
     lease: i64,
     /// True if the field `mod_revision` differs from the revision under which the version is stored.
     has_wrong_mod_revision: bool,
 }
 
-impl<'a> CheckedKeyFields<'a> {
+impl<'a> KeyNameAndLease<'a> {
     /// Parses and checks the value of an entry. `revision_key` is the database key of the entry.
     fn parse_and_check(revision_key: RevisionKey, value: &'a [u8]) -> std::result::Result<Self, DefectCodeAndMessage> {
         let KeyValue { key, mod_revision, lease, .. } =
@@ -418,7 +418,7 @@ impl<'a> CheckedKeyFields<'a> {
 
 /// Returns the ids of the leases in the database. Returns `None` if the database has more than [`MAX_LEASES`] leases,
 /// or if the bucket `lease` is damaged. The check of all pages reports the damage.
-fn read_leases_unless_many_or_damaged<R: ReadAt>(database: &Database<R>) -> Option<Vec<i64>> {
+fn try_read_lease_ids<R: ReadAt>(database: &Database<R>) -> Option<Vec<i64>> {
     let Some(bucket) = database.bucket(buckets::LEASE).ok()? else { return Some(Vec::new()) };
     let mut leases = Vec::new();
     let read = database.for_each_entry(&bucket, &mut |element| {

@@ -9,11 +9,11 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt, VisitEntriesOneByOne};
+use bbolt::{BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
 use hashbrown::HashSet;
 
 use crate::error::Result;
-use crate::progress::{Progress, visit_entries_and_defects_with_progress};
+use crate::progress::{Progress, check_pages_with_progress};
 use crate::schema::{KeyValue, RevisionKey, buckets};
 
 /// Maximum number of lease ids that are kept in memory to find keys with missing leases. If a database has more leases,
@@ -22,7 +22,7 @@ pub(super) const MAX_LEASES: usize = 1 << 20;
 
 /// A put or a deletion of a key. Contains the hash of the key instead of the key.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HashedPutOrDeletion {
+pub(super) struct HashedKeyOperation {
     key_hash: u64,
     is_put: bool,
     /// True for a put whose lease is missing from the database.
@@ -40,14 +40,9 @@ pub(super) struct KeyHasherAndLeaseChecker {
 }
 
 impl KeyHasherAndLeaseChecker {
-    pub(super) fn hash_key_and_check_lease(
-        &self,
-        key: &[u8],
-        lease_id: i64,
-        is_tombstone: bool,
-    ) -> HashedPutOrDeletion {
+    pub(super) fn hash_key_and_check_lease(&self, key: &[u8], lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
         let is_lease_stored = || self.leases.as_ref().is_none_or(|leases| leases.binary_search(&lease_id).is_ok());
-        HashedPutOrDeletion {
+        HashedKeyOperation {
             key_hash: self.random_state.hash_one(key),
             is_put: !is_tombstone,
             has_missing_lease: !is_tombstone && lease_id != 0 && !is_lease_stored(),
@@ -80,8 +75,8 @@ impl LiveKeyCounter {
     }
 
     /// Applies the operation of the next entry. Entries must come in order of revision.
-    pub(super) fn apply_operation(&mut self, operation: HashedPutOrDeletion) {
-        let HashedPutOrDeletion { key_hash, is_put, has_missing_lease } = operation;
+    pub(super) fn apply_operation(&mut self, operation: HashedKeyOperation) {
+        let HashedKeyOperation { key_hash, is_put, has_missing_lease } = operation;
         for (keys, contains_key) in [(&mut self.live, is_put), (&mut self.with_missing_lease, has_missing_lease)] {
             if contains_key {
                 keys.insert(key_hash);
@@ -106,14 +101,14 @@ impl LiveKeyCounter {
 /// because damaged entries are not counted and cause no error.
 ///
 /// # Errors
-/// The errors of [`visit_entries_and_defects_with_progress`].
+/// The errors of [`check_pages_with_progress`].
 pub(crate) fn count_matching_live_keys<R: ReadAt>(
     database: &Database<R>,
     should_count_key: &dyn Fn(&[u8]) -> bool,
     progress: &dyn Progress,
 ) -> Result<u64> {
     let mut visitor = FilteredKeyVisitor { counter: LiveKeyCounter::new(None), is_key: false, should_count_key };
-    visit_entries_and_defects_with_progress(database, &mut visitor, progress)?;
+    check_pages_with_progress(database, &mut visitor, progress)?;
     Ok(visitor.counter.live_key_count())
 }
 
@@ -153,8 +148,8 @@ impl DatabaseVisitor for FilteredKeyVisitor<'_> {
     }
 
     /// Not called, because `new_accumulator_if_bucket_allows_threads` returns `None`.
-    fn add_accumulated_entries(&mut self, _accumulator: ()) -> std::result::Result<(), VisitEntriesOneByOne> {
-        Err(VisitEntriesOneByOne)
+    fn add_accumulated_entries(&mut self, _accumulator: ()) -> std::result::Result<(), BatchRejectedError> {
+        Err(BatchRejectedError)
     }
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
 
-use bbolt::{Database, Defect, FileSource, PageUsage};
+use bbolt::{Database, Defect, FileSource, PageCounts};
 
 use crate::archive::{Manifest, SnapshotFile, SnapshotFileFormat, SnapshotFileInfo, read_database_lengths_and_trailer};
 use crate::durable::{create_unnamed_file, run_while_repeatedly_syncing_file};
@@ -41,7 +41,7 @@ pub struct VerifiedSnapshot {
     extracted: SnapshotFileInfo,
     sha256: [u8; 32],
     contents: DatabaseSummary,
-    page_usage: PageUsage,
+    page_usage: PageCounts,
     hash_checked: bool,
     /// Inode and last transaction id of an uncompressed database before it was verified. `None` for an archive.
     inode_and_txid: Option<InodeAndTxid>,
@@ -69,7 +69,7 @@ impl VerifiedSnapshot {
         };
         let inode_and_txid = InodeAndTxid::read_inode_and_txid_if_database(path);
         let verified = run_and_fail_if_database_changes(path, || {
-            let database = hash_uncompressed_database_and_run(path, file, progress, |database_len| {
+            let database = run_while_hashing_database(path, file, progress, |database_len| {
                 DatabaseAndDefects::open_and_collect_defects(path, file, database_len, progress)
             })?;
             Self::new_if_valid(path, database, options)
@@ -119,11 +119,9 @@ impl VerifiedSnapshot {
         options: &VerifyOptions,
     ) -> Result<Self> {
         let HashedDatabase { extracted, sha256, result: checked } = database;
-        let mut defects =
-            Vec::from_iter(find_wrong_hash_or_unaligned_length(&extracted, sha256, options.skip_hash_check));
+        let mut defects = Vec::from_iter(find_hash_or_length_defect(&extracted, sha256, options.skip_hash_check));
         defects.extend(find_manifest_size_and_hash_defects(&extracted, sha256));
-        let OpenedDatabaseWithContentSummary { database, contents, page_usage } =
-            checked.into_valid_database(path, defects)?;
+        let SummarizedDatabase { database, contents, page_usage } = checked.into_valid_database(path, defects)?;
         if let Some(found) = contents.meta.unsupported_storage_version() {
             let (path, found) = (path.to_owned(), found.to_owned());
             return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
@@ -265,7 +263,7 @@ pub fn check_database_and_get_status(
         let database = with_temp_file_elsewhere_if_full(path, |temp_file, _| {
             extract_database_and_collect_defects(&snapshot_file, temp_file, progress)
         })?;
-        let hash_defect = find_wrong_hash_or_unaligned_length(&database.extracted, database.sha256, false);
+        let hash_defect = find_hash_or_length_defect(&database.extracted, database.sha256, false);
         let opened = database.result.into_valid_database(path, Vec::from_iter(hash_defect))?;
         let status = build_snapshot_status(&opened.database, &opened.contents);
         Ok(StatusAndWarning { status, warning: database.extracted.lost_footer_warning().map(str::to_owned) })
@@ -284,8 +282,8 @@ pub fn check_database_and_get_status(
 pub fn extract_to_temp_file_checking_hash(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<FileSource> {
     let path = snapshot_file.path();
     with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-        let database = extract_and_hash_database_and_run(snapshot_file, temp_file, progress, |_| Ok(()))?;
-        database.fail_if_wrong_hash_or_unaligned_length(path)?;
+        let database = run_on_extracted_database(snapshot_file, temp_file, progress, |_| Ok(()))?;
+        database.fail_on_hash_or_length_defect(path)?;
         let file = temp_file.try_clone().map_err(Error::io("opening", path))?;
         Ok(FileSource::new(file, database.extracted.database_len))
     })
@@ -297,7 +295,7 @@ pub fn extract_to_temp_file_checking_hash(snapshot_file: &SnapshotFile, progress
 /// # Errors
 /// [`Error::Corrupt`] if the SHA-256 or the length is wrong; [`Error::Io`]; [`Error::Interrupted`].
 pub fn check_hash_or_length_alignment(path: &Path, file: &File, progress: &dyn Progress) -> Result<()> {
-    hash_uncompressed_database_and_run(path, file, progress, |_| Ok(()))?.fail_if_wrong_hash_or_unaligned_length(path)
+    run_while_hashing_database(path, file, progress, |_| Ok(()))?.fail_on_hash_or_length_defect(path)
 }
 
 /// A database with its SHA-256, and the result of the work that was done while the SHA-256 was computed.
@@ -310,8 +308,8 @@ struct HashedDatabase<T> {
 impl<T> HashedDatabase<T> {
     /// Returns an error if the SHA-256 of the database differs from the hash at the end of the file. For a file without
     /// a hash, returns an error if its length is not a multiple of 512 bytes. `path` is used in error messages.
-    fn fail_if_wrong_hash_or_unaligned_length(&self, path: &Path) -> Result<()> {
-        let defect = find_wrong_hash_or_unaligned_length(&self.extracted, self.sha256, false);
+    fn fail_on_hash_or_length_defect(&self, path: &Path) -> Result<()> {
+        let defect = find_hash_or_length_defect(&self.extracted, self.sha256, false);
         defect.map_or(Ok(()), |defect| Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] }))
     }
 }
@@ -322,7 +320,7 @@ fn extract_database_and_collect_defects(
     target_file: &File,
     progress: &dyn Progress,
 ) -> Result<HashedDatabase<DatabaseAndDefects>> {
-    extract_and_hash_database_and_run(snapshot_file, target_file, progress, |database_len| {
+    run_on_extracted_database(snapshot_file, target_file, progress, |database_len| {
         DatabaseAndDefects::open_and_collect_defects(snapshot_file.path(), target_file, database_len, progress)
     })
 }
@@ -331,7 +329,7 @@ fn extract_database_and_collect_defects(
 ///
 /// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
 /// because the extraction checks these hashes instead.
-fn extract_and_hash_database_and_run<T>(
+fn run_on_extracted_database<T>(
     snapshot_file: &SnapshotFile,
     target_file: &File,
     progress: &dyn Progress,
@@ -348,7 +346,7 @@ fn extract_and_hash_database_and_run<T>(
 }
 
 /// Calls `work` with the length of the uncompressed database `file`, while a second thread computes its SHA-256.
-fn hash_uncompressed_database_and_run<T>(
+fn run_while_hashing_database<T>(
     path: &Path,
     file: &File,
     progress: &dyn Progress,
@@ -374,16 +372,16 @@ fn build_snapshot_status(database: &Database<FileSource>, contents: &DatabaseSum
 }
 
 /// A database that could be opened, with the summary of its content and its page counts. It may have defects.
-struct OpenedDatabaseWithContentSummary {
+struct SummarizedDatabase {
     database: Database<FileSource>,
     contents: DatabaseSummary,
-    page_usage: PageUsage,
+    page_usage: PageCounts,
 }
 
 /// A database after the check of all its pages: the open database, if it can be opened, and its defects.
 struct DatabaseAndDefects {
     /// The database, or `None` if its defects prevent opening it.
-    opened: Option<OpenedDatabaseWithContentSummary>,
+    opened: Option<SummarizedDatabase>,
     /// All defects in the database.
     defects: Vec<Defect>,
 }
@@ -399,16 +397,12 @@ impl DatabaseAndDefects {
         };
         let read = DatabaseSummary::read_and_check(&database, progress);
         let (contents, page_usage, defects) = read.map_err(|error| error.replace_io_error_path(path))?;
-        Ok(Self { opened: Some(OpenedDatabaseWithContentSummary { database, contents, page_usage }), defects })
+        Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects })
     }
 
     /// Returns the open database. Returns [`Error::Corrupt`] if the database has defects, or if `other_defects` is not
     /// empty.
-    fn into_valid_database(
-        self,
-        path: &Path,
-        mut other_defects: Vec<Defect>,
-    ) -> Result<OpenedDatabaseWithContentSummary> {
+    fn into_valid_database(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase> {
         other_defects.extend(self.defects);
         match self.opened {
             Some(opened) if other_defects.is_empty() => Ok(opened),
@@ -420,11 +414,7 @@ impl DatabaseAndDefects {
 /// Returns a defect if `sha256`, the hash of the database, differs from the hash at the end of the file. A file without
 /// a hash is only checked for a length that is a multiple of 512 bytes. This check misses a file that was truncated at
 /// such a multiple.
-fn find_wrong_hash_or_unaligned_length(
-    extracted: &SnapshotFileInfo,
-    sha256: [u8; 32],
-    skip_hash_check: bool,
-) -> Option<Defect> {
+fn find_hash_or_length_defect(extracted: &SnapshotFileInfo, sha256: [u8; 32], skip_hash_check: bool) -> Option<Defect> {
     let len = extracted.database_len;
     let defect = match extracted.trailer {
         Some(trailer) if trailer != sha256 && !skip_hash_check => {

@@ -39,7 +39,7 @@ pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
 
 /// An entry of a directory listing: the name, size and modification time of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredFile {
+pub struct ListedFile {
     /// Name relative to the listed directory, with `/` between directories.
     pub name: String,
     /// Size in bytes.
@@ -217,7 +217,7 @@ impl ObjectClient {
     }
 
     /// Lists all objects below `url`, with names relative to `url`.
-    pub(super) fn list_objects(&self, url: &ObjectUrl) -> Result<Vec<StoredFile>> {
+    pub(super) fn list_objects(&self, url: &ObjectUrl) -> Result<Vec<ListedFile>> {
         let (store, prefix) = (Arc::clone(&self.store), url.object_name());
         let found = self.run_request(async move {
             let mut found: Vec<ObjectMeta> = store.list(Some(&prefix)).try_collect().await?;
@@ -239,7 +239,7 @@ impl ObjectClient {
             Ok(found)
         });
         let prefix_len = if url.key.is_empty() { 0 } else { url.key.len() + 1 };
-        let to_file = |object: ObjectMeta| StoredFile {
+        let to_file = |object: ObjectMeta| ListedFile {
             name: object.location.as_ref().get(prefix_len..).unwrap_or_default().to_owned(),
             size: object.size,
             modified: object.last_modified.into(),

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::client::{ObjectClient, StoredFile};
+use super::client::{ListedFile, ObjectClient};
 use super::failure::error_while;
 use super::url::ObjectUrl;
 use crate::durable::{
@@ -67,7 +67,7 @@ impl LocalOrRemoteDir {
 
     /// Lists the files in the directory, sorted by name. In an object store, the files in its subdirectories are listed
     /// too. Returns an empty list if the directory does not exist.
-    pub fn list(&self) -> Result<Vec<StoredFile>> {
+    pub fn list(&self) -> Result<Vec<ListedFile>> {
         let mut files = match &self.0 {
             Location::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
             Location::Remote(url, client) => client.list_objects(url)?,
@@ -138,7 +138,7 @@ impl LocalOrRemoteDir {
 }
 
 /// Returns all regular files in `path`, or an empty list if the directory does not exist.
-fn list_local_files(path: &Path) -> io::Result<Vec<StoredFile>> {
+fn list_local_files(path: &Path) -> io::Result<Vec<ListedFile>> {
     let dir = match PinnedDir::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened?,
@@ -154,7 +154,7 @@ fn list_local_files(path: &Path) -> io::Result<Vec<StoredFile>> {
         if metadata.is_file() {
             // Programs such as `rsync -a` give a copy the old `mtime`. The `ctime` is the time of the copy.
             let modified = u64::try_from(metadata.mtime().max(metadata.ctime())).unwrap_or_default();
-            files.push(StoredFile {
+            files.push(ListedFile {
                 name: entry.file_name().to_string_lossy().into_owned(),
                 size: metadata.len(),
                 modified: SystemTime::UNIX_EPOCH + Duration::from_secs(modified),
@@ -181,7 +181,7 @@ mod tests {
         assert!(matches!(dir.create("b", b"3"), Err(Error::ArchiveExists { .. })));
         dir.create_or_replace("x.json", b"123").unwrap();
         let names_and_sizes =
-            |files: Vec<StoredFile>| -> Vec<_> { files.into_iter().map(|file| (file.name, file.size)).collect() };
+            |files: Vec<ListedFile>| -> Vec<_> { files.into_iter().map(|file| (file.name, file.size)).collect() };
         assert_eq!(names_and_sizes(dir.list().unwrap()), [("b".to_owned(), 1), ("x.json".to_owned(), 3)]);
         assert_eq!(dir.read("x.json").unwrap(), b"123");
         assert_eq!(dir.path_or_url_of("b"), parent.path().join("new/../repository/snapshots/b"));

@@ -92,7 +92,7 @@ impl HttpService for HttpsClient {
         *request.headers_mut() = parts.headers;
         *request.body_mut() =
             Some(reqwest::Body::wrap(BodyWithStallTimer::new(body, identity, Arc::clone(&stall_timer))));
-        let answered = stall_timer.run_and_fail_if_stalled(client.execute(request)).await;
+        let answered = stall_timer.run_with_stall_timeout(client.execute(request)).await;
         let answer = match answered.and_then(|answer| answer.map_err(convert_request_error)) {
             Ok(answer) if !is_for_metadata || answer.status().is_success() => answer,
             Err(error) if !is_for_metadata => return Err(error),
@@ -137,7 +137,7 @@ impl StallTimer {
     }
 
     /// Waits for the result of `work`. Returns an error if no byte is sent or received within the timeout.
-    async fn run_and_fail_if_stalled<T>(&self, work: impl Future<Output = T>) -> std::result::Result<T, HttpError> {
+    async fn run_with_stall_timeout<T>(&self, work: impl Future<Output = T>) -> std::result::Result<T, HttpError> {
         let mut work = std::pin::pin!(work);
         loop {
             let deadline = self.deadline();

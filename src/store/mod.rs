@@ -17,7 +17,7 @@ mod settings;
 mod upload;
 mod url;
 
-pub use client::StoredFile;
+pub use client::ListedFile;
 pub use directory::LocalOrRemoteDir;
 pub use object::ObjectSource;
 pub use upload::ObjectUpload;

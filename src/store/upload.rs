@@ -85,7 +85,7 @@ impl ObjectUpload {
         let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
         let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
-        let compared = self.compare_length_and_end(expected_suffix, own_e_tag);
+        let compared = self.verify_length_and_suffix(expected_suffix, own_e_tag);
         match completed {
             // If the object is correct, an error of `complete` is ignored. The answer of the store can be lost after
             // the object was completed.
@@ -111,7 +111,7 @@ impl ObjectUpload {
         if exists { Err(Error::ArchiveExists { path: self.url.to_path() }) } else { Ok(()) }
     }
 
-    fn compare_length_and_end(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<()> {
+    fn verify_length_and_suffix(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<()> {
         let object = self.client.find_object(&self.url)?;
         let (stored_len, e_tag) = object.map_or((0, None), |object| (object.size, object.e_tag));
         if stored_len == self.len && !expected_suffix.is_empty() {

@@ -10,7 +10,7 @@ from cli.conftest import FakeApiFunction
 from command_line import run
 from dcos_etcd import cli
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_or_ask_connection_arguments
+from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.models import Tls
 
@@ -18,7 +18,7 @@ from dcos_etcd.models import Tls
 def parse_cluster_flags(arguments: list[str], **environment: str) -> dict[str, Any]:
     parser = argparse.ArgumentParser()
     _flags.add_cluster_flags(parser)
-    return read_or_ask_connection_arguments(parser.parse_args(arguments), environment)
+    return collect_connection_arguments(parser.parse_args(arguments), environment)
 
 
 def test_defaults_match_etcdctl() -> None:

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::ops::ControlFlow;
 
 use bbolt::{
-    Bucket, Database, DatabaseVisitor, Defect, EntryRef, FileSource, VisitEntriesOneByOne, visit_entries_and_defects,
+    BatchRejectedError, Bucket, Database, DatabaseVisitor, Defect, EntryRef, FileSource, visit_entries_and_defects,
 };
 
 /// Collects the defects of a database.
@@ -35,7 +35,7 @@ impl DatabaseVisitor for DefectCollector {
     }
 
     /// Ignores the entries, because only defects are collected.
-    fn add_accumulated_entries(&mut self, _no_entries: ()) -> Result<(), VisitEntriesOneByOne> {
+    fn add_accumulated_entries(&mut self, _no_entries: ()) -> Result<(), BatchRejectedError> {
         Ok(())
     }
 }

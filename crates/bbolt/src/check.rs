@@ -12,13 +12,11 @@ use std::thread::{self, available_parallelism};
 use crate::Defect;
 use crate::ReadAt;
 use crate::database::{Bucket, BucketContent, Database, EntryRef, find_inline_page_header_defect};
-use crate::key_order::{AllowedKeyRange, ChildWithKeyRangeAndDefect, LastReadKey, check_leaf_and_get_last_key};
+use crate::key_order::{AllowedKeyRange, CheckedBranchChild, LastReadKey, check_leaf_and_get_last_key};
 use crate::layout::MAX_DEPTH;
 use crate::meta::PGID_NO_FREELIST;
 use crate::page::{Page, PageKind};
-use crate::page_reader::{
-    HeaderAndPageCountWithOverflow, PageReader, count_pages_to_read_together, page_out_of_bounds_defect,
-};
+use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together, page_out_of_bounds_defect};
 use crate::page_set::PageSet;
 use crate::subtree_threads::{SubtreeCheckResult, SubtreeCheckTask, SubtreeCheckThreads, ValidSubtreeSummary};
 use crate::tree_shape::{LeafShapeChecker, find_table_and_child_count_defects};
@@ -34,7 +32,7 @@ const MAX_THREADS: usize = 4;
 
 /// The numbers of used, free and total pages of a database, as [`visit_entries_and_defects`] has counted them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PageUsage {
+pub struct PageCounts {
     /// The number of used pages: meta pages, freelist pages and tree pages, including overflow pages.
     pub pages_reachable: u64,
     /// The number of free pages. Without a stored freelist, this is the number of unreachable pages.
@@ -45,16 +43,16 @@ pub struct PageUsage {
 
 /// The reason why [`visit_entries_and_defects`] stopped before it had read all pages. A defect is no reason to stop.
 #[derive(Debug)]
-pub enum ReadErrorOrCancelled {
+pub enum CheckAbortedError {
     /// Reading the file failed.
     Read(io::Error),
     /// The progress callback returned false.
     Cancelled,
 }
 
-impl std::error::Error for ReadErrorOrCancelled {}
+impl std::error::Error for CheckAbortedError {}
 
-impl fmt::Display for ReadErrorOrCancelled {
+impl fmt::Display for CheckAbortedError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Read(error) => write!(f, "reading the database failed: {error}"),
@@ -70,13 +68,13 @@ pub type CheckProgress<'p> = dyn Fn(u64, u64) -> bool + 'p;
 /// can be `Ok` for a damaged database.
 ///
 /// # Errors
-/// [`ReadErrorOrCancelled::Cancelled`] if `progress` returns false, and [`ReadErrorOrCancelled::Read`] if reading
+/// [`CheckAbortedError::Cancelled`] if `progress` returns false, and [`CheckAbortedError::Read`] if reading
 /// fails.
 pub fn visit_entries_and_defects<R: ReadAt, V: DatabaseVisitor>(
     db: &Database<R>,
     visitor: &mut V,
     progress: &CheckProgress<'_>,
-) -> Result<PageUsage, ReadErrorOrCancelled> {
+) -> Result<PageCounts, CheckAbortedError> {
     let threads = if db.size_up_to_high_water_mark() < MIN_BYTES_FOR_THREADS {
         1
     } else {
@@ -91,7 +89,7 @@ pub(crate) fn visit_entries_and_defects_with_threads<R: ReadAt, V: DatabaseVisit
     visitor: &mut V,
     progress: &CheckProgress<'_>,
     threads: usize,
-) -> Result<PageUsage, ReadErrorOrCancelled> {
+) -> Result<PageCounts, CheckAbortedError> {
     if threads < 2 {
         return DatabaseChecker::new(db, visitor, progress, None).check_all_pages(db);
     }
@@ -132,7 +130,7 @@ struct DatabaseChecker<'d, R, V: DatabaseVisitor> {
 /// The children of a branch page, and the results of the worker threads that check the subtrees below these children.
 struct PendingChecksBelowBranch<'b, A> {
     /// The children whose subtrees were not yet given to a worker thread.
-    children: std::vec::IntoIter<ChildWithKeyRangeAndDefect<'b>>,
+    children: std::vec::IntoIter<CheckedBranchChild<'b>>,
     results: VecDeque<Receiver<SubtreeCheckResult<A>>>,
 }
 
@@ -173,7 +171,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         }
     }
 
-    fn check_all_pages(mut self, db: &Database<R>) -> Result<PageUsage, ReadErrorOrCancelled> {
+    fn check_all_pages(mut self, db: &Database<R>) -> Result<PageCounts, CheckAbortedError> {
         let meta = db.meta();
         self.call_progress_callback(0, db.size_up_to_high_water_mark())?;
         for defect in db.unused_meta_defect().cloned().into_iter().chain(meta.find_too_large_txid_defect()) {
@@ -185,13 +183,12 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         }
         self.check_tree(meta.root, BucketLevel::Root, 0)?;
         self.call_progress_callback(db.size_up_to_high_water_mark(), db.size_up_to_high_water_mark())?;
-        Ok(self.report_unreachable_and_get_page_usage(meta.freelist != PGID_NO_FREELIST))
+        Ok(self.finish_check_and_count_pages(meta.freelist != PGID_NO_FREELIST))
     }
 
-    fn check_meta_page_headers(&mut self) -> Result<(), ReadErrorOrCancelled> {
+    fn check_meta_page_headers(&mut self) -> Result<(), CheckAbortedError> {
         for page_id in 0..2 {
-            if let Some(HeaderAndPageCountWithOverflow { header, .. }) =
-                self.report_header_defects_and_mark_pages(page_id, 1)?
+            if let Some(HeaderAndPageCount { header, .. }) = self.report_header_defects_and_mark_pages(page_id, 1)?
                 && header.page_kind() != PageKind::Meta
             {
                 self.checker.visitor.visit_defect(header.wrong_page_type_defect(page_id));
@@ -201,9 +198,8 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
     }
 
     /// Checks the stored freelist, which begins at page `page_id`.
-    fn check_freelist(&mut self, page_id: u64) -> Result<(), ReadErrorOrCancelled> {
-        let Some(HeaderAndPageCountWithOverflow { header, page_count }) =
-            self.report_header_defects_and_mark_pages(page_id, 1)?
+    fn check_freelist(&mut self, page_id: u64) -> Result<(), CheckAbortedError> {
+        let Some(HeaderAndPageCount { header, page_count }) = self.report_header_defects_and_mark_pages(page_id, 1)?
         else {
             return Ok(());
         };
@@ -236,35 +232,35 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
     }
 
     /// Checks all pages of the tree with the root page `root_page`.
-    fn check_tree(&mut self, root_page: u64, level: BucketLevel, depth: u32) -> Result<(), ReadErrorOrCancelled> {
+    fn check_tree(&mut self, root_page: u64, level: BucketLevel, depth: u32) -> Result<(), CheckAbortedError> {
         let last_key = std::mem::take(&mut self.checker.last_key);
         let leaf_shape = std::mem::replace(&mut self.checker.leaf_shape, LeafShapeChecker::new(depth));
-        let checked = self.check_page_and_below(root_page, 1, AllowedKeyRange::default(), level, depth);
+        let checked = self.check_subtree_at_page(root_page, 1, AllowedKeyRange::default(), level, depth);
         (self.checker.last_key, self.checker.leaf_shape) = (last_key, leaf_shape);
         checked
     }
 
-    fn check_page_and_below(
+    fn check_subtree_at_page(
         &mut self,
         page_id: u64,
         pages_to_read_together: u64,
         allowed_keys: AllowedKeyRange<'_>,
         level: BucketLevel,
         depth: u32,
-    ) -> Result<(), ReadErrorOrCancelled> {
+    ) -> Result<(), CheckAbortedError> {
         if depth >= MAX_DEPTH {
             self.checker.visitor.visit_defect(tree_too_deep_defect(page_id));
             return Ok(());
         }
         let checked = self.report_header_defects_and_mark_pages(page_id, pages_to_read_together)?;
-        let Some(HeaderAndPageCountWithOverflow { header, page_count }) = checked else { return Ok(()) };
+        let Some(HeaderAndPageCount { header, page_count }) = checked else { return Ok(()) };
         match header.page_kind() {
-            PageKind::Branch => self.check_branch_and_below(page_id, page_count, allowed_keys, level, depth),
+            PageKind::Branch => self.check_subtree_at_branch(page_id, page_count, allowed_keys, level, depth),
             PageKind::Leaf => {
                 let buckets = match self.pages.read_page(page_id, page_count) {
                     Ok(page) => {
                         let LoadedPageChecker { leaf_shape, visitor, .. } = &mut self.checker;
-                        leaf_shape.report_wrong_depth_or_empty_leaf(&page, depth, &mut |defect| {
+                        leaf_shape.report_leaf_shape_defects(&page, depth, &mut |defect| {
                             visitor.visit_defect(defect);
                         });
                         self.checker.visit_leaf_entries_and_get_buckets(&page, allowed_keys, level)
@@ -280,14 +276,14 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         }
     }
 
-    fn check_branch_and_below(
+    fn check_subtree_at_branch(
         &mut self,
         page_id: u64,
         page_count: u64,
         allowed_keys: AllowedKeyRange<'_>,
         level: BucketLevel,
         depth: u32,
-    ) -> Result<(), ReadErrorOrCancelled> {
+    ) -> Result<(), CheckAbortedError> {
         let branch_bytes = match self.pages.copy_page_and_add_used_memory(page_id, page_count) {
             Ok(branch_bytes) => branch_bytes,
             Err(error) => return self.checker.report_defect_or_return_io_error(error),
@@ -305,7 +301,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         allowed_keys: AllowedKeyRange<'_>,
         level: BucketLevel,
         depth: u32,
-    ) -> Result<(), ReadErrorOrCancelled> {
+    ) -> Result<(), CheckAbortedError> {
         for defect in find_table_and_child_count_defects(branch) {
             self.checker.visitor.visit_defect(defect);
         }
@@ -323,7 +319,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
                 continue;
             }
             let pages_to_read_together = count_pages_to_read_together(branch, child.index, self.page_size);
-            self.check_page_and_below(child.page_id, pages_to_read_together, child.allowed_keys, level, depth + 1)?;
+            self.check_subtree_at_page(child.page_id, pages_to_read_together, child.allowed_keys, level, depth + 1)?;
         }
         Ok(())
     }
@@ -361,7 +357,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         let (pending, workers) = (pending.as_mut()?, self.workers.as_mut()?);
         while pending.results.len() < workers.max_unfetched_results() {
             let Some(accumulator) = self.checker.visitor.new_accumulator_if_bucket_allows_threads() else { break };
-            let Some(ChildWithKeyRangeAndDefect { page_id, allowed_keys, .. }) = pending.children.next() else { break };
+            let Some(CheckedBranchChild { page_id, allowed_keys, .. }) = pending.children.next() else { break };
             let [first_key, max] = [allowed_keys.first_key, allowed_keys.max].map(|key| key.map(<[u8]>::to_vec));
             let task = SubtreeCheckTask { page_id, first_key, max, accumulator };
             pending.results.push_back(workers.submit_check_task(task));
@@ -381,7 +377,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         buckets: &[Bucket],
         parent_bucket_level: BucketLevel,
         leaf_page_depth: u32,
-    ) -> Result<(), ReadErrorOrCancelled> {
+    ) -> Result<(), CheckAbortedError> {
         let sizes = buckets.iter().map(|bucket| match bucket.content() {
             BucketContent::Tree(_) => 0,
             BucketContent::Inline { page_bytes, .. } => page_bytes.len() as u64,
@@ -416,7 +412,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         &mut self,
         page_id: u64,
         pages_to_read_together: u64,
-    ) -> Result<Option<HeaderAndPageCountWithOverflow>, ReadErrorOrCancelled> {
+    ) -> Result<Option<HeaderAndPageCount>, CheckAbortedError> {
         if self.checker.referenced.contains(page_id) {
             self.checker
                 .visitor
@@ -447,7 +443,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         Ok((readable_pages > 0).then_some(found))
     }
 
-    fn report_progress_if_due(&mut self) -> Result<(), ReadErrorOrCancelled> {
+    fn report_progress_if_due(&mut self) -> Result<(), CheckAbortedError> {
         let done = self.checker.referenced.len().saturating_mul(self.page_size);
         if done.saturating_sub(self.reported) < PROGRESS_INTERVAL_BYTES {
             return Ok(());
@@ -456,13 +452,13 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         self.call_progress_callback(done, self.high_water_mark.saturating_mul(self.page_size))
     }
 
-    fn call_progress_callback(&self, checked_bytes: u64, total_bytes: u64) -> Result<(), ReadErrorOrCancelled> {
-        if (self.progress)(checked_bytes, total_bytes) { Ok(()) } else { Err(ReadErrorOrCancelled::Cancelled) }
+    fn call_progress_callback(&self, checked_bytes: u64, total_bytes: u64) -> Result<(), CheckAbortedError> {
+        if (self.progress)(checked_bytes, total_bytes) { Ok(()) } else { Err(CheckAbortedError::Cancelled) }
     }
 
     /// Returns the numbers of used, free and total pages. If the database has a stored freelist, reports a defect for
     /// each range of pages that are neither used nor in the freelist.
-    fn report_unreachable_and_get_page_usage(self, has_freelist: bool) -> PageUsage {
+    fn finish_check_and_count_pages(self, has_freelist: bool) -> PageCounts {
         let LoadedPageChecker { visitor, referenced, freed, .. } = self.checker;
         let pages = self.high_water_mark;
         if has_freelist {
@@ -472,15 +468,15 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         }
         let reachable = referenced.len().min(pages);
         let free = if has_freelist { freed.len() } else { pages - reachable };
-        PageUsage { pages_reachable: reachable, pages_free: free, pages }
+        PageCounts { pages_reachable: reachable, pages_free: free, pages }
     }
 }
 
 impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
     /// If `error` contains a defect, reports the defect to the visitor and returns `Ok`. Any other error is returned,
     /// and ends the check.
-    fn report_defect_or_return_io_error(&mut self, error: io::Error) -> Result<(), ReadErrorOrCancelled> {
-        self.visitor.visit_defect(error.downcast().map_err(ReadErrorOrCancelled::Read)?);
+    fn report_defect_or_return_io_error(&mut self, error: io::Error) -> Result<(), CheckAbortedError> {
+        self.visitor.visit_defect(error.downcast().map_err(CheckAbortedError::Read)?);
         Ok(())
     }
 

@@ -36,8 +36,8 @@ pub(crate) fn encode_leaf_page(elements: &[NewLeafElement<'_>]) -> Result<Vec<u8
         let mut element = [0; ELEMENT_SIZE];
         write_field(&mut element, LEAF_FLAGS, &item.flags.to_le_bytes());
         write_field(&mut element, LEAF_POS, &pos.to_le_bytes());
-        write_field(&mut element, LEAF_KSIZE, &length_as_u32_or_max(item.key).to_le_bytes());
-        write_field(&mut element, LEAF_VSIZE, &length_as_u32_or_max(item.value).to_le_bytes());
+        write_field(&mut element, LEAF_KSIZE, &saturating_len_u32(item.key).to_le_bytes());
+        write_field(&mut element, LEAF_VSIZE, &saturating_len_u32(item.value).to_le_bytes());
         element
     };
     encode_page(LEAF_PAGE_FLAG, elements, |item| (item.key, item.value), element)
@@ -51,7 +51,7 @@ pub(crate) fn encode_branch_page(keys_and_page_ids: &[(&[u8], u64)]) -> Result<V
     let element = |(key, pgid): &(&[u8], u64), pos: u32| {
         let mut element = [0; ELEMENT_SIZE];
         write_field(&mut element, BRANCH_POS, &pos.to_le_bytes());
-        write_field(&mut element, BRANCH_KSIZE, &length_as_u32_or_max(key).to_le_bytes());
+        write_field(&mut element, BRANCH_KSIZE, &saturating_len_u32(key).to_le_bytes());
         write_field(&mut element, BRANCH_PGID, &pgid.to_le_bytes());
         element
     };
@@ -115,7 +115,7 @@ fn encode_page<T>(
 }
 
 /// Returns the length of a key or value. Keys and values are shorter than [`MAX_SPAN`], so the length fits into `u32`.
-fn length_as_u32_or_max(bytes: &[u8]) -> u32 {
+fn saturating_len_u32(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct AllowedKeyRange<'k> {
 }
 
 /// A child of a branch page, with the range of keys that the branch page allows below the child.
-pub(crate) struct ChildWithKeyRangeAndDefect<'b> {
+pub(crate) struct CheckedBranchChild<'b> {
     pub(crate) index: usize,
     pub(crate) page_id: u64,
     /// The keys that are allowed below the child. `first_key` is the key of the child, or `None` if this key is
@@ -52,11 +52,7 @@ impl LastReadKey {
 
     /// Returns a defect if the key that `branch` has for `child` is damaged, or is not greater than the last key that
     /// was read. Call this only after the subtrees of all previous children were read.
-    pub(crate) fn find_child_key_defect(
-        &self,
-        branch: &Page<'_>,
-        child: &ChildWithKeyRangeAndDefect<'_>,
-    ) -> Option<Defect> {
+    pub(crate) fn find_child_key_defect(&self, branch: &Page<'_>, child: &CheckedBranchChild<'_>) -> Option<Defect> {
         if child.defect.is_some()
             || !self.known
             || child.allowed_keys.first_key.is_none_or(|key| self.last.as_slice() < key)
@@ -82,7 +78,7 @@ pub(crate) fn check_leaf_and_get_last_key<'p>(
     let mut previous = None;
     for (index, element) in leaf.leaf_elements().enumerate() {
         if let Ok(LeafElement { key, .. }) = element {
-            if let Some(defect) = allowed_keys.find_key_order_or_range_defect(leaf, index, key, previous) {
+            if let Some(defect) = allowed_keys.find_misplaced_key_defect(leaf, index, key, previous) {
                 handle_element(Err(defect));
             }
             previous = Some(key);
@@ -97,7 +93,7 @@ impl<'b> AllowedKeyRange<'b> {
     pub(crate) fn iterate_children_and_check_keys(
         self,
         branch: Page<'b>,
-    ) -> impl Iterator<Item = ChildWithKeyRangeAndDefect<'b>> {
+    ) -> impl Iterator<Item = CheckedBranchChild<'b>> {
         let mut elements = branch.branch_elements().enumerate().peekable();
         let mut previous_key = None;
         std::iter::from_fn(move || {
@@ -106,16 +102,16 @@ impl<'b> AllowedKeyRange<'b> {
             let max = elements.peek().and_then(|(_, next)| next.as_ref().ok()).map_or(self.max, |next| Some(next.key));
             let (first_key, defect) = match element {
                 Ok(BranchElement { key, .. }) => {
-                    (Some(key), self.find_key_order_or_range_defect(&branch, index, key, previous_key.replace(key)))
+                    (Some(key), self.find_misplaced_key_defect(&branch, index, key, previous_key.replace(key)))
                 }
                 Err(defect) => (None, Some(defect)),
             };
-            Some(ChildWithKeyRangeAndDefect { index, page_id, allowed_keys: Self { first_key, max }, defect })
+            Some(CheckedBranchChild { index, page_id, allowed_keys: Self { first_key, max }, defect })
         })
     }
 
     /// Returns a defect if key `key_index` of `page` is not greater than `previous_key`, or not in the range `self`.
-    pub(crate) fn find_key_order_or_range_defect(
+    pub(crate) fn find_misplaced_key_defect(
         self,
         page: &Page<'_>,
         key_index: usize,

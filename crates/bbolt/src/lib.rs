@@ -82,7 +82,7 @@
 //! - [`Database`] opens a file and reads buckets and entries. Only the pages that are read are checked.
 //! - [`visit_entries_and_defects`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
 //! - [`StreamedEntryFinder`] finds entries while a database file is received.
-//! - [`ReplacedBucketsAndAppendedEntry`] changes a database by appending pages.
+//! - [`DatabasePatch`] changes a database by appending pages.
 //! - [`NewDatabaseWriter`] writes a database of any size in one pass.
 
 pub mod layout;
@@ -109,11 +109,11 @@ mod visitor;
 mod tests;
 
 pub use bulk::{EntryMap, NewDatabaseWriter, build_database};
-pub use check::{CheckProgress, PageUsage, ReadErrorOrCancelled, visit_entries_and_defects};
+pub use check::{CheckAbortedError, CheckProgress, PageCounts, visit_entries_and_defects};
 pub use database::{Bucket, BucketEntry, Database, EntryRef};
 pub use defect::Defect;
 pub use meta::{Meta, PGID_NO_FREELIST, read_newest_valid_meta};
-pub use patch::{AppendedEntry, PagesToWrite, ReplacedBucketsAndAppendedEntry};
+pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
 pub use streamed_entries::StreamedEntryFinder;
-pub use visitor::{DatabaseVisitor, EntryAccumulator, VisitEntriesOneByOne};
+pub use visitor::{BatchRejectedError, DatabaseVisitor, EntryAccumulator};

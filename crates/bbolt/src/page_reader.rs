@@ -29,7 +29,7 @@ pub(crate) struct PageReader<'d, R> {
 }
 
 /// The header of a page, and the number of readable pages that the page takes, including its overflow pages.
-pub(crate) struct HeaderAndPageCountWithOverflow {
+pub(crate) struct HeaderAndPageCount {
     pub(crate) header: PageHeader,
     /// The number of readable pages. 0 if the page is too large.
     pub(crate) page_count: u64,
@@ -68,11 +68,11 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
         &mut self,
         page_id: u64,
         pages_to_read_together: u64,
-    ) -> io::Result<(HeaderAndPageCountWithOverflow, Vec<Defect>)> {
+    ) -> io::Result<(HeaderAndPageCount, Vec<Defect>)> {
         let header = self.read_unchecked_header(page_id, pages_to_read_together)?;
         let (page_count, defect) = self.count_readable_pages_and_find_defect(page_id, header);
         let id_defect = header.find_page_id_defect(page_id).map(|defect| defect.at_offset(self.page_offset(page_id)));
-        Ok((HeaderAndPageCountWithOverflow { header, page_count }, id_defect.into_iter().chain(defect).collect()))
+        Ok((HeaderAndPageCount { header, page_count }, id_defect.into_iter().chain(defect).collect()))
     }
 
     /// Counts page `page_id` and those of its overflow pages that are below the high water mark. The count is 0 if the

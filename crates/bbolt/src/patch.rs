@@ -20,7 +20,7 @@ use crate::{Defect, EntryMap, ReadAt};
 /// Changes that are applied to a database together: the complete new content of some buckets, and at most one entry
 /// that is appended to a bucket.
 #[derive(Clone, Default)]
-pub struct ReplacedBucketsAndAppendedEntry {
+pub struct DatabasePatch {
     /// The complete new content of each replaced bucket. All old entries of the bucket are deleted. A missing bucket is
     /// created. An existing bucket keeps its sequence number. Use this for small buckets only, because every replaced
     /// bucket is stored inline.
@@ -40,7 +40,7 @@ pub struct AppendedEntry {
     pub value: Vec<u8>,
 }
 
-/// The pages that must be written to a database file to apply a [`ReplacedBucketsAndAppendedEntry`]. Write `tail` to
+/// The pages that must be written to a database file to apply a [`DatabasePatch`]. Write `tail` to
 /// the end of the database and sync the file. Write `metas` after that.
 #[derive(Clone)]
 pub struct PagesToWrite {
@@ -52,11 +52,11 @@ pub struct PagesToWrite {
     pub new_high_water_mark: u64,
 }
 
-impl fmt::Debug for ReplacedBucketsAndAppendedEntry {
+impl fmt::Debug for DatabasePatch {
     /// Prints only the bucket names, because keys and values may be secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.replace.keys().map(|name| String::from_utf8_lossy(name)).collect();
-        f.debug_struct("ReplacedBucketsAndAppendedEntry").field("replace", &names).finish_non_exhaustive()
+        f.debug_struct("DatabasePatch").field("replace", &names).finish_non_exhaustive()
     }
 }
 
@@ -66,7 +66,7 @@ impl fmt::Debug for PagesToWrite {
     }
 }
 
-impl ReplacedBucketsAndAppendedEntry {
+impl DatabasePatch {
     /// Creates the pages that apply the changes to `db`. The caller must have checked `db` with
     /// [`visit_entries_and_defects`](crate::visit_entries_and_defects).
     ///

@@ -26,7 +26,7 @@ type EntryCallback<'v> = dyn FnMut(&[u8], &[u8]) -> bool + 'v;
 /// all buckets. It skips inline buckets and damaged entries.
 ///
 /// The finder also reports entries on free pages. Such an entry was deleted earlier, or is newer than the snapshot,
-/// because a server reuses free pages while it sends the file. [`Self::last_key_start_or_zero`] and
+/// because a server reuses free pages while it sends the file. [`Self::last_key_prefix`] and
 /// [`Self::find_inline_entries`] ignore free pages.
 #[derive(Debug)]
 pub struct StreamedEntryFinder {
@@ -62,7 +62,7 @@ struct StreamedPageIndex {
 
 impl StreamedEntryFinder {
     /// Creates a finder for a database file of `database_len` bytes. `bucket_name` is the bucket for
-    /// [`Self::has_valid_tree_of_examined_bucket`] and [`Self::last_key_start_or_zero`].
+    /// [`Self::has_valid_tree_of_examined_bucket`] and [`Self::last_key_prefix`].
     #[must_use]
     pub fn new(database_len: u64, bucket_name: &[u8]) -> Self {
         let pages = StreamedPageIndex {
@@ -121,7 +121,7 @@ impl StreamedEntryFinder {
     /// Returns the first 8 bytes of the last key of the examined bucket as a big-endian number, or 0 if the bucket is
     /// empty. Returns `None` if the bucket was not found.
     #[must_use]
-    pub fn last_key_start_or_zero(&self) -> Option<u64> {
+    pub fn last_key_prefix(&self) -> Option<u64> {
         if let Some(entries) = self.find_inline_entries(&self.pages.bucket_name) {
             return Some(entries.last().map_or(0, |(key, _)| first_8_bytes_of_key(key)));
         }
@@ -295,7 +295,7 @@ mod tests {
             let mut finder = StreamedEntryFinder::new(file.len() as u64, b"large");
             finder.add_received_bytes(&file, &mut |_, _| true);
 
-            assert_eq!(finder.last_key_start_or_zero(), Some(last_key << 48));
+            assert_eq!(finder.last_key_prefix(), Some(last_key << 48));
             assert_eq!(finder.find_inline_entries(b"small"), Some(vec![(b"small".to_vec(), b"value".to_vec())]));
             assert_eq!(finder.find_inline_entries(b"absent"), None);
         }

@@ -13,9 +13,9 @@ use std::thread;
 
 use crate::ReadAt;
 use crate::database::EntryRef;
-use crate::key_order::{AllowedKeyRange, ChildWithKeyRangeAndDefect, LastReadKey, check_leaf_and_get_last_key};
+use crate::key_order::{AllowedKeyRange, CheckedBranchChild, LastReadKey, check_leaf_and_get_last_key};
 use crate::page::{Page, PageKind};
-use crate::page_reader::{HeaderAndPageCountWithOverflow, PageReader, count_pages_to_read_together};
+use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together};
 use crate::page_set::PageSet;
 use crate::tree_shape::find_table_and_child_count_defects;
 use crate::visitor::EntryAccumulator;
@@ -131,7 +131,7 @@ struct SubtreeChecker<'d, R> {
 impl<R: ReadAt> SubtreeChecker<'_, R> {
     fn check_branch_and_leaves<A: EntryAccumulator>(&mut self, task: SubtreeCheckTask<A>) -> SubtreeCheckResult<A> {
         let SubtreeCheckTask { page_id, first_key, max, mut accumulator } = task;
-        let page_count = self.try_mark_pages_read_and_count(page_id, 1, PageKind::Branch)?;
+        let page_count = self.try_claim_page_with_overflow(page_id, 1, PageKind::Branch)?;
         let branch_bytes = self.pages.read_page(page_id, page_count).ok()?.bytes().to_vec();
         let branch = Page::new(page_id, self.pages.page_offset(page_id), &branch_bytes).ok()?;
         if find_table_and_child_count_defects(&branch).next().is_some() {
@@ -143,11 +143,11 @@ impl<R: ReadAt> SubtreeChecker<'_, R> {
             if last_key.find_child_key_defect(&branch, &child).is_some() {
                 return None;
             }
-            let ChildWithKeyRangeAndDefect { index, page_id, allowed_keys, .. } = child;
+            let CheckedBranchChild { index, page_id, allowed_keys, .. } = child;
             let pages_to_read_together = count_pages_to_read_together(&branch, index, self.page_size);
-            let page_count = self.try_mark_pages_read_and_count(page_id, pages_to_read_together, PageKind::Leaf)?;
+            let page_count = self.try_claim_page_with_overflow(page_id, pages_to_read_together, PageKind::Leaf)?;
             let leaf = self.pages.read_page(page_id, page_count).ok()?;
-            last_key.remember_last_key(try_accumulate_and_get_last_key(&leaf, allowed_keys, &mut accumulator)?);
+            last_key.remember_last_key(try_accumulate_leaf_entries(&leaf, allowed_keys, &mut accumulator)?);
             match pages.last_mut() {
                 Some((first, count)) if first.saturating_add(*count) == page_id => *count += page_count,
                 _ => pages.push((page_id, page_count)),
@@ -159,13 +159,13 @@ impl<R: ReadAt> SubtreeChecker<'_, R> {
     /// Reads the header of page `page_id`, and marks the page and its overflow pages as read. Returns the number of
     /// marked pages. Returns `None` and marks nothing in four cases: the header has a defect, the page is too large,
     /// its kind is not `expected_kind`, or a worker thread has already read one of the pages.
-    fn try_mark_pages_read_and_count(
+    fn try_claim_page_with_overflow(
         &mut self,
         page_id: u64,
         pages_to_read_together: u64,
         expected_kind: PageKind,
     ) -> Option<u64> {
-        let (HeaderAndPageCountWithOverflow { header, page_count }, defects) =
+        let (HeaderAndPageCount { header, page_count }, defects) =
             self.pages.read_header_and_find_defects(page_id, pages_to_read_together).ok()?;
         let is_too_large = page_count.saturating_mul(self.page_size) > MAX_BYTES;
         let mut read_pages = self.read_pages.lock().ok()?;
@@ -183,7 +183,7 @@ impl<R: ReadAt> SubtreeChecker<'_, R> {
 
 /// Checks a leaf page and adds its entries to `accumulator`. Returns the last key of the page. Returns `None` if the
 /// page is damaged, is empty, contains a nested bucket, or has an entry that the accumulator rejects.
-fn try_accumulate_and_get_last_key<'p, A: EntryAccumulator>(
+fn try_accumulate_leaf_entries<'p, A: EntryAccumulator>(
     leaf: &Page<'p>,
     allowed_keys: AllowedKeyRange<'_>,
     accumulator: &mut A,

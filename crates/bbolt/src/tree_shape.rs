@@ -31,7 +31,7 @@ impl LeafShapeChecker {
 
     /// Reports a defect if a leaf page below a branch page is empty, and a defect if a leaf page is not at the same
     /// depth as the first leaf page.
-    pub(crate) fn report_wrong_depth_or_empty_leaf(
+    pub(crate) fn report_leaf_shape_defects(
         &mut self,
         leaf: &Page<'_>,
         leaf_depth: u32,

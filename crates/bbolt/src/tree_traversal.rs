@@ -7,7 +7,7 @@ use crate::Defect;
 use crate::ReadAt;
 use crate::layout::MAX_DEPTH;
 use crate::page::{LeafElement, Page, PageKind};
-use crate::page_reader::{HeaderAndPageCountWithOverflow, PageReader, count_pages_to_read_together};
+use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together};
 use crate::page_set::PageSet;
 use crate::tree_shape::empty_branch_defect;
 
@@ -53,8 +53,7 @@ impl<'d, R: ReadAt> TreeTraversal<'d, R> {
         let mut page_id = root_page;
         loop {
             let depth = u32::try_from(path.len()).unwrap_or(MAX_DEPTH);
-            let HeaderAndPageCountWithOverflow { header, page_count } =
-                self.mark_pages_and_get_valid_header(page_id, 1, depth)?;
+            let HeaderAndPageCount { header, page_count } = self.mark_pages_and_get_valid_header(page_id, 1, depth)?;
             let page_bytes = self.pages.copy_page_and_add_used_memory(page_id, page_count)?;
             if header.page_kind() == PageKind::Leaf {
                 path.push(page_bytes);
@@ -75,7 +74,7 @@ impl<'d, R: ReadAt> TreeTraversal<'d, R> {
         mut to_visit: ElementsToVisit<'_>,
         visit: &mut ElementCallback<'_>,
     ) -> io::Result<ControlFlow<()>> {
-        let HeaderAndPageCountWithOverflow { header, page_count } =
+        let HeaderAndPageCount { header, page_count } =
             self.mark_pages_and_get_valid_header(page_id, pages_to_read_together, depth)?;
         if header.page_kind() == PageKind::Leaf {
             return visit_leaf_elements(&self.pages.read_page(page_id, page_count)?, to_visit, visit);
@@ -115,7 +114,7 @@ impl<'d, R: ReadAt> TreeTraversal<'d, R> {
         page_id: u64,
         pages_to_read_together: u64,
         depth: u32,
-    ) -> io::Result<HeaderAndPageCountWithOverflow> {
+    ) -> io::Result<HeaderAndPageCount> {
         if depth >= MAX_DEPTH {
             return Err(tree_too_deep_defect(page_id).into());
         }
@@ -145,7 +144,7 @@ pub(crate) fn visit_leaf_elements(
     match to_visit {
         ElementsToVisit::FromKey(first_key) => {
             let is_before = |index| Some(page.decode_leaf_element(index)?.map(|element| element.key < first_key));
-            let first = if first_key.is_empty() { 0 } else { find_first_index_not_before(page, is_before)? };
+            let first = if first_key.is_empty() { 0 } else { find_partition_point(page, is_before)? };
             for element in page.leaf_elements_from(first) {
                 if visit(page, &element?).is_break() {
                     return Ok(ControlFlow::Break(()));
@@ -167,7 +166,7 @@ pub(crate) fn visit_leaf_elements(
 /// greater than `key`, or the first child if all keys are greater.
 fn find_child_index(branch: &Page<'_>, key: &[u8]) -> Result<usize, Defect> {
     let is_before = |index| Some(branch.decode_branch_element(index)?.map(|element| element.key <= key));
-    Ok(find_first_index_not_before(branch, is_before)?.saturating_sub(1))
+    Ok(find_partition_point(branch, is_before)?.saturating_sub(1))
 }
 
 /// Returns the index of the first element of `page` for which the callback returns false. This is a binary search like
@@ -175,7 +174,7 @@ fn find_child_index(branch: &Page<'_>, key: &[u8]) -> Result<usize, Defect> {
 ///
 /// The callback gets the index of an element. If it returns `None`, because the page has no such element, the search
 /// ends without an error.
-fn find_first_index_not_before(
+fn find_partition_point(
     page: &Page<'_>,
     is_element_before: impl Fn(usize) -> Option<Result<bool, Defect>>,
 ) -> Result<usize, Defect> {

@@ -34,14 +34,14 @@ pub trait DatabaseVisitor {
     /// the visitor has already received.
     ///
     /// # Errors
-    /// Return [`VisitEntriesOneByOne`] to receive these entries with [`DatabaseVisitor::visit_entry`] instead.
-    fn add_accumulated_entries(&mut self, accumulator: Self::Accumulator) -> Result<(), VisitEntriesOneByOne>;
+    /// Return [`BatchRejectedError`] to receive these entries with [`DatabaseVisitor::visit_entry`] instead.
+    fn add_accumulated_entries(&mut self, accumulator: Self::Accumulator) -> Result<(), BatchRejectedError>;
 }
 
 /// The error of a visitor or an accumulator that can't process several entries together. The visitor then receives each
 /// of them with [`DatabaseVisitor::visit_entry`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VisitEntriesOneByOne;
+pub struct BatchRejectedError;
 
 /// Collects consecutive entries of a bucket on a worker thread. An accumulator can't depend on earlier entries of the
 /// bucket, because another thread may still be reading those.
@@ -49,9 +49,9 @@ pub trait EntryAccumulator: Send {
     /// Adds the next entry in key order.
     ///
     /// # Errors
-    /// Return [`VisitEntriesOneByOne`] if the accumulator can't process the entry. Then the accumulator is discarded,
+    /// Return [`BatchRejectedError`] if the accumulator can't process the entry. Then the accumulator is discarded,
     /// and the visitor receives all its entries one by one.
-    fn add_entry(&mut self, element: EntryRef<'_>) -> Result<(), VisitEntriesOneByOne>;
+    fn add_entry(&mut self, element: EntryRef<'_>) -> Result<(), BatchRejectedError>;
 
     /// Adds the bytes of one or more entries, for example to a hash. Each entry is its key followed by its value.
     /// Together, all calls pass the bytes of all entries in key order.
@@ -60,7 +60,7 @@ pub trait EntryAccumulator: Send {
 
 /// The accumulator type for visitors that process no entries.
 impl EntryAccumulator for () {
-    fn add_entry(&mut self, _element: EntryRef<'_>) -> Result<(), VisitEntriesOneByOne> {
+    fn add_entry(&mut self, _element: EntryRef<'_>) -> Result<(), BatchRejectedError> {
         Ok(())
     }
 

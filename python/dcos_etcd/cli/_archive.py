@@ -8,7 +8,7 @@ import os
 from dcos_etcd._notes import get_notes
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._backup import add_backup_flags, read_recipients
-from dcos_etcd.cli._connection import read_or_ask_connection_arguments
+from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, IS_QUIET, PROGRAM, UsageError, print_to_stderr
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
@@ -47,7 +47,7 @@ def run_archive(flags: argparse.Namespace) -> int:
             f"argument REPO: {flags.path} is the name of a file, but 'archive' needs a directory",
             f"run '{PROGRAM} backup {flags.path}' for a single backup",
         )
-    connection = read_or_ask_connection_arguments(flags, os.environ)
+    connection = collect_connection_arguments(flags, os.environ)
     try:
         Repository(flags.path).record_changes(
             **connection,

@@ -15,8 +15,8 @@ from dcos_etcd import api, dcos
 from dcos_etcd._arguments import get_local_path, is_directory_path
 from dcos_etcd._formats import dump_json
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import list_given_endpoint_and_credential_flags, read_or_ask_connection_arguments
-from dcos_etcd.cli._master import add_dcos_master_flags, get_arguments_if_dcos_defaults_apply
+from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
+from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import (
     DONE,
     PROGRAM,
@@ -123,7 +123,7 @@ def run_backup(flags: argparse.Namespace) -> int:
 
 def _back_up_and_print_report(flags: argparse.Namespace) -> None:
     """Write the backup to `flags.path`, and print the report."""
-    connection = read_or_ask_connection_arguments(flags, os.environ)
+    connection = collect_connection_arguments(flags, os.environ)
     options = {
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,
@@ -132,7 +132,7 @@ def _back_up_and_print_report(flags: argparse.Namespace) -> None:
         "allow_other_cluster": flags.allow_other_cluster,
         "progress": flags.progress,
     }
-    master = get_arguments_if_dcos_defaults_apply(flags, list_given_endpoint_and_credential_flags(connection))
+    master = get_dcos_master_arguments(flags, list_given_connection_flags(connection))
     if master is None:
         report = api.backup(flags.path, **options, **connection)
     else:

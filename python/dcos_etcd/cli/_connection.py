@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _FLAGS_WITH_VARIABLE = ("endpoints", "cacert", "cert", "key", "user", "password", "dial_timeout", "command_timeout")
 
 
-def read_or_ask_connection_arguments(flags: argparse.Namespace, environment: Mapping[str, str]) -> dict[str, Any]:
+def collect_connection_arguments(flags: argparse.Namespace, environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the keyword arguments `endpoints`, `tls`, `user` and timeouts for functions that connect to a cluster.
 
     A flag has priority over its environment variable. If only the password is missing, the user is asked for it.
@@ -39,7 +39,7 @@ def read_or_ask_connection_arguments(flags: argparse.Namespace, environment: Map
     values |= vars(flags)
     arguments = {
         "tls": _build_tls(values),
-        "user": _get_or_ask_user_and_password(values.get("user"), values.get("password")),
+        "user": _collect_credentials(values.get("user"), values.get("password")),
         "dial_timeout": values.get("dial_timeout", DIAL_TIMEOUT),
         "command_timeout": values.get("command_timeout", COMMAND_TIMEOUT),
     }
@@ -50,7 +50,7 @@ def read_or_ask_connection_arguments(flags: argparse.Namespace, environment: Map
     return arguments
 
 
-def list_given_endpoint_and_credential_flags(connection_arguments: Mapping[str, Any]) -> list[str]:
+def list_given_connection_flags(connection_arguments: Mapping[str, Any]) -> list[str]:
     """List which of `--endpoints`, `--cacert` and `--user` are set. Environment variables count too."""
     flags = {"endpoints": "--endpoints", "tls": "--cacert", "user": "--user"}
     return [flag for name, flag in flags.items() if connection_arguments.get(name) is not None]
@@ -80,7 +80,7 @@ def _build_tls(flag_values: Mapping[str, Any]) -> Tls | None:
     return Tls(**files) if files else None
 
 
-def _get_or_ask_user_and_password(user: str | None, password: str | None) -> tuple[str, str] | None:
+def _collect_credentials(user: str | None, password: str | None) -> tuple[str, str] | None:
     """Return the user name and the password. A missing password is asked for on the terminal."""
     if not user:
         if password:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import api, dcos
 from dcos_etcd._formats import add_connection_variables, dump_json, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import list_given_endpoint_and_credential_flags, read_or_ask_connection_arguments
-from dcos_etcd.cli._master import add_dcos_master_flags, get_arguments_if_dcos_defaults_apply
+from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
+from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet, write_html_page
 
@@ -37,9 +37,9 @@ def add_arguments_of_diagnostic_command(parser: argparse.ArgumentParser) -> None
 
 
 def run_diagnostic(flags: argparse.Namespace) -> int:
-    connection = read_or_ask_connection_arguments(flags, os.environ)
-    given_flags = list_given_endpoint_and_credential_flags(connection) + (["--expect"] if flags.expect else [])
-    master = get_arguments_if_dcos_defaults_apply(flags, given_flags)
+    connection = collect_connection_arguments(flags, os.environ)
+    given_flags = list_given_connection_flags(connection) + (["--expect"] if flags.expect else [])
+    master = get_dcos_master_arguments(flags, given_flags)
     if master is None:
         diagnosis = api.diagnose(expected_members=",".join(flags.expect), **connection)
         diagnosis = _add_connection_variables_to_advice(diagnosis, flags)

@@ -11,7 +11,7 @@ from dcos_etcd import comparing, display
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64
 from dcos_etcd._progress import open_progress_callback
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_or_ask_connection_arguments
+from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError
 from dcos_etcd.cli._reading import build_entry_json_without_value
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
@@ -56,7 +56,7 @@ def _read_connection_arguments_for_clusters(flags: argparse.Namespace) -> dict[s
     # The `ETCDCTL_*` variables are not read for two snapshots, because `ETCDCTL_USER` can cause a password prompt.
     if not (comparing.is_live_cluster(flags.a) or comparing.is_live_cluster(flags.b)):
         return {}
-    connection = read_or_ask_connection_arguments(flags, os.environ)
+    connection = collect_connection_arguments(flags, os.environ)
     connection.pop("endpoints", None)
     return connection
 
@@ -80,7 +80,7 @@ def run_diff(flags: argparse.Namespace) -> int:
                 print(_KEY_ROW.format(*display.KEY_DIFFERENCE_COLUMNS))
             print(_KEY_ROW.format(*display.format_key_difference_cells(difference)))
             if flags.values:
-                _print_values_in_a_and_b(difference)
+                _print_both_values(difference)
         has_printed = True
 
     with catch_and_print_python_warnings(), ExitStack() as progress_bar:
@@ -119,7 +119,7 @@ def run_diff(flags: argparse.Namespace) -> int:
     return DONE if result.equal else FAILED
 
 
-def _print_values_in_a_and_b(difference: KeyDifference) -> None:
+def _print_both_values(difference: KeyDifference) -> None:
     for sign, entry in (("-", difference.a), ("+", difference.b)):
         if entry is not None:
             print(f"  {sign} {escape_as_text_or_base64(entry.value)}")

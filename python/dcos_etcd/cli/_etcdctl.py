@@ -41,7 +41,7 @@ _HINTS_FOR_UNSUPPORTED_FLAGS = {
 }
 
 
-def translate_snapshot_command_if_any(command_and_arguments: list[str]) -> list[str]:
+def translate_etcdctl_snapshot_command(command_and_arguments: list[str]) -> list[str]:
     """Replace `snapshot save`, `snapshot status` and `snapshot restore` by the commands of this program.
 
     All other commands are returned unchanged.
@@ -52,9 +52,7 @@ def translate_snapshot_command_if_any(command_and_arguments: list[str]) -> list[
     return command_and_arguments
 
 
-def run_and_print_damage_like_etcdctl(
-    run_command: Callable[[argparse.Namespace], int], flags: argparse.Namespace
-) -> int:
+def run_etcdctl_snapshot_command(run_command: Callable[[argparse.Namespace], int], flags: argparse.Namespace) -> int:
     """Run a command. If its snapshot is damaged, print the first defect like `etcdctl`, and raise the error again.
 
     Scripts that were written for `etcdctl snapshot` search the output for the printed line `Error: ...`.

@@ -40,7 +40,7 @@ def add_dcos_master_flags(
     )
 
 
-def get_arguments_if_dcos_defaults_apply(
+def get_dcos_master_arguments(
     flags: argparse.Namespace, given_conflicting_flags: Sequence[str]
 ) -> dict[str, Any] | None:
     """Return `--masters` and `--root` as arguments for `dcos_etcd.dcos`, or `None` if the DC/OS defaults do not apply.

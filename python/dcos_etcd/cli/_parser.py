@@ -11,8 +11,8 @@ from importlib import import_module
 from dcos_etcd.cli._etcdctl import (
     build_unknown_command_hint,
     build_unknown_flag_hint,
-    run_and_print_damage_like_etcdctl,
-    translate_snapshot_command_if_any,
+    run_etcdctl_snapshot_command,
+    translate_etcdctl_snapshot_command,
 )
 from dcos_etcd.cli._flags import (
     accept_unused_global_flags,
@@ -176,14 +176,14 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
-    command, *rest = translate_snapshot_command_if_any(flags.command)
+    command, *rest = translate_etcdctl_snapshot_command(flags.command)
     if command not in COMMANDS:
         raise UsageError(f"unknown command: {command}", build_unknown_command_hint(command, COMMANDS))
     parser = build_command_parser(command)
     flags, unknown = parser.parse_known_args(normalize_boolean_flags(rest, parser), flags)
     _reject_unknown_arguments(unknown, parser)
     if flags.is_etcdctl_command:
-        flags.run = partial(run_and_print_damage_like_etcdctl, flags.run)
+        flags.run = partial(run_etcdctl_snapshot_command, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
     if hasattr(flags, "output_formats"):
         flags.write_out = choose_output_format(flags, os.environ)

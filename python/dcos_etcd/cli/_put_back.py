@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import display
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_or_ask_connection_arguments
+from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
 from dcos_etcd.exceptions import EtcdError
@@ -40,7 +40,7 @@ def add_arguments_of_put_back_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_put_back(flags: argparse.Namespace) -> int:
-    connection = read_or_ask_connection_arguments(flags, os.environ)
+    connection = collect_connection_arguments(flags, os.environ)
     can_ask = sys.stdin is not None and sys.stdin.isatty() and flags.write_out != "json"
     if not (flags.dry_run or flags.yes or can_ask):
         raise UsageError(
@@ -70,7 +70,7 @@ def run_put_back(flags: argparse.Namespace) -> int:
     print_warnings_unless_quiet(plan.warnings)
     if flags.dry_run or (not plan and not as_json) or not (flags.yes or _ask_for_confirmation(len(plan))):
         return DONE
-    report = _apply_and_print_conflicts_if_interrupted(plan, progress=flags.progress)
+    report = _apply_put_back_plan(plan, progress=flags.progress)
     if as_json:
         print(dump_json({"summary": report}))
     elif not flags.quiet:
@@ -80,7 +80,7 @@ def run_put_back(flags: argparse.Namespace) -> int:
     return FAILED if report.conflicts else DONE
 
 
-def _apply_and_print_conflicts_if_interrupted(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
+def _apply_put_back_plan(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
     """Write the planned changes. After an error or Ctrl-C, print the conflicts so far, and raise the error again."""
     try:
         return plan.apply(progress=progress)

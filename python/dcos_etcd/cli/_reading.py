@@ -158,11 +158,11 @@ def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
             if not flags.print_value_only:
                 print(escape_as_text_or_base64(entry.key))
             if not flags.keys_only:
-                print(_format_value_shortened_on_terminal(entry.value))
+                print(_format_value_for_stdout(entry.value))
     return DONE
 
 
-def _format_value_shortened_on_terminal(value: bytes) -> str:
+def _format_value_for_stdout(value: bytes) -> str:
     """Format a value as text. On a terminal, a long value is shortened."""
     try:
         text = escape_control_characters(value.decode())
@@ -195,7 +195,7 @@ def _format_entry_fields_and_value(entry: Entry) -> str:
             *([("kubernetes object", kind)] if (kind := _describe_kubernetes_object(entry.value)) else []),
         ]
     )
-    return f"{format_blocks_as_text([fields])}\n\n{_format_value_shortened_on_terminal(entry.value)}"
+    return f"{format_blocks_as_text([fields])}\n\n{_format_value_for_stdout(entry.value)}"
 
 
 def _describe_kubernetes_object(value: bytes) -> str | None:

@@ -20,7 +20,7 @@ from dcos_etcd.cli._flags import (
     add_write_out_and_quiet_flags,
     parse_unsigned_integer,
 )
-from dcos_etcd.cli._master import add_dcos_master_flags, get_arguments_if_dcos_defaults_apply
+from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, UsageError, add_note_on_failure, print_warnings_unless_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet
 
@@ -136,7 +136,7 @@ def find_user_and_group_ids(user_and_group: str) -> tuple[int, int]:
 def run_restore(flags: argparse.Namespace) -> int:
     member = {name: getattr(flags, name) for name in _MEMBER_FLAGS if getattr(flags, name) is not None}
     data = {name: getattr(flags, name) for name in _DATA_FLAGS}
-    master = get_arguments_if_dcos_defaults_apply(flags, [f"--{name.replace('_', '-')}" for name in member])
+    master = get_dcos_master_arguments(flags, [f"--{name.replace('_', '-')}" for name in member])
     if master is None:
         if flags.name not in (None, "default") and not flags.initial_cluster:
             raise UsageError(

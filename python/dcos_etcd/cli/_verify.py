@@ -34,10 +34,10 @@ def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_verify(flags: argparse.Namespace) -> int:
-    return max([_verify_and_print_result_or_error(path, flags) for path in flags.paths])
+    return max([_verify_snapshot_and_report(path, flags) for path in flags.paths])
 
 
-def _verify_and_print_result_or_error(path: str, flags: argparse.Namespace) -> int:
+def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
     """Verify a snapshot, print the result or the error, and return the exit status."""
     as_json = flags.write_out == "json"
     try:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import api, display
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, check_timeout_and_get_seconds
+from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
 from dcos_etcd._printable import make_field_list
 from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
@@ -104,7 +104,7 @@ def diagnostic(
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
     try:
-        diagnosis, members_findings = _diagnose_and_find_wrong_master_list(
+        diagnosis, members_findings = _diagnose_masters(
             master, hosts, master_list.addresses, dial_timeout, command_timeout
         )
         findings += members_findings
@@ -129,7 +129,7 @@ def diagnostic(
         )
         findings += local_findings
     clusters = _find_clusters_by_host(
-        master, diagnosis.endpoints, hosts, local, check_timeout_and_get_seconds("dial_timeout", dial_timeout)
+        master, diagnosis.endpoints, hosts, local, convert_timeout_to_seconds("dial_timeout", dial_timeout)
     )
     findings += _find_masters_outside_main_cluster(master, diagnosis, clusters)
     findings += [
@@ -151,7 +151,7 @@ def diagnostic(
     )
 
 
-def _diagnose_and_find_wrong_master_list(
+def _diagnose_masters(
     master: LocalMaster,
     hosts: Iterable[str],
     expected_masters: tuple[str, ...],

@@ -97,7 +97,7 @@ def find_masters(
         )
         return MasterList(addresses=wanted, source="--masters", warnings=warnings)
     if mesos_dns is not None:
-        return _choose_list_given_mesos_dns(sources, mesos_dns, allow_disagreeing_sources=allow_disagreeing_sources)
+        return _reconcile_with_mesos_dns(sources, mesos_dns, allow_disagreeing_sources=allow_disagreeing_sources)
     if initial_nodes is None:
         raise DcosError(
             f"the list of masters is unknown: Mesos-DNS ({master.mesos_dns}): {mesos_dns_error}; {initial_nodes_error}"
@@ -106,7 +106,7 @@ def find_masters(
     source = str(master.initial_nodes_path)
     found = MasterList(addresses=initial_nodes, source=source)
     if sources.describe_sources_that_disagree(initial_nodes):
-        found = _fail_or_merge_disagreeing_lists(sources, found, allow_disagreeing_sources=allow_disagreeing_sources)
+        found = _handle_master_list_conflict(sources, found, allow_disagreeing_sources=allow_disagreeing_sources)
     warnings = (
         f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}",
         *found.warnings,
@@ -151,12 +151,12 @@ class _MasterListSources:
         return others
 
 
-def _choose_list_given_mesos_dns(
+def _reconcile_with_mesos_dns(
     sources: _MasterListSources, mesos_dns: tuple[str, ...], *, allow_disagreeing_sources: bool
 ) -> MasterList:
     """Return the list from Mesos-DNS if its differences from the other sources are harmless.
 
-    Otherwise, the result is that of `_fail_or_merge_disagreeing_lists`.
+    Otherwise, the result is that of `_handle_master_list_conflict`.
     """
     master = sources.master
     initial_nodes = set(sources.initial_nodes or mesos_dns)
@@ -167,7 +167,7 @@ def _choose_list_given_mesos_dns(
         initial_nodes < set(mesos_dns) and master.address in initial_nodes
     )
     if not is_compatible or (other_members and not is_complete) or master.master_count not in (None, len(mesos_dns)):
-        return _fail_or_merge_disagreeing_lists(
+        return _handle_master_list_conflict(
             sources, found, allow_disagreeing_sources=allow_disagreeing_sources, keep_preferred_list=is_complete
         )
     warnings: list[str] = []
@@ -186,7 +186,7 @@ def _choose_list_given_mesos_dns(
     return replace(found, warnings=tuple(warnings))
 
 
-def _fail_or_merge_disagreeing_lists(
+def _handle_master_list_conflict(
     sources: _MasterListSources,
     preferred_list: MasterList,
     *,

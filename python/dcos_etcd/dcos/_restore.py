@@ -116,7 +116,7 @@ def restore(
         if dry_run:
             report = restore_data_dir(dry_run=True)
         else:
-            report = hooks.restore_or_undo_file_changes(partial(restore_data_dir, move_hooks=hooks))
+            report = hooks.restore_with_file_rollback(partial(restore_data_dir, move_hooks=hooks))
         warnings = (*master_list.warnings, *report.warnings)
         if old_data is not None and old_data.cluster_id == report.cluster_id:
             warnings = (*warnings, _build_same_cluster_id_warning(report))
@@ -180,7 +180,7 @@ class _InitialClusterFileHooks:
         self._handlers: dict[int, Any] = {}
         self._is_new_dir_in_place = False
 
-    def restore_or_undo_file_changes(self, restore_data_dir: Callable[[], RestoreReport]) -> RestoreReport:
+    def restore_with_file_rollback(self, restore_data_dir: Callable[[], RestoreReport]) -> RestoreReport:
         """Call `restore_data_dir`, which restores the data directory.
 
         If it fails before the new data directory is in place, write back the old `initial-nodes` and `initial-state`.

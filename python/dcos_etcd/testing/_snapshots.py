@@ -71,7 +71,7 @@ def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
         versions: Sequence[Text | None] = (
             [value_or_versions]
             if isinstance(value_or_versions, str | bytes)
-            else _require_list_of_versions(value_or_versions, name)
+            else _convert_to_version_list(value_or_versions, name)
         )
         if not key:
             raise InvalidArgumentError("a key is empty, which etcd does not allow")
@@ -89,7 +89,7 @@ def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
             yield key, value
 
 
-def _require_list_of_versions(value_or_versions: object, key_name: Text) -> Sequence[Text | None]:
+def _convert_to_version_list(value_or_versions: object, key_name: Text) -> Sequence[Text | None]:
     if isinstance(value_or_versions, list | tuple):
         return cast("Sequence[Text | None]", value_or_versions)
     raise TypeError(

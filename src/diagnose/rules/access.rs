@@ -85,7 +85,7 @@ fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFac
                 format!("{}: {error}", entry.endpoint),
                 format!(
                     "Start etcd there again; if it does not start, its log says why. {}",
-                    steps::steps_to_replace_member_or_warning(endpoints, id, "Only if its data is permanently lost,")
+                    steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,")
                 ),
             );
         }

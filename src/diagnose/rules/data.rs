@@ -116,7 +116,7 @@ fn advice_for_different_keys(
         return format!(
             "Most members agree, so {} is wrong. {}",
             join_names_and_endpoints(&wrong),
-            steps::steps_to_replace_member_or_warning(endpoints, id, "To repair it,")
+            steps::advice_for_replacing_member(endpoints, id, "To repair it,")
         );
     }
     let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable).collect();

@@ -7,7 +7,7 @@ use super::votes::{can_change_members, can_remove_member};
 use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
 use crate::diagnose::{Finding, Severity};
 use crate::error::{Error, Result};
-use crate::facts::{EndpointFacts, EndpointTermIndexAndRevision, Member, MemberList};
+use crate::facts::{EndpointFacts, EndpointStatusSample, Member, MemberList};
 use crate::hex::hex_id;
 use crate::size::format_size;
 
@@ -19,17 +19,17 @@ const MIN_DECREASES: usize = 2;
 ///
 /// The samples were requested from both endpoints alternately. The raft term, the raft index and the revision of a
 /// single server can only decrease if it restarts. So several decreases show that the samples come from two servers.
-pub(in crate::diagnose) fn is_from_different_servers(alternate_samples: &[EndpointTermIndexAndRevision]) -> bool {
+pub(in crate::diagnose) fn is_from_different_servers(alternate_samples: &[EndpointStatusSample]) -> bool {
     count_samples_lower_than_previous(alternate_samples) >= MIN_DECREASES
 }
 
 /// Counts the status samples that have a lower raft term, raft index or revision than the sample before them.
-pub(in crate::diagnose) fn count_samples_lower_than_previous(samples: &[EndpointTermIndexAndRevision]) -> usize {
+pub(in crate::diagnose) fn count_samples_lower_than_previous(samples: &[EndpointStatusSample]) -> usize {
     samples.windows(2).filter(|pair| is_second_sample_lower(pair)).count()
 }
 
 /// Returns whether the raft term, the raft index or the revision is lower in the second sample.
-fn is_second_sample_lower(sample_pair: &[EndpointTermIndexAndRevision]) -> bool {
+fn is_second_sample_lower(sample_pair: &[EndpointStatusSample]) -> bool {
     matches!(sample_pair, [before, after] if after.raft_term < before.raft_term
         || after.raft_index < before.raft_index
         || after.revision < before.revision)
@@ -69,8 +69,8 @@ pub(super) fn check_duplicate_member_ids(endpoints: &[EndpointFacts], findings: 
     }
 }
 
-fn describe_status_sample(sample: &EndpointTermIndexAndRevision) -> String {
-    let EndpointTermIndexAndRevision { endpoint, raft_term, raft_index, revision } = sample;
+fn describe_status_sample(sample: &EndpointStatusSample) -> String {
+    let EndpointStatusSample { endpoint, raft_term, raft_index, revision } = sample;
     format!("{endpoint} returned term {raft_term}, raft index {raft_index}, revision {revision}")
 }
 
@@ -174,7 +174,7 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
                 "member-is-learner",
                 format!("member {name} is a learner and has no vote"),
                 format!("isLearner is true; peer URLs {peer_urls}"),
-                steps::steps_to_promote_learner_or_wait(endpoints, member.id),
+                steps::advice_for_learner(endpoints, member.id),
             ));
         }
     }

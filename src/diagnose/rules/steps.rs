@@ -87,11 +87,7 @@ pub(super) fn steps_to_choose_and_restore_data(servers: &[&EndpointFacts], initi
 
 /// Returns steps that replace a member with lost or wrong data. `sentence_start` is the start of the first sentence,
 /// for example "To repair it,". If the cluster would lose its quorum, the text advises not to remove the member.
-pub(super) fn steps_to_replace_member_or_warning(
-    endpoints: &[EndpointFacts],
-    member_id: u64,
-    sentence_start: &str,
-) -> String {
+pub(super) fn advice_for_replacing_member(endpoints: &[EndpointFacts], member_id: u64, sentence_start: &str) -> String {
     if !can_remove_member(endpoints, member_id) {
         return "Do not remove it now: without it, the other members that answer have no quorum.".to_owned();
     }
@@ -99,7 +95,7 @@ pub(super) fn steps_to_replace_member_or_warning(
     let member = members.get(&member_id);
     let peer_url = member.and_then(|member| member.peer_urls.first()).map_or("", String::as_str);
     let add_steps = steps_to_add_member_as_learner(
-        &command_prefix_with_other_endpoint(endpoints, member_id),
+        &endpoint_override_for_removal(endpoints, member_id),
         shell_safe_or_placeholder(member.map_or("", |member| &member.name), "NAME"),
         shell_safe_or_placeholder(peer_url, "URL"),
     );
@@ -108,14 +104,14 @@ pub(super) fn steps_to_replace_member_or_warning(
 
 /// Returns the command that removes a member.
 pub(super) fn command_to_remove_member(endpoints: &[EndpointFacts], member_id: u64) -> String {
-    format!("{}etcdctl member remove {}", command_prefix_with_other_endpoint(endpoints, member_id), hex_id(member_id))
+    format!("{}etcdctl member remove {}", endpoint_override_for_removal(endpoints, member_id), hex_id(member_id))
 }
 
 /// Returns the prefix `ETCDCTL_ENDPOINTS=URL `, which sends `etcdctl member remove` to a member that stays in the
 /// cluster. Returns an empty text if the member to remove is not running.
 ///
 /// A member that is asked to remove itself may stop before it answers etcdctl.
-fn command_prefix_with_other_endpoint(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
+fn endpoint_override_for_removal(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
     let (removed, others): (Vec<_>, Vec<_>) =
         endpoints.iter().filter(|entry| entry.reachable).partition(|entry| entry.member_id == Some(removed_member_id));
     match others.iter().find(|entry| entry.is_learner == Some(false)) {
@@ -127,7 +123,7 @@ fn command_prefix_with_other_endpoint(endpoints: &[EndpointFacts], removed_membe
 /// Returns steps that add a member as a learner. A learner has no vote. So the cluster keeps its quorum, even if the
 /// new member does not start or has a wrong URL. The text starts with a command, which the caller must indent.
 ///
-/// `command_prefix` is the result of [`command_prefix_with_other_endpoint`], or an empty text.
+/// `command_prefix` is the result of [`endpoint_override_for_removal`], or an empty text.
 pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
     format!(
         "{command_prefix}etcdctl member add {member_name} --learner --peer-urls={peer_url}\nThen start \
@@ -137,7 +133,7 @@ pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: 
 }
 
 /// Returns steps that make a learner a voting member. If the cluster has no quorum, the text says that this must wait.
-pub(super) fn steps_to_promote_learner_or_wait(endpoints: &[EndpointFacts], learner_id: u64) -> String {
+pub(super) fn advice_for_learner(endpoints: &[EndpointFacts], learner_id: u64) -> String {
     if !can_change_members(endpoints) {
         return "It can become a voting member when the cluster has a quorum again.".to_owned();
     }

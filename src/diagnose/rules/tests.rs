@@ -5,7 +5,7 @@ use super::votes::{can_change_members, can_remove_member};
 use super::{check_endpoint_facts, steps};
 use crate::diagnose::{Finding, Severity};
 use crate::facts::{
-    Alarm, EndpointFacts, EndpointTermIndexAndRevision, HashKv, Member, MemberList, ResponseHeaderWithoutRevision,
+    Alarm, EndpointFacts, EndpointStatusSample, HashKv, Member, MemberList, ResponseHeaderWithoutRevision,
     TestReadResult,
 };
 
@@ -92,9 +92,9 @@ fn add_server_with_copied_id(endpoints: &mut Vec<EndpointFacts>) {
 }
 
 /// Returns status samples with these raft indexes, which alternate between two endpoints.
-fn status_samples(raft_indexes: &[u64]) -> Vec<EndpointTermIndexAndRevision> {
+fn status_samples(raft_indexes: &[u64]) -> Vec<EndpointStatusSample> {
     let endpoints = ["http://10.0.0.1:2379", COPY_URL].into_iter().cycle();
-    let sample = |(endpoint, index): (&str, &u64)| EndpointTermIndexAndRevision {
+    let sample = |(endpoint, index): (&str, &u64)| EndpointStatusSample {
         endpoint: endpoint.to_owned(),
         raft_term: 2,
         raft_index: *index,
@@ -500,7 +500,7 @@ fn warns_only_about_mixed_minor_versions() {
 fn replaces_a_member_by_its_id_and_peer_url() {
     let mut endpoints = healthy_cluster(3);
     make_unreachable(&mut endpoints[2]);
-    let advice = steps::steps_to_replace_member_or_warning(&endpoints, 3, "Then");
+    let advice = steps::advice_for_replacing_member(&endpoints, 3, "Then");
 
     assert!(advice.contains(" && etcdctl member add m3 --learner --peer-urls=http://10.0.0.3:2380\n"), "{advice}");
     assert!(advice.starts_with("Then replace the member:\n  etcdctl member remove 3 && "), "{advice}");

@@ -10,7 +10,7 @@ fn create(destination: &Path) -> Result<StagedDir> {
 }
 
 fn commit(mut staged: StagedDir) -> Result<()> {
-    staged.set_dir_mode_and_tree_owner_and_sync()?;
+    staged.set_permissions_and_sync()?;
     staged.move_to_destination()?;
     staged.sync_parent_dirs()?;
     staged.keep_new_dir();
@@ -284,7 +284,7 @@ fn does_not_follow_a_link_in_place_of_the_temporary_directory() {
         let public_dir = staged.public_dir.real_path().to_owned();
         let secret = replace_only_entry_by_link(&public_dir, &dir.path().join("victim"));
 
-        staged.set_dir_mode_and_tree_owner_and_sync().unwrap();
+        staged.set_permissions_and_sync().unwrap();
         staged.move_to_destination().unwrap();
         assert!(destination.join("member/snap/db").exists());
         staged.undo_move_to_destination().unwrap();

@@ -108,7 +108,7 @@ impl WalSummary {
 /// [`Error::Io`] if a file can't be read. Damage is not an error; it is returned in [`WalSummary::defects`].
 pub fn read_wal_dir(dir: &Path) -> Result<WalSummary> {
     let mut reader = WalReader::default();
-    let names = reader.list_wal_files_and_report_unusable(dir)?;
+    let names = reader.list_usable_wal_segments(dir)?;
     for name in &names {
         reader.read_segment_and_record_defects(name, &dir.join(name), names.last() == Some(name))?;
     }
@@ -144,7 +144,7 @@ struct WalReader {
 impl WalReader {
     /// Returns the names of the segment files in `dir`, sorted. Adds a defect for each other `.wal` file. Files with
     /// other extensions are ignored.
-    fn list_wal_files_and_report_unusable(&mut self, dir: &Path) -> Result<Vec<String>> {
+    fn list_usable_wal_segments(&mut self, dir: &Path) -> Result<Vec<String>> {
         let mut names = Vec::new();
         let entry_names = PinnedDir::open(dir).and_then(|dir| dir.list_entry_names());
         for entry_name in entry_names.map_err(Error::io("reading", dir))? {

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::super::catalog::generate_backup_name;
 use super::*;
-use crate::change_log::{ChangeFile, ChangeFileId, FoundCompaction, MemberHash, RecordedChange, encode_revision};
+use crate::change_log::{ChangeFile, ChangeFileId, MemberHash, RecordedChange, RecordedCompaction, encode_revision};
 use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use crate::encryption::Recipients;
 use crate::history::SnapshotReader;
@@ -35,7 +35,7 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     add_backup(dir.path(), START, 2, &changes[..1]);
     let mut file = make_change_file(3, changes);
     let revision = file.header.last_revision;
-    file.header.compactions.push(FoundCompaction { revision, found_at: revision - 1 });
+    file.header.compactions.push(RecordedCompaction { revision, found_at: revision - 1 });
     add_change_file(dir.path(), START, ChangeFileId::NONE, file);
     let compacted = find(dir.path(), None, Some(revision)).unwrap();
     let snapshots = repository.join("snapshots");
@@ -179,7 +179,7 @@ fn uses_backup_compacted_at_last_revision() {
     let before_backup = [&make_changes("value", 50)[..], &[change(b"49", None), change(b"50", Some("new"))]].concat();
     add_compacted_backup(dir.path(), START, &before_backup);
     let mut file = make_change_file(30, &[&before_backup[..], &[change(b"53", Some("value"))]].concat());
-    file.header.compactions.push(FoundCompaction { revision: 52, found_at: 52 });
+    file.header.compactions.push(RecordedCompaction { revision: 52, found_at: 52 });
     add_change_file(dir.path(), START, ChangeFileId::NONE, file);
 
     for revision in [52, 53] {
@@ -203,8 +203,8 @@ fn uses_an_older_backup_if_the_newest_is_damaged_or_incomplete() {
 
     assert_eq!(read_last_value(&found), (85, "value".to_owned()));
     assert_eq!(found.backup.unwrap().revision, 20);
-    assert_eq!(repository.find_newest_changes_if_restorable(None).unwrap().unwrap().last_revision, 90);
-    assert_eq!(repository.find_newest_changes_if_restorable(Some(START)).unwrap(), None);
+    assert_eq!(repository.find_newest_range_if_restorable(None).unwrap().unwrap().last_revision, 90);
+    assert_eq!(repository.find_newest_range_if_restorable(Some(START)).unwrap(), None);
 }
 
 #[test]

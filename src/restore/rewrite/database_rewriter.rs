@@ -6,10 +6,7 @@ use std::io::{Seek, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use bbolt::{
-    AppendedEntry, Bucket, Database, Defect, EntryRef, FileSource, NewDatabaseWriter, ReadAt,
-    ReplacedBucketsAndAppendedEntry,
-};
+use bbolt::{AppendedEntry, Bucket, Database, DatabasePatch, Defect, EntryRef, FileSource, NewDatabaseWriter, ReadAt};
 
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
@@ -84,7 +81,7 @@ struct IncludedPrefixStats {
 impl IncludedPrefixStats {
     /// Counts a version of `key`. Remembers `key` as the example of a live key if there is none, and forgets the
     /// example if this version deletes it.
-    fn count_version_and_update_example(&mut self, key: &[u8], is_tombstone: bool) {
+    fn record_key_version(&mut self, key: &[u8], is_tombstone: bool) {
         self.versions += 1;
         if !is_tombstone {
             self.live_key_example.get_or_insert_with(|| key.to_vec());
@@ -117,7 +114,7 @@ pub(in crate::restore) struct DatabaseRewriteInputs<'j, R> {
     /// The restored revision. Entries with a higher revision are dropped.
     pub(in crate::restore) revision: i64,
     /// Changes that every restore makes to the database, for example the list of new members.
-    pub(in crate::restore) changes: &'j ReplacedBucketsAndAppendedEntry,
+    pub(in crate::restore) changes: &'j DatabasePatch,
     /// Path of the new database or of its directory, for error messages.
     pub(in crate::restore) to: &'j Path,
 }
@@ -289,7 +286,7 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
         database: &Database<R>,
         bucket_name: &[u8],
         old_bucket: Option<&Bucket>,
-        patch: &ReplacedBucketsAndAppendedEntry,
+        patch: &DatabasePatch,
     ) -> std::result::Result<(), RewriteError> {
         self.writer
             .begin_bucket(bucket_name, old_bucket.map_or(0, Bucket::bucket_sequence))
@@ -365,7 +362,7 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
             }
             for (prefix, stats) in self.rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
                 if kv.key.starts_with(prefix) {
-                    stats.count_version_and_update_example(kv.key, at.tombstone);
+                    stats.record_key_version(kv.key, at.tombstone);
                 }
             }
         }
@@ -390,7 +387,7 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
     ///
     /// etcd takes its start revision from the last entry and the last compaction. The last entry of the snapshot may
     /// have been dropped because of `--prefix`, for example.
-    fn write_tombstone_if_revision_too_low(&mut self, patch: &ReplacedBucketsAndAppendedEntry) -> Result<()> {
+    fn write_tombstone_if_revision_too_low(&mut self, patch: &DatabasePatch) -> Result<()> {
         let mut meta = MetaBucketContents::default();
         for (key, value) in patch.replace.get(buckets::META).into_iter().flatten() {
             // A malformed entry of the bucket `meta` is no error here, because the later check of the new database

@@ -2,7 +2,7 @@
 //!
 //! The verified database is read once, in key order. The selected entries go to a
 //! [`NewDatabaseWriter`](bbolt::NewDatabaseWriter), together with the changes that every restore makes
-//! ([`ReplacedBucketsAndAppendedEntry`](bbolt::ReplacedBucketsAndAppendedEntry)). Memory use is constant.
+//! ([`DatabasePatch`](bbolt::DatabasePatch)). Memory use is constant.
 //!
 //! - `--revision R`: the bucket `key` is sorted by revision, so the first entries, up to revision R, are the state
 //!   at R. R can't be below the revision of a compaction. So if a compaction was in progress, it can continue after the

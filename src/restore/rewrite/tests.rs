@@ -6,8 +6,8 @@ use std::io::{Read as _, Seek};
 use std::path::Path;
 
 use bbolt::{
-    AppendedEntry, BucketEntry, Database, DatabaseVisitor, Defect, EntryMap, EntryRef, ReplacedBucketsAndAppendedEntry,
-    VisitEntriesOneByOne, build_database, visit_entries_and_defects,
+    AppendedEntry, BatchRejectedError, BucketEntry, Database, DatabasePatch, DatabaseVisitor, Defect, EntryMap,
+    EntryRef, build_database, visit_entries_and_defects,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -86,8 +86,8 @@ impl DatabaseVisitor for EntryCollector {
         None
     }
 
-    fn add_accumulated_entries(&mut self, (): ()) -> std::result::Result<(), VisitEntriesOneByOne> {
-        Err(VisitEntriesOneByOne)
+    fn add_accumulated_entries(&mut self, (): ()) -> std::result::Result<(), BatchRejectedError> {
+        Err(BatchRejectedError)
     }
 }
 
@@ -116,7 +116,7 @@ fn rewrite_with_bump(
     progress: &dyn Progress,
 ) -> Result<(Vec<u8>, RewriteOutcome)> {
     let meta = EntryMap::from([(buckets::META_TERM.to_vec(), vec![0, 0, 0, 0, 0, 0, 0, 1])]);
-    let changes = ReplacedBucketsAndAppendedEntry {
+    let changes = DatabasePatch {
         replace: BTreeMap::from([(buckets::META.to_vec(), meta), (buckets::MEMBERS.to_vec(), EntryMap::new())]),
         append: bumped_revision.map(|main| AppendedEntry {
             bucket: buckets::KEY.to_vec(),
@@ -276,7 +276,7 @@ fn reports_the_offset_of_unreadable_pages() {
     let to = directory.path().join("db");
     let database = Database::open(&bytes).unwrap();
     let (from, hash) = (Path::new("from"), read_contents(&bytes).hash);
-    let changes = ReplacedBucketsAndAppendedEntry { replace: BTreeMap::new(), append: None };
+    let changes = DatabasePatch { replace: BTreeMap::new(), append: None };
     let job = DatabaseRewriteInputs {
         database: &database,
         hash,

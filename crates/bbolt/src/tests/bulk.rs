@@ -6,7 +6,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
 use super::{TestBuckets, check_valid_database, check_with_and_without_threads, numbered_entries, to_entry_lists};
-use crate::{Database, NewDatabaseWriter, PageUsage};
+use crate::{Database, NewDatabaseWriter, PageCounts};
 
 fn written(page_size: u32, buckets: &TestBuckets) -> Vec<u8> {
     let mut writer = NewDatabaseWriter::new(Cursor::new(Vec::new()), page_size);
@@ -24,7 +24,7 @@ fn written(page_size: u32, buckets: &TestBuckets) -> Vec<u8> {
 
 /// Returns whether every page is in use and none is free.
 fn is_every_page_in_use(bytes: &Vec<u8>) -> bool {
-    let (_, PageUsage { pages_reachable, pages_free, pages }) = check_with_and_without_threads(bytes).unwrap();
+    let (_, PageCounts { pages_reachable, pages_free, pages }) = check_with_and_without_threads(bytes).unwrap();
     (pages_reachable, pages_free) == (pages, 0)
 }
 

@@ -560,7 +560,7 @@ fn cancels_the_check_within_1_mib() {
     };
     let stopped =
         crate::visit_entries_and_defects(&db, &mut super::CollectingVisitor::default(), &cancel_after_four_calls);
-    assert!(matches!(stopped, Err(crate::ReadErrorOrCancelled::Cancelled)));
+    assert!(matches!(stopped, Err(crate::CheckAbortedError::Cancelled)));
     let calls = calls.into_inner();
     assert_eq!(calls.len(), 4);
     assert!(calls.windows(2).all(|pair| pair[1] - pair[0] <= 1 << 20));

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::check::visit_entries_and_defects_with_threads;
 use super::layout::{PAGE_HEADER_SIZE, read_u64_at, write_field};
 use super::{
-    BucketEntry, Database, DatabaseVisitor, EntryAccumulator, EntryMap, EntryRef, Meta, PageUsage, PagesToWrite,
-    ReplacedBucketsAndAppendedEntry, VisitEntriesOneByOne,
+    BatchRejectedError, BucketEntry, Database, DatabasePatch, DatabaseVisitor, EntryAccumulator, EntryMap, EntryRef,
+    Meta, PageCounts, PagesToWrite,
 };
 use crate::{Defect, ReadAt};
 
@@ -77,7 +77,7 @@ pub(super) struct CollectedEntries {
 }
 
 impl EntryAccumulator for CollectedEntries {
-    fn add_entry(&mut self, element: EntryRef<'_>) -> Result<(), VisitEntriesOneByOne> {
+    fn add_entry(&mut self, element: EntryRef<'_>) -> Result<(), BatchRejectedError> {
         self.entries.push((element.key.to_vec(), element.value.to_vec()));
         Ok(())
     }
@@ -124,7 +124,7 @@ impl DatabaseVisitor for CollectingVisitor {
         Some(CollectedEntries::default())
     }
 
-    fn add_accumulated_entries(&mut self, part: CollectedEntries) -> Result<(), VisitEntriesOneByOne> {
+    fn add_accumulated_entries(&mut self, part: CollectedEntries) -> Result<(), BatchRejectedError> {
         self.parts += 1;
         self.bytes += part.bytes.len() as u64;
         assert_eq!(
@@ -145,7 +145,7 @@ impl CollectingVisitor {
 /// Checks a database with and without threads, and asserts that the results are equal.
 pub(super) fn check_with_and_without_threads(
     source: &impl ReadAt,
-) -> Result<(CollectingVisitor, PageUsage), Vec<Defect>> {
+) -> Result<(CollectingVisitor, PageCounts), Vec<Defect>> {
     let db = Database::open(source)?;
     let mut seen = CollectingVisitor::default();
     let page_usage = visit_entries_and_defects_with_threads(&db, &mut seen, &|_, _| true, 1).unwrap();
@@ -180,7 +180,7 @@ pub(super) fn to_entry_lists(buckets: &TestBuckets) -> BTreeMap<Vec<u8>, Vec<Buc
 }
 
 /// Applies a patch to a database and returns the new file.
-pub(super) fn apply_patch(bytes: &Vec<u8>, patch: &ReplacedBucketsAndAppendedEntry) -> Vec<u8> {
+pub(super) fn apply_patch(bytes: &Vec<u8>, patch: &DatabasePatch) -> Vec<u8> {
     let db = Database::open(bytes).unwrap();
     let PagesToWrite { tail, metas, new_high_water_mark } = patch.create_pages_to_write(&db).unwrap();
     let mut patched = bytes[..usize::try_from(db.size_up_to_high_water_mark()).unwrap()].to_vec();

@@ -8,22 +8,16 @@ use super::{
     find_pages_with_flags, numbered_entries, sample_buckets, to_entry_lists,
 };
 use crate::layout::{BRANCH_PAGE_FLAG, LEAF_PAGE_FLAG, MAX_TXID};
-use crate::{
-    AppendedEntry, Bucket, BucketEntry, Database, Meta, PGID_NO_FREELIST, ReplacedBucketsAndAppendedEntry,
-    build_database,
-};
+use crate::{AppendedEntry, Bucket, BucketEntry, Database, DatabasePatch, Meta, PGID_NO_FREELIST, build_database};
 
-fn append(bucket: &[u8], key: &[u8], value: &[u8]) -> ReplacedBucketsAndAppendedEntry {
+fn append(bucket: &[u8], key: &[u8], value: &[u8]) -> DatabasePatch {
     let (bucket, key, value) = (bucket.to_vec(), key.to_vec(), value.to_vec());
-    ReplacedBucketsAndAppendedEntry {
-        append: Some(AppendedEntry { bucket, key, value }),
-        ..ReplacedBucketsAndAppendedEntry::default()
-    }
+    DatabasePatch { append: Some(AppendedEntry { bucket, key, value }), ..DatabasePatch::default() }
 }
 
-fn replace(buckets: &[(&str, Vec<BucketEntry>)]) -> ReplacedBucketsAndAppendedEntry {
+fn replace(buckets: &[(&str, Vec<BucketEntry>)]) -> DatabasePatch {
     let replace = buckets.iter().map(|(name, entries)| (name.as_bytes().to_vec(), entries.iter().cloned().collect()));
-    ReplacedBucketsAndAppendedEntry { replace: replace.collect(), ..ReplacedBucketsAndAppendedEntry::default() }
+    DatabasePatch { replace: replace.collect(), ..DatabasePatch::default() }
 }
 
 fn entry(key: &str, value: &str) -> BucketEntry {
@@ -85,10 +79,7 @@ fn keeps_the_transaction_id_at_its_maximum() {
 #[test]
 fn keeps_the_sequences_of_buckets() {
     let bytes = DatabaseBuilder::new(512).with_bucket_sequences(42).build(&sample_buckets()).unwrap();
-    let patch = ReplacedBucketsAndAppendedEntry {
-        append: append(b"key", &[0xff], b"v").append,
-        ..replace(&[("meta", vec![])])
-    };
+    let patch = DatabasePatch { append: append(b"key", &[0xff], b"v").append, ..replace(&[("meta", vec![])]) };
     let patched = apply_patch(&bytes, &patch);
     let sequences: Vec<_> =
         Database::open(&patched).unwrap().buckets().unwrap().iter().map(Bucket::bucket_sequence).collect();
@@ -141,10 +132,8 @@ fn appends_an_entry_to_an_empty_leaf() {
 #[test]
 fn appends_an_entry_after_replacing_the_bucket() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
-    let patch = ReplacedBucketsAndAppendedEntry {
-        append: append(b"key", b"b", b"2").append,
-        ..replace(&[("key", vec![entry("a", "1")])])
-    };
+    let patch =
+        DatabasePatch { append: append(b"key", b"b", b"2").append, ..replace(&[("key", vec![entry("a", "1")])]) };
     assert_eq!(
         check_valid_database(&apply_patch(&bytes, &patch))[b"key".as_slice()],
         [entry("a", "1"), entry("b", "2")]
@@ -200,7 +189,7 @@ fn frees_the_old_versions_of_the_copied_pages() {
 #[test]
 fn hides_keys_and_values_in_debug_output() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
-    let patch = ReplacedBucketsAndAppendedEntry {
+    let patch = DatabasePatch {
         append: append(b"key", &[0xff], b"secret").append,
         ..replace(&[("m", vec![entry("secret", "")])])
     };

@@ -10,7 +10,7 @@ use super::{
     TestBuckets, apply_patch, check_valid_database, check_with_and_without_threads, sample_buckets, to_entry_lists,
 };
 use crate::build_database;
-use crate::{AppendedEntry, Bucket, Database, ReplacedBucketsAndAppendedEntry};
+use crate::{AppendedEntry, Bucket, Database, DatabasePatch};
 
 fn contents() -> impl Strategy<Value = TestBuckets> {
     let key = prop_oneof![8 => vec(any::<u8>(), 1..20), 1 => vec(any::<u8>(), 1..700)];
@@ -27,11 +27,10 @@ fn builder() -> impl Strategy<Value = DatabaseBuilder> {
     })
 }
 
-fn patches() -> impl Strategy<Value = (ReplacedBucketsAndAppendedEntry, Vec<u8>)> {
+fn patches() -> impl Strategy<Value = (DatabasePatch, Vec<u8>)> {
     let entries = btree_map(vec(any::<u8>(), 1..12), vec(any::<u8>(), 0..200), 0..20);
     let replace = btree_map(vec(any::<u8>(), 1..12), entries, 0..4);
-    (replace, vec(any::<u8>(), 0..5000))
-        .prop_map(|(replace, value)| (ReplacedBucketsAndAppendedEntry { replace, append: None }, value))
+    (replace, vec(any::<u8>(), 0..5000)).prop_map(|(replace, value)| (DatabasePatch { replace, append: None }, value))
 }
 
 fn first_from(db: &Database<&Vec<u8>>, bucket: &Bucket, from: &[u8]) -> Option<Vec<u8>> {
@@ -97,7 +96,7 @@ proptest! {
         let patched = apply_patch(&bytes, &patch);
         prop_assert_eq!(check_valid_database(&patched), expected.clone());
         // A patched database can be patched again.
-        let patched_again = apply_patch(&patched, &ReplacedBucketsAndAppendedEntry::default());
+        let patched_again = apply_patch(&patched, &DatabasePatch::default());
         prop_assert_eq!(check_valid_database(&patched_again), expected);
     }
 
@@ -141,8 +140,7 @@ pub(super) fn survive(bytes: &Vec<u8>) {
         assert!(!before || (entries.is_ok() && last.is_ok()), "a sound database is readable");
         let _ = db.get(bucket, b"k");
         let append = Some(AppendedEntry { bucket: bucket.name().to_vec(), key: vec![0xff; 30], value: vec![] });
-        let rendered = ReplacedBucketsAndAppendedEntry { append, ..ReplacedBucketsAndAppendedEntry::default() }
-            .create_pages_to_write(&db);
+        let rendered = DatabasePatch { append, ..DatabasePatch::default() }.create_pages_to_write(&db);
         // A valid database can still reject the patch, because the key is not the greatest or the transaction id is at
         // its limit.
         let refused = rendered.err().map_or("", |defect| defect.code);
