@@ -44,8 +44,8 @@ pub(super) struct BlockDecompressor {
     zstd: Option<ZstdDecompressor<'static>>,
 }
 
-/// Returns the footer of an archive. The footer contains the file offset of the compressed manifest, and the hash of all
-/// bytes from this offset to the footer.
+/// Returns the footer of an archive. The footer contains the file offset of the compressed manifest, and the hash of
+/// all bytes from this offset to the footer.
 ///
 /// Other tools ignore the footer: it is an empty gzip member or a skippable zstd frame.
 pub(super) fn encode_footer(codec: Codec, manifest_offset: u64, manifest_hash: &blake3::Hash) -> Vec<u8> {
@@ -157,8 +157,8 @@ impl BlockIndex {
         self.key_revision_blocks().start.saturating_add(blocks_before)
     }
 
-    /// Returns the number of the block that contains the byte at `snapshot_offset`, and the snapshot offset at which this
-    /// block starts.
+    /// Returns the number of the block that contains the byte at `snapshot_offset`, and the snapshot offset at which
+    /// this block starts.
     pub(super) fn locate_snapshot_block(&self, snapshot_offset: u64) -> (usize, u64) {
         let before = snapshot_offset / self.table.size;
         (usize::try_from(before).unwrap_or(usize::MAX).saturating_add(1), before * self.table.size)

@@ -86,7 +86,8 @@ impl<W: Write> BlockEncoder<W> {
         Ok(&self.written_blocks)
     }
 
-    /// Starts the last part of the archive, which contains the manifest. The hash of this part is written to the footer.
+    /// Starts the last part of the archive, which contains the manifest. The hash of this part is written to the
+    /// footer.
     pub(super) fn start_manifest_section(&mut self) -> io::Result<()> {
         self.write_all_blocks_and_get_table()?;
         self.manifest_section = Some((self.written_len, blake3::Hasher::new()));

@@ -1,8 +1,8 @@
 //! The key revision table, which lists the newest revisions of each key. A reader uses it to find the newest entry of a
 //! key.
 //!
-//! The entries of a snapshot are sorted by revision and not by key. With this table, a reader finds a single key without
-//! reading the whole snapshot. The table is the tar entry `key_revisions.bin` of an archive.
+//! The entries of a snapshot are sorted by revision and not by key. With this table, a reader finds a single key
+//! without reading the whole snapshot. The table is the tar entry `key_revisions.bin` of an archive.
 
 /// Length of a [`KeyHashAndRevision`] in the table, in bytes.
 pub(super) const RECORD_LEN: usize = 16;

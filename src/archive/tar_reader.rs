@@ -171,7 +171,8 @@ fn copy_entry(reader: &mut DecompressedReader<'_>, header: &TarHeader, sink: &mu
     skip_and_check_entry_padding(reader, header.size)
 }
 
-/// Reads the padding after a tar entry, which fills the entry's last 512-byte block. Bytes other than zero are an error.
+/// Reads the padding after a tar entry, which fills the entry's last 512-byte block. Bytes other than zero are an
+/// error.
 fn skip_and_check_entry_padding(reader: &mut DecompressedReader<'_>, entry_size: u64) -> Result<()> {
     let offset = reader.decompressed_position();
     let mut padding = [0; TAR_BLOCK];

@@ -1,7 +1,8 @@
 //! Backs up a running cluster into one verified archive.
 //!
 //! The snapshot is received, hashed, compressed and written at the same time. So no temporary copy of the database is
-//! needed. The memory use depends only on the number of keys: see [`KeyRevisionCollector`](crate::archive::KeyRevisionCollector).
+//! needed. The memory use depends only on the number of keys: see
+//! [`KeyRevisionCollector`](crate::archive::KeyRevisionCollector).
 //!
 //! The archive gets its file name only after the size and the SHA-256 of the snapshot were checked. If the backup fails
 //! or is cancelled, the incomplete archive is deleted.
@@ -110,9 +111,9 @@ pub struct BackupReport {
 ///
 /// # Errors
 /// `ArchiveExists` and `Io` for the destination. `InvalidArgument` for invalid options, for endpoints of different
-/// clusters, and for a repository with backups of another cluster. `Unavailable` and `Denied` if no endpoint can be used.
-/// `Stalled` and `SnapshotTransfer` if the snapshot is incomplete. `Interrupted` if the backup was cancelled. No archive
-/// is left after an error.
+/// clusters, and for a repository with backups of another cluster. `Unavailable` and `Denied` if no endpoint can be
+/// used. `Stalled` and `SnapshotTransfer` if the snapshot is incomplete. `Interrupted` if the backup was cancelled. No
+/// archive is left after an error.
 pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
     if options.stall_timeout.is_zero() {

@@ -109,8 +109,8 @@ fn write_backup_file(
     }
 }
 
-/// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Returns `out`, and the report
-/// with the complete manifest.
+/// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Returns `out`, and the
+/// report with the complete manifest.
 fn write_snapshot_and_check_hash<W: Write>(
     out: W,
     format: SnapshotFileFormat,

@@ -178,8 +178,8 @@ impl BackupWithChanges<'_> {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Calls `visit` for all changes after the backup, up to `last_revision`. Checks that no revision is missing, and that
-    /// the last revisions of the backup are the same in the change files.
+    /// Calls `visit` for all changes after the backup, up to `last_revision`. Checks that no revision is missing, and
+    /// that the last revisions of the backup are the same in the change files.
     fn check_and_visit_changes_after_backup(
         &self,
         last_revision: i64,

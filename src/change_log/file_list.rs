@@ -1,8 +1,8 @@
 //! Names of change files, and the list of all change files of a repository.
 //!
 //! A name such as `20261217T060001Z-20261217T060003Z.r12346-r12890.0000000000000000-1f2e3d4c5b6a7988.zst` contains the
-//! times at which the first and the last revision were received, both revisions, the id of the previous file, and the id
-//! of the file. So the list of the names shows which revisions were recorded without a gap, and no file is read.
+//! times at which the first and the last revision were received, both revisions, the id of the previous file, and the
+//! id of the file. So the list of the names shows which revisions were recorded without a gap, and no file is read.
 //!
 //! The first file of a history has no previous file. Its name contains the number of a [`GapReason`] instead.
 
@@ -223,8 +223,8 @@ impl ChangeFileList {
     /// Returns the file that contains a revision. After a restore, a cluster uses old revisions again for other
     /// changes. Then the file with the changes since the restore is returned.
     ///
-    /// The start times of the recordings are compared, and not the times of the files. So the result is right even if the
-    /// clock was ahead before the restore.
+    /// The start times of the recordings are compared, and not the times of the files. So the result is right even if
+    /// the clock was ahead before the restore.
     #[must_use]
     pub fn find_newest_file_with_revision(&self, revision: i64) -> Option<ChangeFileName> {
         let files_with_revision = self.files.values().filter(|file| file.contains_revision(revision)).copied();
@@ -313,7 +313,8 @@ mod tests {
 
     #[test]
     fn finds_the_files_of_the_newest_history() {
-        // The cluster was restored at revision 5, and the file 4 contains the changes since then. The file 9 is missing.
+        // The cluster was restored at revision 5, and the file 4 contains the changes since then. The file 9 is
+        // missing.
         let files = [name(2, 5, 0, 1), name(6, 8, 1, 2), name(9, 9, 2, 3), name(6, 7, 1, 4), name(20, 30, 9, 5)];
         let list: ChangeFileList = files.into_iter().collect();
 

@@ -1,18 +1,18 @@
 //! The recorded changes of a cluster, with which a restore can go back to any revision and not only to a backup.
 //!
-//! A repository contains its change files in the directory `changes`. Each [`ChangeFile`] has all changes of consecutive
-//! revisions, exactly as etcd stores them in bucket `key`. Its name contains the id of the file before it
-//! ([`ChangeFileName`]). So there is no index that can be lost, and a gap or a restored cluster can be found in the list
-//! of the names.
+//! A repository contains its change files in the directory `changes`. Each [`ChangeFile`] has all changes of
+//! consecutive revisions, exactly as etcd stores them in bucket `key`. Its name contains the id of the file before it
+//! ([`ChangeFileName`]). So there is no index that can be lost, and a gap or a restored cluster can be found in the
+//! list of the names.
 //!
 //! [`BackupWithChanges`] writes the database at any recorded revision. Nothing is executed again: the changes are added
-//! to the entries of a backup, and the result is the same database that etcd had at this revision. Three checks show that
-//! no change is missing:
+//! to the entries of a backup, and the result is the same database that etcd had at this revision. Three checks show
+//! that no change is missing:
 //!
 //! - The revisions and the versions of each key must be complete.
 //! - The changes at the end of the backup must be the same in the change files.
-//! - The hash of the key space must be the one that a member of the cluster has computed (`HashKV`), if it is known for the
-//!   last compaction.
+//! - The hash of the key space must be the one that a member of the cluster has computed (`HashKV`), if it is known for
+//!   the last compaction.
 //!
 //! Only keys and leases are recorded. Users, roles, alarms and members come from the backup.
 
@@ -108,8 +108,8 @@ impl ChangeLog {
     /// Reads and checks a change file.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::InvalidArgument`] if no identity can
-    /// decrypt it; [`Error::Io`].
+    /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::InvalidArgument`] if no identity
+    /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
         self.decrypt_and_check_file(name, self.dir.read(&name.to_string())?, identities)
     }

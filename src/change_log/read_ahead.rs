@@ -9,8 +9,8 @@ use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
 
-/// Number of threads that read files. An object store needs much longer to answer than to send a small file. More threads
-/// need more memory.
+/// Number of threads that read files. An object store needs much longer to answer than to send a small file. More
+/// threads need more memory.
 const READER_THREADS: usize = 2;
 
 impl ChangeLog {

@@ -87,8 +87,8 @@ impl Drop for CancelThreadOnDrop {
     }
 }
 
-/// Takes a backup if the newest one is as old as the interval, or if the recorded changes after it are missing. With `None`
-/// instead of an interval, a backup is due now. Another program may also back up to the repository.
+/// Takes a backup if the newest one is as old as the interval, or if the recorded changes after it are missing. With
+/// `None` instead of an interval, a backup is due now. Another program may also back up to the repository.
 ///
 /// If the returned future is dropped, the backup is cancelled.
 pub(super) async fn back_up_if_due(
@@ -105,16 +105,16 @@ pub(super) async fn back_up_if_due(
     run_on_new_thread(&path, back_up).await
 }
 
-/// Returns an error if the repository contains backups of another cluster than `cluster`. A repository that can't be read
-/// within a few seconds is accepted, because each backup checks this again.
+/// Returns an error if the repository contains backups of another cluster than `cluster`. A repository that can't be
+/// read within a few seconds is accepted, because each backup checks this again.
 pub(super) async fn refuse_repository_of_other_cluster(path: PathBuf, cluster: ClusterIdAndMembers) -> Result<()> {
     let repository_path = path.clone();
     let check = move |_| Repository::at_path_or_url(&repository_path)?.check_new_backup(&cluster, false).map(drop);
     timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(&path, check)).await.unwrap_or(Ok(()))
 }
 
-/// Runs `work` on a new thread. Its argument is the flag that cancels the thread. If the returned future is dropped, the
-/// thread is cancelled.
+/// Runs `work` on a new thread. Its argument is the flag that cancels the thread. If the returned future is dropped,
+/// the thread is cancelled.
 async fn run_on_new_thread<T: Send + 'static>(
     path_in_errors: &Path,
     work: impl FnOnce(CancelFlag) -> Result<T> + Send + 'static,

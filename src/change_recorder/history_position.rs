@@ -31,8 +31,8 @@ pub(super) struct HistoryPosition {
     pub(super) last_file_id: ChangeFileId,
     /// Time until which all changes were recorded, as Unix time in milliseconds.
     pub(super) recorded_until: u64,
-    /// The newest revision of the cluster, and the Unix time in milliseconds at which it was read. `None` if this revision
-    /// is recorded.
+    /// The newest revision of the cluster, and the Unix time in milliseconds at which it was read. `None` if this
+    /// revision is recorded.
     awaited_revision: Option<(i64, u64)>,
     /// True if `recorded_until` is newer than the last recording status.
     has_new_status: bool,
@@ -95,8 +95,8 @@ impl HistoryPosition {
         })
     }
 
-    /// Returns why the recorder can't continue after the recorded changes, so that a new history must begin. Returns `None`
-    /// if it can continue. `newest` is the newest revision of the cluster with the id `cluster_id`, and
+    /// Returns why the recorder can't continue after the recorded changes, so that a new history must begin. Returns
+    /// `None` if it can continue. `newest` is the newest revision of the cluster with the id `cluster_id`, and
     /// `compact_revision` is its last compaction.
     pub(super) fn find_reason_for_new_history(
         &self,
@@ -155,8 +155,8 @@ impl HistoryPosition {
     /// `recorded_until` advances to `unix_millis`. If the recorder still waits for an earlier revision, that one is
     /// kept.
     pub(super) fn set_awaited_revision_if_none(&mut self, newest_revision: i64, unix_millis: u64) {
-        // An earlier revision is not replaced until it is recorded. Otherwise, `recorded_until` would never advance if the
-        // recorder is always a little behind.
+        // An earlier revision is not replaced until it is recorded. Otherwise, `recorded_until` would never advance if
+        // the recorder is always a little behind.
         self.awaited_revision.get_or_insert((newest_revision, unix_millis));
         self.set_recorded_until_if_caught_up();
     }

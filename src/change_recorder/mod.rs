@@ -1,9 +1,9 @@
 //! Records all changes of a running cluster in a repository, next to its backups.
 //!
 //! The recorder watches all keys. It writes the changes to a new [`ChangeFile`](crate::change_log::ChangeFile) at least
-//! every few seconds, and takes a backup regularly. After each interruption, it compares the last recorded revisions with
-//! the cluster. If they are equal, it continues after them. Otherwise it begins a new history with a new backup: the
-//! cluster was restored, or changes were compacted before they could be recorded.
+//! every few seconds, and takes a backup regularly. After each interruption, it compares the last recorded revisions
+//! with the cluster. If they are equal, it continues after them. Otherwise it begins a new history with a new backup:
+//! the cluster was restored, or changes were compacted before they could be recorded.
 //!
 //! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
 //! again later. So the servers never keep changes for the recorder.

@@ -247,7 +247,8 @@ impl Recorder {
         Ok(())
     }
 
-    /// Sends a message about a failed connection, unless there was one recently and no connection has worked since then.
+    /// Sends a message about a failed connection, unless there was one recently and no connection has worked since
+    /// then.
     fn notify_about_failed_connection_if_due(&mut self, message: String) {
         if self.failure_notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
             self.failure_notice_at = Some(Instant::now());
@@ -293,8 +294,8 @@ impl Recorder {
                     if self.has_started {
                         progress.mark_recording_started();
                     }
-                    // A history without a backup can't be restored. So a due backup is started even if the recorder was just
-                    // cancelled.
+                    // A history without a backup can't be restored. So a due backup is started even if the recorder was
+                    // just cancelled.
                     self.start_backup_if_due();
                     let written = self.writer.report().size;
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
@@ -390,7 +391,8 @@ impl Recorder {
             self.new_hashes.clear();
             self.lease_ids_without_ttl.clear();
             self.hash = None;
-            // A running backup is not cancelled. Otherwise, no backup would ever be complete if new histories begin often.
+            // A running backup is not cancelled. Otherwise, no backup would ever be complete if new histories begin
+            // often.
             (self.next_backup, self.needs_backup) = (Instant::now(), true);
         } else if let Some(position) = &mut self.position {
             if !self.has_started {
@@ -575,7 +577,8 @@ impl Recorder {
                 let pause = choose_backup_retry_pause(self.failed_backups);
                 (self.notify)(format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
                 self.failed_backups += 1;
-                // A history without a backup can't be restored. So the next attempt does not check whether a backup is due.
+                // A history without a backup can't be restored. So the next attempt does not check whether a backup is
+                // due.
                 self.needs_backup |= self.position.as_ref().is_some_and(|position| !position.has_backup);
                 pause
             }

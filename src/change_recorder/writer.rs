@@ -192,7 +192,8 @@ impl ChangeFileWriter {
         self.queue.as_ref().is_some_and(|queue| queue.capacity() > 0)
     }
 
-    /// Queues a status, which is written after all files that were queued before it. Returns false if the queue is full.
+    /// Queues a status, which is written after all files that were queued before it. Returns false if the queue is
+    /// full.
     pub(super) fn queue_status_if_room(&self, status: RecordingStatus) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.try_send(WriterTask::WriteStatus(status)).is_ok())
     }

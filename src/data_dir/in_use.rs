@@ -172,7 +172,8 @@ mod tests {
         assert_eq!((found.path, found.pid), (segment.clone(), None));
         assert_eq!(find_member_lock(&dir.path().join("other"), segment.parent()).unwrap().unwrap().path, segment);
 
-        // Closing the file would not be enough: a process that another test is starting may have a copy of the open file.
+        // Closing the file would not be enough: a process that another test is starting may have a copy of the open
+        // file.
         let unlock = libc::flock { l_type: i16::try_from(libc::F_UNLCK).unwrap(), ..build_exclusive_lock_request() };
         fcntl(&file, FcntlArg::F_OFD_SETLK(&unlock)).unwrap();
         assert_eq!(find_member_lock(dir.path(), None).unwrap(), None);

@@ -160,7 +160,8 @@ fn try_create_linkable_temp_file(directory: &Path) -> io::Result<Option<File>> {
     Ok(try_create_unnamed_file(directory)?.filter(|file| fs::symlink_metadata(proc_fd_path(file)).is_ok()))
 }
 
-/// Returns a path of an open file, which can also have no name. The path is valid in this process while the file is open.
+/// Returns a path of an open file, which can also have no name. The path is valid in this process while the file is
+/// open.
 pub(crate) fn proc_fd_path(file: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }

@@ -243,8 +243,8 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPath> {
         }
         let target = PathBuf::from(OsString::from_vec(readlinkat(&found, "", Vec::new())?.into_bytes()));
         if is_proc_link {
-            // The kernel follows a link such as `/proc/self/fd/7`. So the link leads to the open directory or file, even
-            // if another process renames it at the same moment.
+            // The kernel follows a link such as `/proc/self/fd/7`. So the link leads to the open directory or file,
+            // even if another process renames it at the same moment.
             real_path.push(target);
             match openat(&directory, &name, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) {
                 Err(Errno::NOTDIR) if rest.is_empty() => {

@@ -14,7 +14,8 @@ use crate::error::{Error, Result};
 /// Maximum size in bytes of a file that `read_small_file` accepts.
 const MAX_LEN: u64 = 64 << 10;
 
-/// Maximum size in bytes of a file that `read_key_file` accepts. All root certificates of a system need less than 1 MiB.
+/// Maximum size in bytes of a file that `read_key_file` accepts. All root certificates of a system need less than 1
+/// MiB.
 const MAX_KEY_FILE_LEN: u64 = 16 << 20;
 
 /// The word `new` in the name of a temporary file, `.NAME.new-RANDOM`.

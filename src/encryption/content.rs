@@ -124,7 +124,8 @@ pub struct DecryptedSource {
 }
 
 impl DecryptedSource {
-    /// Opens the file `source` if it is encrypted. Returns `None` for all other files. `path` is used in error messages.
+    /// Opens the file `source` if it is encrypted. Returns `None` for all other files. `path` is used in error
+    /// messages.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if no private key fits; [`Error::Corrupt`] if the start or the end is damaged;

@@ -1,13 +1,13 @@
 //! Encrypts and decrypts backup files in the format of the program `age`, version 1: <https://c2sp.org/age>.
 //!
-//! A backup needs only public keys, which `age` calls recipients. Each reader needs a file with one of the private keys,
-//! which `age` calls identities. Errors and debug output never contain a private key.
+//! A backup needs only public keys, which `age` calls recipients. Each reader needs a file with one of the private
+//! keys, which `age` calls identities. Errors and debug output never contain a private key.
 //!
 //! An encrypted file starts with a header. For each recipient, the header contains the random file key, encrypted for
 //! this recipient. The content follows in chunks of 64 KiB, and each chunk can be decrypted alone.
 //!
-//! Only X25519 keys are supported, which `age-keygen` creates. The crate `age` supports more kinds of keys, but needs 80
-//! other crates. The algorithms are those of the crates `ring` and `curve25519-dalek`.
+//! Only X25519 keys are supported, which `age-keygen` creates. The crate `age` supports more kinds of keys, but needs
+//! 80 other crates. The algorithms are those of the crates `ring` and `curve25519-dalek`.
 
 mod content;
 mod header;

@@ -99,8 +99,9 @@ type IndexedBytesSoFar = u64;
 pub(super) type VisitResult = Result<ControlFlow<()>>;
 
 impl SnapshotReader {
-    /// Opens the snapshot at `path` for reading. All file formats are supported, and no file lock is taken. `identities`
-    /// are the private keys for an encrypted file. `extraction_progress` is called only while a file is extracted.
+    /// Opens the snapshot at `path` for reading. All file formats are supported, and no file lock is taken.
+    /// `identities` are the private keys for an encrypted file. `extraction_progress` is called only while a file is
+    /// extracted.
     ///
     /// An uncompressed database and an archive with a block index are read in place. Any other compressed file is first
     /// extracted into an unnamed temporary file, and [`SnapshotReader::warnings`] reports this. The SHA-256 is compared

@@ -145,7 +145,8 @@ fn reads_keys_at_each_revision() {
     assert!(!store.contains_key(b"a", Some(5), &NoProgress).unwrap());
 }
 
-/// Writes and opens an archive with a table of key revisions. `entries` are keys with their main revisions, in any order.
+/// Writes and opens an archive with a table of key revisions. `entries` are keys with their main revisions, in any
+/// order.
 fn open_with_key_revisions<'a>(
     buckets: &HistoryBuckets,
     entries: impl IntoIterator<Item = (&'a [u8], i64)>,

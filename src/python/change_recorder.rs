@@ -1,5 +1,5 @@
-//! The Python function `record_changes_and_back_up`, which records all changes of a running cluster in a repository, and
-//! backs it up regularly.
+//! The Python function `record_changes_and_back_up`, which records all changes of a running cluster in a repository,
+//! and backs it up regularly.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -99,7 +99,8 @@ impl SnapshotInputFromPython<'_> {
 }
 
 impl LazySnapshotReader {
-    /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded revision.
+    /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded
+    /// revision.
     ///
     /// # Errors
     /// The errors of [`find_or_build_snapshot`], [`SnapshotReader::open_snapshot`] and

@@ -11,8 +11,8 @@ use crate::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_t
 use crate::hex::generate_random_hex;
 use crate::store::ListedFile;
 
-/// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have different
-/// names, and no store must check whether a name exists.
+/// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have
+/// different names, and no store must check whether a name exists.
 const RANDOM_LEN: usize = 6;
 
 /// Extension of the manifest of a backup.

@@ -74,8 +74,8 @@ fn is_loopback_url(url: &str) -> bool {
 /// Returns whether the backups of two clusters alternate, although the clusters have a member in common.
 ///
 /// `stored` are the clusters of the newest backups, newest first. A cluster gets the id of an older backup again if the
-/// administrator goes back to the old data directories, or restores the same snapshot again. So a single return to an old id
-/// is accepted.
+/// administrator goes back to the old data directories, or restores the same snapshot again. So a single return to an
+/// old id is accepted.
 fn has_alternating_clusters(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMembers]) -> bool {
     let mut ids: Vec<&str> = stored.iter().map(|cluster| cluster.cluster_id.as_str()).collect();
     ids.dedup();
@@ -90,12 +90,12 @@ fn format_skipped_check_warning(error: &Error) -> Option<String> {
 }
 
 impl Repository {
-    /// Checks whether a backup of the cluster `new` may be added. Returns warnings: the repository may contain a backup that
-    /// is newer than the clock of this machine, or the cluster may have been restored.
+    /// Checks whether a backup of the cluster `new` may be added. Returns warnings: the repository may contain a backup
+    /// that is newer than the clock of this machine, or the cluster may have been restored.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If the
-    /// stored backups can't be read, there is only a warning, because this check must not prevent a backup.
+    /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If
+    /// the stored backups can't be read, there is only a warning, because this check must not prevent a backup.
     pub fn check_new_backup(&self, new: &ClusterIdAndMembers, allow_other_cluster: bool) -> Result<Vec<String>> {
         let backups = match self.list_unchecked_backups() {
             Ok(backups) => backups,

@@ -115,8 +115,8 @@ impl Repository {
         Ok(())
     }
 
-    /// Returns the last recorded revision that the cluster had at a time (Unix time in seconds). If the change file with
-    /// this revision is damaged, returns the first revision of the file.
+    /// Returns the last recorded revision that the cluster had at a time (Unix time in seconds). If the change file
+    /// with this revision is damaged, returns the first revision of the file.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if no changes were recorded before this time, and the errors of

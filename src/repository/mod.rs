@@ -84,8 +84,8 @@ impl Repository {
         is_repository.then(|| Self::at_path_or_url(path)).transpose()
     }
 
-    /// Lists all backups that have an archive and a manifest. The oldest backup is the first. The backups are not checked,
-    /// so their field `problem` is `None`.
+    /// Lists all backups that have an archive and a manifest. The oldest backup is the first. The backups are not
+    /// checked, so their field `problem` is `None`.
     pub fn list_unchecked_backups(&self) -> Result<Vec<StoredBackup>> {
         Ok(self.list_backups_and_orphaned_manifests()?.backups)
     }
@@ -100,9 +100,9 @@ impl Repository {
 
     /// Returns the newest backup. With `at` (Unix time in seconds), later backups are ignored.
     ///
-    /// With `revision`, returns the oldest backup that has this revision, because a newer one may have compacted it. After
-    /// a restore of the cluster, only the backups since the restore are searched. If none of them has the revision, the
-    /// newest backup is returned.
+    /// With `revision`, returns the oldest backup that has this revision, because a newer one may have compacted it.
+    /// After a restore of the cluster, only the backups since the restore are searched. If none of them has the
+    /// revision, the newest backup is returned.
     ///
     /// # Errors
     /// [`Error::NotASnapshot`] if there is no complete backup. [`Error::InvalidArgument`] if all backups are later than
@@ -144,8 +144,8 @@ impl Repository {
         Ok(found)
     }
 
-    /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is for
-    /// example `tar.zst`.
+    /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is
+    /// for example `tar.zst`.
     pub fn create_dir_and_choose_archive_path(&self, revision: i64, extension: &str) -> Result<PathBuf> {
         self.snapshots.create_dir_if_missing()?;
         let name = generate_backup_name(current_unix_seconds(), revision);

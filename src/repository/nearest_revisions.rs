@@ -53,8 +53,8 @@ impl Repository {
         }
     }
 
-    /// Names the nearest revisions before and after `revision` that can be restored. `next_restorable_revision` is the one
-    /// after it, if it is known.
+    /// Names the nearest revisions before and after `revision` that can be restored. `next_restorable_revision` is the
+    /// one after it, if it is known.
     pub(super) fn describe_nearest_revisions(
         &self,
         revision: i64,
@@ -68,8 +68,8 @@ impl Repository {
         }
         candidates.sort_unstable();
         let describe_if_restorable = |candidate: i64| {
-            // A restored cluster uses old revisions again. Only the changes since the restore are used, and older backups do
-            // not fit to them.
+            // A restored cluster uses old revisions again. Only the changes since the restore are used, and older
+            // backups do not fit to them.
             let last_file = files.find_newest_file_with_revision(candidate);
             let recording = last_file.map(|file| files.list_files_back_to_gap(file).collect::<Vec<_>>());
             let fits = |backup: &&StoredBackup| {

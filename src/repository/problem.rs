@@ -1,8 +1,7 @@
 //! Decides which backups of a repository are good.
 //!
-//! A backup is bad if its time is in the future, if its archive is incomplete, or if its last test restore has failed. All
-//! other backups are good.
-//! `prune` counts only good backups, and `check` reports the problems of all others.
+//! A backup is bad if its time is in the future, if its archive is incomplete, or if its last test restore has failed.
+//! All other backups are good. `prune` counts only good backups, and `check` reports the problems of all others.
 
 use std::io;
 
@@ -21,7 +20,8 @@ pub(super) const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum BackupProblem {
-    /// The time of the backup is in the future. So the clock of this machine, or of the machine that backed up, is wrong.
+    /// The time of the backup is in the future. So the clock of this machine, or of the machine that backed up, is
+    /// wrong.
     FromFuture,
     /// The last test restore has failed.
     NotRestorable,
@@ -30,12 +30,14 @@ pub enum BackupProblem {
     Incomplete,
 }
 
-/// Returns whether a backup that started at `created_at` (Unix time in seconds) is newer than the clock of this machine.
+/// Returns whether a backup that started at `created_at` (Unix time in seconds) is newer than the clock of this
+/// machine.
 pub(crate) fn is_from_future(created_at: u64) -> bool {
     created_at > current_unix_seconds() + MAX_CLOCK_DIFFERENCE
 }
 
-/// Sets the problem of each backup that is from the future, or whose last test restore has failed. No archive is checked.
+/// Sets the problem of each backup that is from the future, or whose last test restore has failed. No archive is
+/// checked.
 pub(super) fn mark_future_and_unrestorable_backups<'a>(
     backups: &mut [StoredBackup],
     drills: impl IntoIterator<Item = &'a DrillResult>,
@@ -83,8 +85,8 @@ impl Repository {
         }
     }
 
-    /// Creates the error that refuses to restore a backup with a `problem`, and names the alternatives. `at` is the wanted
-    /// time as Unix time in seconds.
+    /// Creates the error that refuses to restore a backup with a `problem`, and names the alternatives. `at` is the
+    /// wanted time as Unix time in seconds.
     ///
     /// No older backup is chosen automatically, because the members of a cluster could then get different backups.
     pub fn bad_backup_error(&self, bad: &StoredBackup, problem: &str, at: Option<u64>) -> Error {

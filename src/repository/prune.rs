@@ -115,8 +115,8 @@ impl Repository {
     }
 }
 
-/// Returns the files whose changes are also in a merged file that was not written recently, in the order in which they must
-/// be deleted.
+/// Returns the files whose changes are also in a merged file that was not written recently, in the order in which they
+/// must be deleted.
 fn find_deletable_superseded_files(
     change_log: &ChangeLog,
     files: &ChangeFileList,
@@ -345,7 +345,8 @@ mod tests {
     /// 2026-12-14T00:00:00Z.
     const START: u64 = 1_797_206_400;
 
-    /// Returns the file that a recorder has written in an hour, with 100 revisions. Its id is `id_offset` plus the hour.
+    /// Returns the file that a recorder has written in an hour, with 100 revisions. Its id is `id_offset` plus the
+    /// hour.
     ///
     /// `clock_error` is the number of hours by which the clock of the recorder was ahead.
     fn make_hourly_file(id_offset: u64, hour: u64, clock_error: i64) -> ChangeFileName {
@@ -359,8 +360,8 @@ mod tests {
 
     /// Returns the ids of the files that are not needed if the backups of the hours 2 and 9 are kept.
     ///
-    /// There is a backup at the start of each hour. `hour_2_backup_clock_error` is the number of hours by which the clock
-    /// was ahead when the backup of hour 2 was taken.
+    /// There is a backup at the start of each hour. `hour_2_backup_clock_error` is the number of hours by which the
+    /// clock was ahead when the backup of hour 2 was taken.
     fn find_unneeded_ids(
         files: impl IntoIterator<Item = ChangeFileName>,
         hour_2_backup_clock_error: i64,

@@ -129,8 +129,8 @@ impl Repository {
         Ok(RecordedRevisionRange::from_gapless_files(&newest_files, &files).filter(|_| has_backup))
     }
 
-    /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no backup
-    /// for the revision, or if a later backup is closer to the time.
+    /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no
+    /// backup for the revision, or if a later backup is closer to the time.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if changes are missing between the time and the backup before it.
@@ -229,8 +229,8 @@ impl Repository {
         }
     }
 
-    /// Returns whether a backup after the recorded changes has other data at a revision. Then the cluster was restored, and
-    /// has used the revision again before recording continued.
+    /// Returns whether a backup after the recorded changes has other data at a revision. Then the cluster was restored,
+    /// and has used the revision again before recording continued.
     fn has_later_backup_with_other_data(
         &self,
         at: Option<u64>,
@@ -254,8 +254,8 @@ impl Repository {
     }
 }
 
-/// Returns the change files from which the snapshot at a revision is built, newest first, and the backups to which they can
-/// be added. The best backup is the first. `until_unix_seconds` is the wanted time.
+/// Returns the change files from which the snapshot at a revision is built, newest first, and the backups to which they
+/// can be added. The best backup is the first. `until_unix_seconds` is the wanted time.
 ///
 /// Older files and backups are preferred, because new ones can appear between the restores of two members, above all if
 /// the restored members already run. All members must use the same backup, or else their users, roles and cluster id

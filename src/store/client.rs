@@ -30,8 +30,8 @@ const MIN_PAGE_LEN: usize = 1000;
 /// Maximum length of a frame in the body of a request, in bytes.
 const MAX_FRAME_LEN: usize = 64 << 10;
 
-/// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a request,
-/// so a large frame would time out on a slow connection.
+/// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
+/// request, so a large frame would time out on a slow connection.
 pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
     let body = Bytes::from(body);
     body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()

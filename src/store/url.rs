@@ -54,9 +54,9 @@ impl ObjectUrl {
     /// Python's `Path("s3://bucket/key")` becomes `s3:/bucket/key`, so one slash is enough for a known scheme.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an unknown scheme, a missing colon or slash, a missing or invalid bucket, and a URL
-    /// that contains credentials or options. The message does not contain the text after the scheme if it may contain a
-    /// secret.
+    /// [`Error::InvalidArgument`] for an unknown scheme, a missing colon or slash, a missing or invalid bucket, and a
+    /// URL that contains credentials or options. The message does not contain the text after the scheme if it may
+    /// contain a secret.
     pub fn parse(path: &Path) -> Result<Option<Self>> {
         let text = path.to_str().unwrap_or_default();
         let Some((scheme, rest)) = text.split_once(":/") else { return fail_if_url_is_misspelled(text).map(|()| None) };

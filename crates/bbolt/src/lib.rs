@@ -20,8 +20,8 @@
 //! To read a file, pass a [`FileSource`] to [`Database::open`]. `examples/list_buckets.rs` shows this. The program that
 //! writes the file must be stopped, because this crate doesn't lock the file.
 //!
-//! A Consul server stores its Raft log in `raft/raft.db`: the log entries in the bucket `logs`, and its term and vote in
-//! the bucket `conf`. This example reads the index of the last log entry, and the current term:
+//! A Consul server stores its Raft log in `raft/raft.db`: the log entries in the bucket `logs`, and its term and vote
+//! in the bucket `conf`. This example reads the index of the last log entry, and the current term:
 //!
 //! ```
 //! # use std::collections::BTreeMap;

@@ -136,8 +136,8 @@ pub fn read_newest_valid_meta<R: ReadAt>(source: &R) -> Result<Meta, Vec<Defect>
 
 /// Reads both meta pages and selects the valid one with the higher transaction id, like bbolt's `DB.meta`.
 ///
-/// Meta page 1 begins at the offset `page size`. If meta page 0 is damaged, the page size is unknown, and meta page 1 is
-/// searched at every allowed page size, as in bbolt's `DB.getPageSizeFromSecondMeta`.
+/// Meta page 1 begins at the offset `page size`. If meta page 0 is damaged, the page size is unknown, and meta page 1
+/// is searched at every allowed page size, as in bbolt's `DB.getPageSizeFromSecondMeta`.
 pub(crate) fn read_newest_and_other_meta<R: ReadAt>(source: &R) -> Result<NewestAndOtherMeta, Vec<Defect>> {
     match read_meta(source, 0, 0) {
         Ok(first) => Ok(match read_second_meta(source, first.page_size) {

@@ -20,8 +20,8 @@ use crate::page_set::PageSet;
 use crate::tree_shape::find_table_and_child_count_defects;
 use crate::visitor::EntryAccumulator;
 
-/// The maximum size of a page that a worker thread reads, including its overflow pages, in bytes. Each worker thread has
-/// one branch page and one leaf page in memory.
+/// The maximum size of a page that a worker thread reads, including its overflow pages, in bytes. Each worker thread
+/// has one branch page and one leaf page in memory.
 const MAX_BYTES: u64 = 4 << 20;
 /// The number of failed subtree checks after which the worker threads get no more tasks. A check has failed if its
 /// [`SubtreeCheckResult`] is `None`.

@@ -50,8 +50,8 @@ impl LeafShapeChecker {
     }
 }
 
-/// Returns a defect if the element table of a branch page is damaged, and a defect if the branch page has fewer than two
-/// children.
+/// Returns a defect if the element table of a branch page is damaged, and a defect if the branch page has fewer than
+/// two children.
 pub(crate) fn find_table_and_child_count_defects(branch: &Page<'_>) -> impl Iterator<Item = Defect> {
     let child_count_defect = match branch.element_count() {
         0 => Some(empty_branch_defect(branch)),

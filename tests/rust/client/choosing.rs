@@ -299,8 +299,8 @@ fn answer_after(min_requests_before_answer: usize) -> ServerScript {
     ServerScript { min_requests_before_answer, ..ServerScript::healthy(Vec::new()) }
 }
 
-/// Shows that a silent endpoint costs one timeout and not one for each request. If the client waited for an answer before
-/// it sends the next request, this test would hang.
+/// Shows that a silent endpoint costs one timeout and not one for each request. If the client waited for an answer
+/// before it sends the next request, this test would hang.
 #[test]
 fn sends_the_first_requests_at_the_same_time() {
     run(async {
