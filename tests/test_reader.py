@@ -71,7 +71,7 @@ def test_single_keys_are_read_without_the_index(sample_of_each_line: SampleSnaps
     for start in range(0, len(keys), 100):
         with dcos_etcd.open(sample_of_each_line.archive) as snapshot:
             assert all(snapshot[key] == expected[key] for key in keys[start : start + 100])
-            assert not snapshot._core.has_index()
+            assert not snapshot._core.is_key_index_built()
             assert snapshot.get(b"deleted") is None
 
 

@@ -118,7 +118,7 @@ def compare(
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
-    def handle_core_differences(core_differences: list[dict[str, Any]]) -> None:
+    def convert_and_report_differences(core_differences: list[dict[str, Any]]) -> None:
         for difference in core_differences:
             handle_difference(build_model(KeyDifference, difference))
 
@@ -156,7 +156,7 @@ def compare(
         core_task=core_task,
         build_result=build_comparison_and_issue_warnings,
         progress=progress,
-        handlers={"found": handle_core_differences},
+        handlers={"found": convert_and_report_differences},
     )
 
 

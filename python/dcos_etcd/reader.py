@@ -144,13 +144,13 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
     def _get_core_reader_with_index(self) -> _core.SnapshotReader:
         """Return the reader of the Rust core. The first call builds its index, which may take long."""
-        if not self._core.has_index():
+        if not self._core.is_key_index_built():
             run_core_task_without_progress(object, self._core.build_index_in_memory())
         return self._core
 
     def _find_entry_fields(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
         """Return the fields of the entry of a key. This may build the index, which may take long."""
-        if self._core.has_index():
+        if self._core.is_key_index_built():
             return self._core.get_key(key, self.revision)
         return run_core_task_without_progress(object, self._core.get_key_in_task(key, self.revision))
 
@@ -170,7 +170,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         except InvalidArgumentError:
             # A string that can't be encoded as UTF-8 is never a key of a snapshot.
             return False
-        if self._core.has_index():
+        if self._core.is_key_index_built():
             return self._core.contains_key(key_bytes, self.revision)
         return self._find_entry_fields(key_bytes) is not None
 

@@ -342,7 +342,7 @@ def make_background_recorder(
             get_task_creator(record_changes)(path, *args, **kwargs), message_if_not_finished_in_time=message
         )
 
-    # The documentation shows this signature.
+    # Copy the signature of `record_changes`, so that the documentation shows its arguments.
     signature = inspect.signature(record_changes).replace(return_annotation="AbstractContextManager[None]")
     record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
     return record_in_background

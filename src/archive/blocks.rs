@@ -141,7 +141,7 @@ impl BlockIndex {
     }
 
     /// Returns the length of the key revision table in bytes, or 0 if the archive has no such table.
-    pub(super) fn key_revisions_len(&self) -> u64 {
+    pub(super) fn key_revision_table_bytes(&self) -> u64 {
         self.table.key_revisions_size
     }
 
@@ -167,7 +167,7 @@ impl BlockIndex {
     /// Returns how many bytes of the key revision table are stored in block `block_number`.
     pub(super) fn key_revisions_len_in_block(&self, block_number: usize) -> usize {
         let blocks_before = block_number.saturating_sub(self.key_revision_blocks().start) as u64;
-        let rest = self.key_revisions_len().saturating_sub(blocks_before.saturating_mul(self.table.size));
+        let rest = self.key_revision_table_bytes().saturating_sub(blocks_before.saturating_mul(self.table.size));
         usize::try_from(rest.min(self.table.size)).unwrap_or_default()
     }
 
@@ -212,7 +212,7 @@ impl BlockIndex {
         let (number, snapshot_blocks) = (block_number as u64, self.count_compressed_blocks(self.snapshot_len()));
         let (entry_len, number_in_entry) = match number.checked_sub(snapshot_blocks) {
             None => (self.snapshot_len(), number),
-            Some(number) => (self.key_revisions_len(), number),
+            Some(number) => (self.key_revision_table_bytes(), number),
         };
         let len = match number_in_entry.checked_sub(1) {
             None => TAR_BLOCK_U64,

@@ -38,7 +38,7 @@ impl RandomAccessArchive {
     /// Returns whether the archive has a key revision table, which lists the newest revisions of each key.
     #[must_use]
     pub fn has_key_revisions(&self) -> bool {
-        self.index.key_revisions_len() > 0
+        self.index.key_revision_table_bytes() > 0
     }
 
     /// Looks up `key` in the key revision table. Returns the candidates for the main revision of its newest entry,
@@ -51,7 +51,7 @@ impl RandomAccessArchive {
     /// # Errors
     /// An error with a [`Defect`](bbolt::Defect) inside if the table is damaged, and I/O errors.
     pub fn find_possible_newest_revisions(&self, key: &[u8]) -> io::Result<Vec<i64>> {
-        let (key_hash, table_len) = (hash_key(key), self.index.key_revisions_len());
+        let (key_hash, table_len) = (hash_key(key), self.index.key_revision_table_bytes());
         let mut candidates = self.index.key_revision_blocks();
         // The table is sorted by hash, and hashes are evenly distributed. So the position of a hash in the table can be
         // estimated from its value.

@@ -20,7 +20,7 @@ use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
 use super::manifest::Manifest;
 use super::random_access::RandomAccessArchive;
 use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
-use crate::durable::open_regular_file_unless_foreign_symlink;
+use crate::durable::open_regular_file_unless_untrusted_symlink;
 use crate::encryption::{DecryptedSource, Identities};
 use crate::error::{Error, Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
@@ -375,7 +375,7 @@ fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Optio
 
 /// Opens a regular file. If the file grows later, the new bytes are ignored.
 fn open_regular_file_as_source(path: &Path) -> Result<FileSource> {
-    let file = open_regular_file_unless_foreign_symlink(path).map_err(|error| {
+    let file = open_regular_file_unless_untrusted_symlink(path).map_err(|error| {
         if error.kind() != io::ErrorKind::InvalidInput {
             return Error::io("opening", path)(error);
         }

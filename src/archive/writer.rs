@@ -19,7 +19,7 @@ pub struct ArchiveWriter<W: Write> {
     remaining_len: u64,
     snapshot_len: u64,
     /// Length of the key revision table in bytes, or 0 if the table was not written.
-    key_revisions_len: u64,
+    key_revision_table_bytes: u64,
     mtime: u64,
 }
 
@@ -40,7 +40,7 @@ impl<W: Write> ArchiveWriter<W> {
         let mut encoder = BlockEncoder::new(out, codec, pool, snapshot_len)?;
         encoder.append_bytes_to_compress(&tar_header::render_tar_header(SNAPSHOT_ENTRY, snapshot_len, mtime)?)?;
         encoder.end_block()?;
-        Ok(Self { encoder, remaining_len: snapshot_len, snapshot_len, key_revisions_len: 0, mtime })
+        Ok(Self { encoder, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
     }
 
     /// Writes the next bytes of the snapshot to the archive.
@@ -64,7 +64,7 @@ impl<W: Write> ArchiveWriter<W> {
     /// after the whole snapshot was written. Writes nothing if the snapshot has too many keys for the table.
     ///
     /// `keep_all_after_revision` must be the revision of etcd when the backup started. For each key, the table lists
-    /// every revision after the start of the backup, and the last revision up to the start.
+    /// its last revision up to this one, and all its later revisions.
     pub fn write_key_revisions(
         &mut self,
         key_revisions: KeyRevisionCollector,
@@ -74,15 +74,15 @@ impl<W: Write> ArchiveWriter<W> {
         if records.is_empty() {
             return Ok(());
         }
-        self.key_revisions_len = (records.len() * RECORD_LEN) as u64;
+        self.key_revision_table_bytes = (records.len() * RECORD_LEN) as u64;
         self.encoder.end_block()?;
-        let header = tar_header::render_tar_header(KEY_REVISIONS_ENTRY, self.key_revisions_len, self.mtime)?;
+        let header = tar_header::render_tar_header(KEY_REVISIONS_ENTRY, self.key_revision_table_bytes, self.mtime)?;
         self.encoder.append_bytes_to_compress(&header)?;
         self.encoder.end_block()?;
         for record in records {
             self.encoder.append_bytes_to_compress(&record.to_bytes())?;
         }
-        self.write_entry_padding(self.key_revisions_len)
+        self.write_entry_padding(self.key_revision_table_bytes)
     }
 
     /// Writes the manifest and the end of the archive. Returns the flushed output `W`.
@@ -95,7 +95,7 @@ impl<W: Write> ArchiveWriter<W> {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
         let table = self.encoder.write_all_blocks_and_get_table()?.clone();
-        let table = BlockTable { key_revisions_size: self.key_revisions_len, ..table };
+        let table = BlockTable { key_revisions_size: self.key_revision_table_bytes, ..table };
         self.encoder.start_manifest_section()?;
         let text = manifest::render_manifest(manifest, &table)?;
         let len = text.len() as u64;

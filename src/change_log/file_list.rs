@@ -191,7 +191,7 @@ impl ChangeFileList {
         self
     }
 
-    /// Returns the file whose last revision was received last.
+    /// Returns the file with the most recently received change.
     #[must_use]
     pub fn find_newest_file(&self) -> Option<ChangeFileName> {
         self.find_newest_file_started_before(u64::MAX)

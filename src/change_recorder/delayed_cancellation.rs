@@ -12,7 +12,7 @@ use crate::progress::{Progress, ProgressStage};
 /// Maximum time between two checks whether the recorder was cancelled, or has to write a file.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
-/// Maximum time between the request to cancel a recorder and its cancellation.
+/// Maximum time for which a recorder keeps running after it was asked to stop.
 const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// Result of work that was cancelled.

@@ -145,8 +145,8 @@ impl HistoryPosition {
         }
     }
 
-    /// Returns the last recorded revision, or the revision of the last compaction if it is higher. A compaction can be
-    /// found before its revision is recorded.
+    /// Returns the last recorded revision, or the revision of the last compaction if it is higher. The recorder can
+    /// detect a compaction before it has received the compacted revision.
     pub(super) fn highest_recorded_or_compacted_revision(&self) -> i64 {
         self.last_revision.max(self.compaction.revision)
     }
@@ -158,11 +158,11 @@ impl HistoryPosition {
         // An earlier revision is not replaced until it is recorded. Otherwise, `recorded_until` would never advance if
         // the recorder is always a little behind.
         self.awaited_revision.get_or_insert((newest_revision, unix_millis));
-        self.set_recorded_until_if_caught_up();
+        self.advance_recorded_time_if_caught_up();
     }
 
     /// If `awaited_revision` is recorded, advances `recorded_until` to the time at which this revision was read.
-    fn set_recorded_until_if_caught_up(&mut self) {
+    fn advance_recorded_time_if_caught_up(&mut self) {
         let last_revision = self.last_revision;
         if let Some((_, read_at)) = self.awaited_revision.take_if(|(awaited, _)| *awaited <= last_revision) {
             self.recorded_until = read_at;
@@ -206,7 +206,7 @@ impl HistoryPosition {
     pub(super) fn add_next_revision(&mut self, encoded_changes: &[u8]) {
         self.last_revision += 1;
         self.add_recent_hash(self.last_revision, encoded_changes);
-        self.set_recorded_until_if_caught_up();
+        self.advance_recorded_time_if_caught_up();
     }
 
     fn add_recent_hash(&mut self, revision: i64, encoded_changes: &[u8]) {

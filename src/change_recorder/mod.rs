@@ -61,8 +61,8 @@ pub struct RecordingReport {
 }
 
 /// Records all changes of a cluster in the repository `path`, and backs it up regularly, until `progress` returns
-/// false. Then saves the changes that the cluster already has. This takes a few seconds at most. If no server answers,
-/// only the changes that were already received are saved.
+/// false. Then saves all changes that were made until this moment, which takes a few seconds at most. If no server
+/// answers, only the changes that were already received are saved.
 ///
 /// # Errors
 /// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.

@@ -381,8 +381,7 @@ impl Recorder {
                 checked.map_err(ConnectionEndReason::OtherCluster)?;
             }
             (self.notify)(format!("a new backup is needed, because {message}"));
-            // The reason is cleared only after the last step that can fail. If a step above fails, the next connection
-            // still needs the reason to begin a new history.
+            // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.
             self.restart_reason = None;
             // Recording begins a few revisions before the backup, so that a restore can compare the overlap.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);

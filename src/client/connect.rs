@@ -165,7 +165,7 @@ impl Connection {
         result: std::result::Result<T, etcd_client::Error>,
     ) -> RequestResult<T> {
         let converted = result.map_err(|error| self.convert_client_error(&error));
-        if converted.as_ref().err().is_none_or(RequestFailure::is_error_after_login) {
+        if converted.as_ref().err().is_none_or(RequestFailure::is_error_answer_after_login) {
             self.answered.store(true, Ordering::Relaxed);
         }
         converted

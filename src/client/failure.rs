@@ -138,7 +138,7 @@ impl RequestFailure {
     }
 
     /// Returns whether the server accepted the connection and the user, and then answered with an error.
-    pub fn is_error_after_login(&self) -> bool {
+    pub fn is_error_answer_after_login(&self) -> bool {
         matches!(self.kind, FailureKind::ServerError | FailureKind::PermissionDenied)
     }
 

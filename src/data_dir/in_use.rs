@@ -17,7 +17,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use serde::Serialize;
 
-use crate::durable::{PinnedDir, find_exclusive_flock_holder_pid, open_regular_file_unless_foreign_symlink};
+use crate::durable::{PinnedDir, find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
 use crate::error::{Error, Result};
 
 /// A running process that has locked a file of a member, and the path of this file.
@@ -69,7 +69,7 @@ pub fn find_member_lock(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Optio
     let mut files = vec![database.clone()];
     files.extend(list_wal_segment_files(wal_dir.unwrap_or(&own_wal_dir)));
     for path in files {
-        let held = match open_regular_file_unless_foreign_symlink(&path) {
+        let held = match open_regular_file_unless_untrusted_symlink(&path) {
             Ok(file) => is_locked_by_another_process(&file).map(|held| held.then_some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -78,7 +78,7 @@ pub fn find_member_lock(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Optio
         // Linux doesn't report which process holds a lock on a WAL segment. An etcd server also locks its database, so
         // the lock on the database shows the process.
         let pid = find_exclusive_flock_holder_pid(&file)
-            .or_else(|| find_exclusive_flock_holder_pid(&open_regular_file_unless_foreign_symlink(&database).ok()?));
+            .or_else(|| find_exclusive_flock_holder_pid(&open_regular_file_unless_untrusted_symlink(&database).ok()?));
         let process_name = pid.and_then(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
         let process_name = process_name.map(|name| name.trim_end().to_owned());
         return Ok(Some(MemberLockHolder { path, pid, process_name }));

@@ -131,7 +131,7 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
         |failure: &RequestFailure| login_unavailable_reason.is_some() && failure.kind == FailureKind::Denied;
     let all_failures = || request_failures.iter().map(|(_, failure)| *failure).chain(read_failures);
     facts.reachable = login_unavailable_reason.is_some()
-        || all_failures().any(|failure| failure.is_none_or(RequestFailure::is_error_after_login));
+        || all_failures().any(|failure| failure.is_none_or(RequestFailure::is_error_answer_after_login));
     let is_denial = |failure: &&RequestFailure| failure.kind == FailureKind::Denied && !is_caused_by_no_token(failure);
     let denial = all_failures().flatten().find(is_denial);
     facts.denied = denial.is_some();

@@ -42,7 +42,7 @@ pub(crate) use mounts::tests::rerun_test_with_mounted_dir;
 pub use new_file::NewFile;
 #[cfg(feature = "client")]
 pub(crate) use new_file::proc_fd_path;
-pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_foreign_symlink};
+pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_untrusted_symlink};
 #[cfg(feature = "client")]
 pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};

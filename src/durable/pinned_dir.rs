@@ -8,7 +8,7 @@
 //!    `PinnedDir` is dropped, even if the directory is renamed. The original path is not resolved again. Such a path
 //!    needs `/proc`, so root can't open a `PinnedDir` if `/proc` is not mounted.
 //! 2. While a path is resolved, root follows a symbolic link only if root owns it.
-//! 3. [`open_regular_file_unless_foreign_symlink`] opens only regular files, and never waits for the other end of a
+//! 3. [`open_regular_file_unless_untrusted_symlink`] opens only regular files, and never waits for the other end of a
 //!    pipe.
 //! 4. A new directory is built in a private directory: it has the mode 0700 and belongs to root (`private_dir.rs`). No
 //!    other user has access to the new files until the directory is moved to its destination.
@@ -152,7 +152,7 @@ impl AsFd for PinnedDir {
 /// # Errors
 /// [`io::ErrorKind::InvalidInput`] if it isn't a regular file, [`io::ErrorKind::PermissionDenied`] for a symbolic link
 /// that root must not follow, or the error of the system call.
-pub fn open_regular_file_unless_foreign_symlink(path: &Path) -> io::Result<File> {
+pub fn open_regular_file_unless_untrusted_symlink(path: &Path) -> io::Result<File> {
     fail_unless_regular_file(open_unless_foreign_symlink(path, READ_FLAGS, Mode::empty())?)
 }
 
@@ -308,7 +308,7 @@ mod tests {
         fs::write(pinned.proc_fd_path().join("file"), b"").unwrap();
 
         assert!(new.join("file").exists() && !old.join("file").exists());
-        assert!(open_regular_file_unless_foreign_symlink(&pinned.proc_fd_path().join("file")).is_ok());
+        assert!(open_regular_file_unless_untrusted_symlink(&pinned.proc_fd_path().join("file")).is_ok());
         assert_eq!(PinnedDir::open(&pinned.proc_fd_path()).unwrap().list_entry_names().unwrap(), ["file"]);
     }
 
@@ -343,14 +343,14 @@ mod tests {
 
         for path in [&pipe, dir.path(), Path::new("/dev/zero")] {
             assert_eq!(
-                open_regular_file_unless_foreign_symlink(path).unwrap_err().kind(),
+                open_regular_file_unless_untrusted_symlink(path).unwrap_err().kind(),
                 io::ErrorKind::InvalidInput,
                 "{}",
                 path.display()
             );
         }
         assert_eq!(
-            open_regular_file_unless_foreign_symlink(&dir.path().join("missing")).unwrap_err().kind(),
+            open_regular_file_unless_untrusted_symlink(&dir.path().join("missing")).unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
     }
@@ -366,7 +366,7 @@ mod tests {
         symlink(&path, &link).unwrap();
 
         for path in [path, link] {
-            assert_eq!(open_regular_file_unless_foreign_symlink(&path).unwrap().metadata().unwrap().len(), 7);
+            assert_eq!(open_regular_file_unless_untrusted_symlink(&path).unwrap().metadata().unwrap().len(), 7);
         }
     }
 
@@ -379,12 +379,12 @@ mod tests {
         fs::write(dir.path().join("file"), b"").unwrap();
         let link = dir.path().join("link");
         symlink("file", &link).unwrap();
-        assert!(open_regular_file_unless_foreign_symlink(&link).is_ok());
+        assert!(open_regular_file_unless_untrusted_symlink(&link).is_ok());
 
         lchown(&link, Some(65534), None).unwrap();
 
         assert_eq!(
-            open_regular_file_unless_foreign_symlink(&link).unwrap_err().kind(),
+            open_regular_file_unless_untrusted_symlink(&link).unwrap_err().kind(),
             io::ErrorKind::PermissionDenied
         );
     }

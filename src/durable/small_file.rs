@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use super::new_file::get_absolute_dir_and_file_name;
-use super::pinned_dir::{PinnedDir, open_regular_file_unless_foreign_symlink};
+use super::pinned_dir::{PinnedDir, open_regular_file_unless_untrusted_symlink};
 use super::sync::{set_owner_if_given, sync_dir};
 use super::temp_files::{build_temp_name_prefix, create_and_lock_temp_file, remove_all_stale_temp_files};
 use crate::error::{Error, Result};
@@ -43,7 +43,7 @@ pub fn read_small_file(path: &Path) -> Result<FileContentAndAttributes> {
         let owner_ids = (metadata.uid(), metadata.gid());
         Ok(FileContentAndAttributes { content, permissions: metadata.mode() & 0o777, owner_ids })
     };
-    open_regular_file_unless_foreign_symlink(path).and_then(read).map_err(Error::io("reading", path))
+    open_regular_file_unless_untrusted_symlink(path).and_then(read).map_err(Error::io("reading", path))
 }
 
 /// Reads a file with keys or certificates, of at most 16 MiB.

@@ -260,8 +260,7 @@ impl StagedDir {
     }
 
     /// Returns the private directory from which files and directories are moved to `public_dir`, and to which they are
-    /// moved back. If the destination is an empty directory, it is the new directory itself. Otherwise it is the
-    /// temporary directory that contains the new directory.
+    /// moved back. Returns `new_dir` if the destination is an empty directory, and otherwise its parent `temp_dir`.
     fn private_dir(&self) -> &PinnedDir {
         if self.destination.state == DestinationState::Empty { &self.new_dir } else { &self.temp_dir }
     }

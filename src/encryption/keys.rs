@@ -44,7 +44,7 @@ impl Recipients {
         }
         let parse = |text: &String| {
             parse_key(text, PUBLIC_KEY_PREFIX).ok_or_else(|| {
-                // The user may have given a private key by mistake, so the message contains only a public key.
+                // Show the text only if it begins like a public key. Any other text could be a private key.
                 let shown = if text.starts_with(PUBLIC_KEY_PREFIX) { text } else { "the text" };
                 let message = "is not a public key of age-keygen, which has 62 characters and starts with age1";
                 Error::invalid_argument(format!("--recipient: {shown} {message}"))

@@ -63,7 +63,7 @@ impl SnapshotReader {
     fn read_key_written_at(&self, key: &[u8], main_revision: i64) -> Result<ArchiveKeyLookupResult> {
         let mut found = ArchiveKeyLookupResult::NeedsIndex;
         let first_entry = Revision { main: main_revision, sub: 0 }.to_bytes();
-        self.visit_entries_without_change_check(self.key_bucket(), Some(&first_entry), &mut |element| {
+        self.visit_entries_ignoring_concurrent_writes(self.key_bucket(), Some(&first_entry), &mut |element| {
             let stored = KeyBucketEntry::parse_entry(&element)
                 .map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
             if stored.at.revision.main != main_revision {

@@ -285,7 +285,7 @@ fn visit_entries_in_file_order(
     while let Some(((first, _), _)) = rest.split_first() {
         let mut number = first.index_in_key_bucket();
         let from = index.revision_key_of_entry(*first).to_bytes();
-        store.visit_entries_without_change_check(store.key_bucket(), Some(&from), &mut |element| {
+        store.visit_entries_ignoring_concurrent_writes(store.key_bucket(), Some(&from), &mut |element| {
             read_progress.count_entry_and_report_progress(&element)?;
             // If `entries` contains the same number twice, the entry is visited twice.
             while let Some(((entry, position), others)) =

@@ -84,7 +84,7 @@ impl SnapshotReader {
             // If no key is live, etcd hashes all entries, including the compacted ones. This function does the same, so
             // that its hash matches etcd's.
             Some(_) => Some(
-                self.get_or_build_index(progress)?.find_live_entries(revision, &KeyRange::all_keys_and_empty_key()),
+                self.get_or_build_index(progress)?.find_live_entries(revision, &KeyRange::all_keys_including_empty()),
             )
             .filter(KeyBucketEntrySet::contains_any_entry),
             None => None,

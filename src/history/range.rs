@@ -45,7 +45,7 @@ impl KeyRange {
     }
 
     /// Returns the range of all keys, including the empty key.
-    pub(super) fn all_keys_and_empty_key() -> Self {
+    pub(super) fn all_keys_including_empty() -> Self {
         Self { start: Vec::new(), end: None }
     }
 

@@ -83,7 +83,7 @@ impl RevisionScan {
         let mut read_progress = EntryReadProgress::new(&store, progress);
         let mut resume_key = None;
         let from = self.next_key.take();
-        store.visit_entries_without_change_check(store.key_bucket(), from.as_deref(), &mut |element| {
+        store.visit_entries_ignoring_concurrent_writes(store.key_bucket(), from.as_deref(), &mut |element| {
             read_progress.count_entry_and_report_progress(&element)?;
             let wanted = self.entries.as_ref().is_none_or(|entries| entries.contains(self.entry));
             self.entry += 1;

@@ -368,7 +368,7 @@ impl SnapshotReader {
         bucket: &Bucket,
         visit_entry: &mut dyn FnMut(EntryRef<'_>) -> VisitResult,
     ) -> Result<()> {
-        self.visit_entries_without_change_check(bucket, None, visit_entry)?;
+        self.visit_entries_ignoring_concurrent_writes(bucket, None, visit_entry)?;
         self.fail_if_database_changed_since_open()
     }
 
@@ -376,7 +376,7 @@ impl SnapshotReader {
     ///
     /// Concurrent writes to the database are not detected, so the caller must call
     /// [`SnapshotReader::fail_if_database_changed_since_open`] at the end.
-    pub(super) fn visit_entries_without_change_check(
+    pub(super) fn visit_entries_ignoring_concurrent_writes(
         &self,
         bucket: &Bucket,
         first_key: Option<&[u8]>,
@@ -432,7 +432,7 @@ impl PartialKeyIndex {
     fn add_next_entries_to_index(&mut self, store: &SnapshotReader) -> Result<()> {
         let start = self.next.take();
         let (mut entries, end) = (0, self.bytes + PROGRESS_BYTES);
-        store.visit_entries_without_change_check(&store.key_bucket, start.as_deref(), &mut |element| {
+        store.visit_entries_ignoring_concurrent_writes(&store.key_bucket, start.as_deref(), &mut |element| {
             if entries == PROGRESS_ENTRIES || self.bytes >= end {
                 self.next = Some(element.key.to_vec());
                 return Ok(ControlFlow::Break(()));

@@ -220,7 +220,7 @@ impl PySnapshotReader {
     }
 
     /// Returns whether the key index was already built.
-    fn has_index(&self, py: Python<'_>) -> PyResult<bool> {
+    fn is_key_index_built(&self, py: Python<'_>) -> PyResult<bool> {
         Ok(self.get_open_snapshot(py)?.get_index_if_complete().is_some())
     }
 

@@ -211,8 +211,8 @@ impl Repository {
         match first_error {
             Some(error) => Err(self.add_nearest_revisions(error, chosen_revision)),
             None if revision.is_some() => {
-                // By their times, no backup belongs to the changes. A clock may have been wrong, so a backup with the
-                // revision is used if its data fits to the changes.
+                // No backup matches the change files by time. A clock may have been wrong, so search a backup by
+                // revision, and compare its data with the changes.
                 let backup = self.find_backup(at, revision)?;
                 if backup.revision < chosen_revision {
                     return Ok(None);

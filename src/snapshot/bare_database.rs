@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bbolt::{Database, FileSource, ReadAt, read_newest_valid_meta};
 
-use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_foreign_symlink};
+use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
 use crate::error::{Error, Result};
 
 /// Path of the database file in the data directory of a member.
@@ -59,7 +59,7 @@ impl InodeAndTxid {
     /// Reads the device number, the inode number and the last transaction id of the database file at `path`.
     /// Returns `None` for other files, such as archives.
     pub(crate) fn read_inode_and_txid_if_database(path: &Path) -> Option<Self> {
-        let file = open_regular_file_unless_foreign_symlink(path).ok()?;
+        let file = open_regular_file_unless_untrusted_symlink(path).ok()?;
         let metadata = file.metadata().ok()?;
         let meta = read_newest_valid_meta(&FileSource::new(file, metadata.len())).ok()?;
         Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })
@@ -91,7 +91,8 @@ pub(crate) fn run_and_fail_if_database_changes<T>(path: &Path, work: impl FnOnce
 
 /// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.
 fn warn_if_member_database(path: &Path) -> Option<String> {
-    if open_regular_file_unless_foreign_symlink(path).is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
+    if open_regular_file_unless_untrusted_symlink(path)
+        .is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
     {
         return Some(format!(
             "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup instead",

@@ -95,7 +95,7 @@ impl<T> CancelOnDropRequest<T> {
 
     /// Waits at most `max_wait` for the end of the request, even if the work of this thread is cancelled. Ignores
     /// errors.
-    pub(super) fn wait_despite_cancellation(self, max_wait: Duration) {
+    pub(super) fn block_even_if_cancelled(self, max_wait: Duration) {
         let _ = self.result.recv_timeout(max_wait);
     }
 }

@@ -11,7 +11,7 @@ use super::failure::error_while;
 use super::url::ObjectUrl;
 use crate::durable::{
     NewFile, PinnedDir, create_dir_and_missing_parents, create_or_replace_file,
-    open_regular_file_unless_foreign_symlink, read_at_most, sync_dir,
+    open_regular_file_unless_untrusted_symlink, read_at_most, sync_dir,
 };
 use crate::error::{Error, Result};
 
@@ -81,7 +81,7 @@ impl LocalOrRemoteDir {
         match &self.0 {
             Location::Local(path) => {
                 let path = path.join(name);
-                let file = open_regular_file_unless_foreign_symlink(&path);
+                let file = open_regular_file_unless_untrusted_symlink(&path);
                 file.and_then(|file| read_at_most(&file, MAX_READ_LEN)).map_err(Error::io("reading", &path))
             }
             Location::Remote(url, client) => client.read_object(&url.join(name), MAX_READ_LEN),

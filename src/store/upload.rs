@@ -98,7 +98,7 @@ impl ObjectUpload {
                     // If another backup has created the object, it is not deleted, because that backup may have
                     // reported success.
                     if !matches!(error, Error::ArchiveExists { .. }) {
-                        self.client.start_deleting_object(&self.url).wait_despite_cancellation(CLEANUP_TIME);
+                        self.client.start_deleting_object(&self.url).block_even_if_cancelled(CLEANUP_TIME);
                     }
                 };
                 compared.inspect_err(delete).map(|()| self.len)
@@ -177,7 +177,7 @@ impl Drop for ObjectUpload {
         // Parts that are being sent are cancelled first. Otherwise the store could receive them after the abort.
         self.running_parts.clear();
         if let Some(mut multipart) = self.multipart.take() {
-            self.client.start_request(async move { multipart.abort().await }).wait_despite_cancellation(CLEANUP_TIME);
+            self.client.start_request(async move { multipart.abort().await }).block_even_if_cancelled(CLEANUP_TIME);
         }
     }
 }

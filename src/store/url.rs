@@ -49,7 +49,7 @@ pub struct ObjectUrl {
 }
 
 impl ObjectUrl {
-    /// Parses the path of a file. Returns `None` if it is the path of a local file.
+    /// Parses a URL such as `s3://bucket/key`. Returns `None` for a local path.
     ///
     /// Python's `Path("s3://bucket/key")` becomes `s3:/bucket/key`, so one slash is enough for a known scheme.
     ///

@@ -307,7 +307,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         }
         let mut pending = self.prepare_subtree_checks_if_threads_usable(branch, allowed_keys, level, depth);
         for child in allowed_keys.iterate_children_and_check_keys(*branch) {
-            let subtree = self.queue_tasks_and_wait_for_result(&mut pending);
+            let subtree = self.wait_for_next_subtree_result(&mut pending);
             if let Some(defect) = self.checker.last_key.find_child_key_defect(branch, &child) {
                 // The key in the branch page is damaged, but the child page may be valid. So the child page is checked.
                 self.checker.visitor.visit_defect(defect);
@@ -350,7 +350,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
     }
 
     /// Gives the next subtrees to the worker threads, and waits for the result of the subtree below the next child.
-    fn queue_tasks_and_wait_for_result(
+    fn wait_for_next_subtree_result(
         &mut self,
         pending: &mut Option<PendingChecksBelowBranch<'_, V::Accumulator>>,
     ) -> SubtreeCheckResult<V::Accumulator> {

@@ -98,7 +98,7 @@ def restore(
                 f"this master, {master.address}, is not in the list of masters {', '.join(master_list.addresses)} "
                 f"(from {master_list.source}): restore those masters, or give all masters with --masters IP,..."
             )
-        hooks = _InitialClusterFileHooks(
+        hooks = _StartFileWriter(
             master, master_list.addresses, _local_master.find_etcd_user_and_group_ids(master), lock
         )
         old_data = _inspect_old_data_dir_if_readable(master)
@@ -162,7 +162,7 @@ def _fail_if_etcd_runs(master: _local_master.LocalMaster) -> None:
         raise DataDirInUseError(f"{message}{_local_master.UNIT}); nothing was changed", path=str(master.data_dir))
 
 
-class _InitialClusterFileHooks:
+class _StartFileWriter:
     """Writes `initial-nodes` and `initial-state` before and after the new data directory is moved into place."""
 
     def __init__(

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use super::frame::{
     EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
 };
-use crate::durable::{PinnedDir, open_regular_file_unless_foreign_symlink};
+use crate::durable::{PinnedDir, open_regular_file_unless_untrusted_symlink};
 use crate::error::{DefectCodeAndMessage, Error, Result};
 use crate::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 
@@ -157,7 +157,7 @@ impl WalReader {
                 continue;
             }
             let path = dir.join(&name);
-            match open_regular_file_unless_foreign_symlink(&path) {
+            match open_regular_file_unless_untrusted_symlink(&path) {
                 Ok(_) => names.push(name),
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                     self.push_defect(Defect::new("wal-name", format!("{name}: not a regular file")));
@@ -195,7 +195,7 @@ impl WalReader {
     }
 
     fn read_segment_and_record_defects(&mut self, file_name: &str, path: &Path, is_newest_segment: bool) -> Result<()> {
-        let file = open_regular_file_unless_foreign_symlink(path).map_err(Error::io("reading", path))?;
+        let file = open_regular_file_unless_untrusted_symlink(path).map_err(Error::io("reading", path))?;
         let len = file.metadata().map_err(Error::io("reading", path))?.len();
         file_name.clone_into(&mut self.segment_name);
         self.is_newest_segment = is_newest_segment;
@@ -307,7 +307,7 @@ impl WalReader {
             if let Some(nonzero_offset) = find_nonzero_byte(file, offset + LENGTH_WORD_SIZE, segment_len)? {
                 let message = "the unused part of the segment is not zero".to_owned();
                 self.push_apparent_torn_write(nonzero_offset, ("wal-tail", message));
-                self.search_records_disproving_torn_write(file, offset, word, segment_len)?;
+                self.search_records_after_torn_write(file, offset, word, segment_len)?;
             }
             return Ok(None);
         }
@@ -324,7 +324,7 @@ impl WalReader {
                 format!("incomplete record: {padded_len} bytes, but only {available} bytes are left in the segment");
             if padded_len < MAX_REPAIRED_RECORD_BYTES {
                 self.push_apparent_torn_write(offset, ("wal-torn-frame", message));
-                self.search_records_disproving_torn_write(file, offset, word, segment_len)?;
+                self.search_records_after_torn_write(file, offset, word, segment_len)?;
             } else {
                 self.push_defect_unless_after_torn_write(offset, ("wal-torn-frame", message));
             }
@@ -397,7 +397,7 @@ impl WalReader {
     /// Searches the bytes after an apparently interrupted write for complete records, which can prove that the write
     /// was not interrupted (see [`RECORDS_OF_TWO_SYNCED_WRITES`]). Does nothing if no interrupted write was found.
     /// `length_word` is the unusable length word at byte `offset`: zero or too large.
-    fn search_records_disproving_torn_write(
+    fn search_records_after_torn_write(
         &mut self,
         file: &File,
         offset: u64,

@@ -20,7 +20,7 @@ const REPORT_EVERY: u64 = 512 << 10;
 
 /// Expected size and checksum of a new database. They are checked when the new database is read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::restore) struct WrittenDatabaseSummary {
+pub(in crate::restore) struct ExpectedSizeAndHash {
     /// Size of the new database in bytes.
     size: u64,
     /// Checksum of the entries that were written, in the form of [`DatabaseSummary::hash`].
@@ -124,7 +124,7 @@ pub(in crate::restore) fn write_new_database<R: ReadAt, W: Write + Seek>(
     inputs: &DatabaseRewriteInputs<'_, R>,
     empty_file: W,
     progress: &dyn Progress,
-) -> Result<WrittenDatabaseSummary> {
+) -> Result<ExpectedSizeAndHash> {
     let DatabaseRewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
     let mut rewriter = DatabaseRewriter {
         writer: NewDatabaseWriter::new(empty_file, database.meta().page_size),
@@ -161,7 +161,7 @@ pub(in crate::restore) fn write_new_database<R: ReadAt, W: Write + Seek>(
     let (_, meta) =
         rewriter.writer.write_remaining_pages_and_metas(database.meta().sequence).map_err(Error::io("writing", to))?;
     let size = meta.high_water_mark.saturating_mul(meta.page_size.into());
-    Ok(WrittenDatabaseSummary { size, hash: rewriter.written_hash, counts: rewriter.counts })
+    Ok(ExpectedSizeAndHash { size, hash: rewriter.written_hash, counts: rewriter.counts })
 }
 
 /// Reads the new database after it was written, and returns a description of its content and its defects.
@@ -170,12 +170,12 @@ pub(in crate::restore) fn write_new_database<R: ReadAt, W: Write + Seek>(
 /// messages.
 pub(in crate::restore) fn read_back_and_check_database(
     new_file: &File,
-    written: WrittenDatabaseSummary,
+    written: ExpectedSizeAndHash,
     options: &RewriteOptions,
     path_in_errors: &Path,
     progress: &dyn Progress,
 ) -> Result<(RewriteOutcome, Vec<Defect>)> {
-    let WrittenDatabaseSummary { size, hash, counts } = written;
+    let ExpectedSizeAndHash { size, hash, counts } = written;
     let new_file = new_file.try_clone().map_err(Error::io("reading", path_in_errors))?;
     let database = match Database::open(FileSource::new(new_file, size)) {
         Ok(database) => database,

@@ -11,7 +11,7 @@ use crate::snapshot::DatabaseSummary;
 use super::database_rewriter::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
 use super::selection::RewriteOptions;
 
-/// Describes the new database of a restore that did not copy the snapshot's database, for example with `--prefix`.
+/// Describes the database that a restore has rebuilt, for example because of `--prefix`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NewDatabaseReport {
     /// Revision of the new database, before `--bump-revision`.
