@@ -175,6 +175,7 @@ def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(target: Mas
 
     attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, reset_with_fixtures)
 
-    assert set(attack.run(trap, "default.etcd")) == {0, 1}
+    # The tests in `dcos_profile` attack every system call, without the slow start of a master.
+    assert set(attack.run(trap, "default.etcd", max_attacks=15)) == {0, 1}
 
     target.reset()
