@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::time::Duration;
 
 use etcd_client::proto::PbEvent;
 use etcd_client::{GetOptions, KvClient, WatchOptions, WatchStream};
+use futures::FutureExt;
 use futures::stream::{self, StreamExt};
 use tonic::Code;
 
@@ -16,6 +18,10 @@ use crate::schema::KeyValue;
 
 /// Maximum size of a message of a watch in bytes. etcd sends all changes of up to 1000 revisions in one message.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
+
+/// Time for which a watch lets messages collect in the socket. Reading many messages at once needs much less CPU time
+/// than waking up for each of them.
+const BATCH_PAUSE: Duration = Duration::from_millis(10);
 
 /// Number of the event type `DELETE` in etcd.
 const DELETION: i32 = 1;
@@ -56,6 +62,8 @@ pub enum WatchMessage {
 pub struct KeySpaceWatch {
     connection: Connection,
     stream: WatchStream,
+    /// True if a message was received since the last [`BATCH_PAUSE`].
+    needs_pause: bool,
 }
 
 impl KeySpaceWatch {
@@ -63,11 +71,23 @@ impl KeySpaceWatch {
     ///
     /// The caller may drop the returned future, and call the function again. No message is lost.
     ///
+    /// After each batch of messages, the function blocks its thread for 10 ms. So it needs its own runtime.
+    ///
     /// # Errors
     /// The reason why the watch has ended.
     pub async fn next_message(&mut self) -> RequestResult<WatchMessage> {
         loop {
-            let answer = match self.stream.message().await {
+            let received = if let Some(ready) = self.stream.message().now_or_never() {
+                ready
+            } else {
+                if std::mem::take(&mut self.needs_pause) {
+                    // With the sleep of Tokio, the task of the connection would still wake up for each message.
+                    std::thread::sleep(BATCH_PAUSE);
+                }
+                self.stream.message().await
+            };
+            self.needs_pause = true;
+            let answer = match received {
                 Ok(Some(answer)) => answer.0,
                 Ok(None) => {
                     return Err(RequestFailure::new(FailureKind::Unreachable, "the server has ended the watch"));
@@ -131,7 +151,7 @@ impl Connection {
         let options = WatchOptions::new().with_range(SMALLEST_KEY).with_start_revision(first_revision);
         let mut client = self.client.watch_client().max_decoding_message_size(MAX_MESSAGE_BYTES);
         let stream = self.send_request("Watch", client.watch(SMALLEST_KEY, Some(options))).await?;
-        Ok(KeySpaceWatch { connection: self.clone(), stream })
+        Ok(KeySpaceWatch { connection: self.clone(), stream, needs_pause: false })
     }
 
     /// Returns the id of the cluster that has answered [`Connection::read_revision_and_store_cluster_id`], or 0.
