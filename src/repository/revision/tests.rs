@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use sha2::{Digest, Sha256};
+
 use super::super::catalog::generate_backup_name;
 use super::*;
 use crate::change_log::{ChangeFile, ChangeFileId, MemberHash, RecordedChange, RecordedCompaction, encode_revision};
@@ -41,7 +43,8 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     let snapshots = repository.join("snapshots");
     fs::create_dir_all(&snapshots).unwrap();
     let backup = snapshots.join(generate_backup_name(created_at, revision));
-    fs::copy(&compacted.path, backup.with_extension("tar.zst")).unwrap();
+    let database = fs::read(&compacted.path).unwrap();
+    fs::write(backup.with_extension("tar.zst"), [&database, &Sha256::digest(&database)[..]].concat()).unwrap();
     fs::write(backup.with_extension("json"), r#"{"archive_size": 0}"#).unwrap();
 }
 
