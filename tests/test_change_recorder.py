@@ -108,7 +108,7 @@ def test_restores_leases_that_were_granted_after_the_backup(release_line: str, s
         gateway = connect(cluster)
         gateway.call("kv/put", {"key": encode_base64(b"key"), "ignore_lease": True})
         restored = gateway.read_leases()[lease]
-    assert (restored.granted_ttl, restored.keys) == (600, {b"key"})
+    assert (restored.granted_ttl, restored.keys) == (600, frozenset([b"key"]))
 
 
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.1"])
