@@ -49,7 +49,7 @@ class RestoreAttack:
         self.user = user
         self.reset = reset
 
-    def run(self, trap: str, part_of_path: str = "", max_attacks: int = sys.maxsize) -> list[int]:
+    def run(self, trap: str, part_of_path: str = "") -> list[int]:
         """Runs the restore once for each way in which it uses a path in the directory. Returns the exit statuses.
 
         If the same system call uses the same path several times, only the first and the last time are tested.
@@ -58,10 +58,7 @@ class RestoreAttack:
             trap: `link` is a link to a directory of root, `directory of root` is this directory itself, and
                 `own directory` is an empty directory of the user.
             part_of_path: Only the paths that contain this text are attacked.
-            max_attacks: The maximum number of restores. The attacked system calls are then chosen evenly.
         """
-        from kill_points import pick_evenly  # noqa: PLC0415 - `main` runs without the other modules
-
         self.reset()
         report, errors = self.restore.run("--run-at", "0", "")
         assert report["status"] == 0, errors
@@ -74,7 +71,7 @@ class RestoreAttack:
         ]
         last = {point: n for n, point in points}
         first = {point: n for n, point in reversed(points)}
-        return [self._attack_at(n, trap) for n in pick_evenly(sorted({*first.values(), *last.values()}), max_attacks)]
+        return [self._attack_at(n, trap) for n in sorted({*first.values(), *last.values()})]
 
     def _attack_at(self, number: int, trap: str) -> int:
         self.reset()

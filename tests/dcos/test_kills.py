@@ -165,8 +165,10 @@ def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(target: Mas
     target.reset()
 
 
-@pytest.mark.parametrize("trap", ["link", "directory of root"])
-def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(target: MasterToKill, trap: str) -> None:
+@pytest.mark.parametrize(("trap", "statuses"), [("link", {0, 1}), ("directory of root", {0})])
+def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(
+    target: MasterToKill, trap: str, statuses: set[int]
+) -> None:
     def reset_with_fixtures() -> None:
         target.reset()
         client = f"{DATA_DIR}/fixtures/client"
@@ -175,7 +177,7 @@ def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(target: Mas
 
     attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, reset_with_fixtures)
 
-    # The tests in `dcos_profile` attack every system call, without the slow start of a master.
-    assert set(attack.run(trap, "default.etcd", max_attacks=15)) == {0, 1}
+    # The tests in `dcos_profile` also attack all other system calls.
+    assert set(attack.run(trap, f"{DATA_DIR}/fixtures")) == statuses
 
     target.reset()
