@@ -205,15 +205,15 @@ def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
     (tmp_path / "changes").mkdir()
-    for number, (start, end, revisions) in enumerate(
-        (("01", "04", "r2-r50"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95"), ("08", "09", "r60-r99")), 1
-    ):
+    # A second recorder has run for less than a second at 05:00.
+    ranges = [("01", "04", "r2-r50"), ("05", "05", "r70-r71"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95")]
+    for number, (start, end, revisions) in enumerate([*ranges, ("08", "09", "r60-r99")], 1):
         name = f"20200101T{start}0000Z-20200101T{end}0000Z.{revisions}.{0:016x}-{number:016x}.zst"
         (tmp_path / "changes" / name).touch()
 
     backups = dcos_etcd.Repository(tmp_path).list()
 
-    assert len(backups.spans) == 4
+    assert len(backups.spans) == 5
     printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
     assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
     assert list(printed["spans"][0]) == ["first_revision", "last_revision", "started_at", "ended_at", "start_reason"]

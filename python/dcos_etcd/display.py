@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime, timezone
 from functools import singledispatch
 from itertools import pairwise
@@ -152,23 +153,17 @@ def _merge_overlapping_recorded_ranges(ranges: Iterable[RecordedRevisionRange]) 
     are not merged.
     """
     merged: list[RecordedRevisionRange] = []
-    for one in ranges:
-        current = one
-        while (
-            merged
-            and max(merged[-1].started_at, current.started_at) < min(merged[-1].ended_at, current.ended_at)
-            and max(merged[-1].first_revision, current.first_revision)
-            <= min(merged[-1].last_revision, current.last_revision)
-        ):
-            previous = merged.pop()
-            current = RecordedRevisionRange(
-                first_revision=min(previous.first_revision, current.first_revision),
-                last_revision=max(previous.last_revision, current.last_revision),
-                started_at=min(previous.started_at, current.started_at),
-                ended_at=max(previous.ended_at, current.ended_at),
-                start_reason=min(previous, current, key=lambda merged_range: merged_range.started_at).start_reason,
+    for one in sorted(ranges, key=lambda one: (one.started_at, one.first_revision)):
+        previous = merged[-1] if merged else None
+        if previous and one.started_at <= previous.ended_at and one.first_revision <= previous.last_revision + 1:
+            merged[-1] = replace(
+                previous,
+                first_revision=min(previous.first_revision, one.first_revision),
+                last_revision=max(previous.last_revision, one.last_revision),
+                ended_at=max(previous.ended_at, one.ended_at),
             )
-        merged.append(current)
+        else:
+            merged.append(one)
     return merged
 
 
