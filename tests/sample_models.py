@@ -36,7 +36,7 @@ from dcos_etcd.models import (
     SnapshotStats,
     SnapshotStatus,
     StoredBackup,
-    UnansweredRequests,
+    UnansweredWrites,
     VerifyReport,
 )
 from dcos_etcd.models._convert import build_model
@@ -121,7 +121,7 @@ PUT_BACK = PutBackReport(
     lost_lease=0,
     transactions=1,
     conflicts=(PutBackConflict(key=HOSTILE[0], action="update", planned=7, found=91),),
-    unanswered=(UnansweredRequests(endpoint="http://127.0.0.1:2379", creates=1),),
+    unanswered=(UnansweredWrites(endpoint="http://127.0.0.1:2379", creates=1),),
     warnings=("6 keys had a lease in the snapshot",),
 )
 

@@ -15,7 +15,7 @@ import pytest
 import dcos_etcd
 from command_line import environment
 from conftest import AT_LEAST
-from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredRequests
+from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredWrites
 from dcos_etcd._formats import dump_json
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from faulty_servers import AnswerLosingProxy, InterceptingProxy
@@ -109,7 +109,7 @@ def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, t
         changing.release()
 
         report = dcos_etcd.put_back(snapshot, creating.url, prefix="/a/", command_timeout=ANSWER_TIMEOUT)
-        assert (report.created, report.unanswered) == (1, (UnansweredRequests(endpoint=creating.url, creates=1),))
+        assert (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=creating.url, creates=1),))
         [warning] = report.warnings
         assert warning.startswith(
             f"a request to {creating.url} got no answer and may still be executed. It creates 1 keys"

@@ -111,7 +111,7 @@ __all__ = [
     "StalledError",
     "StoredBackup",
     "Tls",
-    "UnansweredRequests",
+    "UnansweredWrites",
     "UnsupportedStorageVersionError",
     "User",
     "VerifyReport",

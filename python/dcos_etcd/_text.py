@@ -21,7 +21,7 @@ _MIN_LAST_COLUMN_WIDTH = 16
 _MAX_UNBROKEN_WORD_LENGTH = 64
 
 
-class _TextAndUrlListWrapper(textwrap.TextWrapper):
+class _LineBreaker(textwrap.TextWrapper):
     """Wraps text at spaces, and also after the commas in a list of URLs such as `http://a:2379,http://b:2379`."""
 
     wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
@@ -107,5 +107,5 @@ def _wrap_line(
     can_break_words = can_break_words or any(
         len(word) > _MAX_UNBROKEN_WORD_LENGTH and "://" not in word for word in rest.split()
     )
-    wrapper = _TextAndUrlListWrapper(width, break_long_words=can_break_words, break_on_hyphens=False)
+    wrapper = _LineBreaker(width, break_long_words=can_break_words, break_on_hyphens=False)
     return start + f"\n{' ' * continuation_indent}".join(wrapper.wrap(rest))

@@ -139,7 +139,7 @@ class _AwaitingDrillTaskRunner(drilling.DrillTaskRunner):
     async def start_cluster(self, cluster: AbstractAsyncContextManager[object]) -> None:
         await cluster.__aenter__()
 
-    async def call_and_wait(self, function: Callable[[], None]) -> None:
+    async def run_blocking_function(self, function: Callable[[], None]) -> None:
         await asyncio.to_thread(function)
 
 

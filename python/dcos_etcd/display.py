@@ -41,7 +41,7 @@ if TYPE_CHECKING:
         PrefixStats,
         PutBackConflict,
         StoredBackup,
-        UnansweredRequests,
+        UnansweredWrites,
     )
     from dcos_etcd.models.comparison import State
 
@@ -561,7 +561,7 @@ def format_conflict_warning(conflict: PutBackConflict) -> str:
     return f"skipped {escape_as_text_or_base64(conflict.key)}: another client changed it (it {planned} and now {found})"
 
 
-def format_unanswered_requests_warning(unanswered: UnansweredRequests) -> str:
+def format_unanswered_requests_warning(unanswered: UnansweredWrites) -> str:
     """Warn about write requests that got no answer and can still be executed."""
     return (
         f"a request to {unanswered.endpoint} got no answer and may still be executed. It creates {unanswered.creates} "

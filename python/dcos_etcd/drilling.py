@@ -79,7 +79,7 @@ class DrillTaskRunner:
         """Block the thread until all members are ready."""
         cluster.start()
 
-    async def call_and_wait(self, function: Callable[[], None]) -> None:
+    async def run_blocking_function(self, function: Callable[[], None]) -> None:
         """Block the thread until the function returns."""
         function()
 
@@ -193,7 +193,7 @@ async def run_drill_with_runner(
         failure = _summarize_error_with_log(error)
         revision = source.revision
         if source.backup is None and revision is None:
-            revision = await runner.run_task(_create_task_to_find_revision_at(source, identity))
+            revision = await runner.run_task(_create_task_to_find_tested_revision(source, identity))
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
         outcome = (
@@ -289,7 +289,7 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     return _DrillSource(path, at=ended_at + timedelta(seconds=1), revision=random.choice(revisions))  # noqa: S311
 
 
-def _create_task_to_find_revision_at(source: _DrillSource, identity: StrPath | None) -> StartableTask[int]:
+def _create_task_to_find_tested_revision(source: _DrillSource, identity: StrPath | None) -> StartableTask[int]:
     """Create a task that finds the last revision before the time of a moment."""
     core_task = _core.find_approximate_revision_at(
         convert_snapshot_path(source.path),
@@ -355,7 +355,7 @@ async def _restore_and_test_cluster(
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
     restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=progress, **moment)
-    await runner.call_and_wait(delete_directories_of_killed_drills)
+    await runner.run_blocking_function(delete_directories_of_killed_drills)
     with tempfile.TemporaryDirectory(prefix=_DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
             # The quota of the old cluster is not known, so the test has none.
@@ -379,7 +379,7 @@ async def _restore_and_test_cluster(
                 await _write_and_read_key(runner, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
-                await runner.call_and_wait(cluster.wait)
+                await runner.run_blocking_function(cluster.wait)
                 cause = error.__cause__ or error
                 if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
                     raise _RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error

@@ -26,7 +26,7 @@ from dcos_etcd._printable import PrintableReport, make_field_list
 from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd.display import format_unanswered_requests_warning
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredRequests
+from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
 from dcos_etcd.reader import convert_snapshot_for_core, resolve_revision_argument
@@ -234,7 +234,7 @@ class PutBackPlan(ReportDisplay):
         warnings = list(self.warnings)
         if lost_lease := core_report["lost_lease"]:
             warnings.append(f"the leases of {lost_lease} keys no longer exist; these keys have no lease now")
-        unanswered = build_model(tuple[UnansweredRequests, ...], core_report["unanswered"])
+        unanswered = build_model(tuple[UnansweredWrites, ...], core_report["unanswered"])
         warnings += map(format_unanswered_requests_warning, unanswered)
         return build_model(PutBackReport, {**self._properties, **core_report, "warnings": warnings})
 

@@ -152,8 +152,8 @@ def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) ->
     recorded_later = [changes for changes in listed.spans if changes.ended_at > backup.created_at]
     if recorded_later:
         last = recorded_later[-1]
-        # Gaps are detected by time, because a restored cluster reuses revisions. There is a gap if a range ended
-        # between the backup and the start of the last range.
+        # Gaps are detected by time, because a restored cluster reuses revisions. There is a gap if the recording
+        # stopped after the backup, and started again later.
         has_gap = any(changes.ended_at < last.started_at for changes in recorded_later)
         if has_gap or not last.first_revision - 1 <= backup.revision <= last.last_revision:
             return backup.created_at

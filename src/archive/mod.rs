@@ -36,7 +36,7 @@
 //! - The memory is limited, even if a file contains wrong lengths: 8 threads with a block of up to 4 MiB each, a zstd
 //!   window of 128 MiB, 1 MiB of PAX records, a manifest of 64 MiB, and 32 MiB of cached blocks for random access.
 //! - An archive without its footer is read like an archive of another tool. Then the SHA-256 of the database shows
-//!   whether the database is damaged. The caller shows the warning [`SnapshotFileInfo::lost_footer_warning`].
+//!   whether the database is damaged. The caller shows the warning [`SnapshotFileInfo::warn_if_footer_is_missing`].
 
 mod blocks;
 mod decompressed_reader;

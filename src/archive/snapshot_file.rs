@@ -77,7 +77,7 @@ impl SnapshotFileInfo {
     /// Returns a warning if a compressed archive has lost its footer. Every compressed archive with manifest version 2
     /// or later is written with a footer.
     #[must_use]
-    pub fn lost_footer_warning(&self) -> Option<&'static str> {
+    pub fn warn_if_footer_is_missing(&self) -> Option<&'static str> {
         let wrote_footer = self.manifest.as_ref().is_some_and(|manifest| manifest.format_version >= 2);
         (wrote_footer && self.format.codec != Codec::None && self.sha256.is_none()).then_some(
             "the end of the archive is damaged, or another program has compressed the archive again; the snapshot is \
@@ -134,7 +134,7 @@ impl SnapshotFile {
         };
         let announced_snapshot_len = if format.is_tar { tar_reader::read_announced_snapshot_len(&head) } else { None };
         if let Some(snapshot_len) = announced_snapshot_len
-            && let Some(defect) = find_far_too_long_snapshot(head.get(TAR_BLOCK..).unwrap_or_default(), snapshot_len)
+            && let Some(defect) = find_oversize_defect(head.get(TAR_BLOCK..).unwrap_or_default(), snapshot_len)
         {
             return Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] });
         }
@@ -320,8 +320,8 @@ fn extract_next_blocks(
     }
 }
 
-/// Returns the lengths of `file`, which contains an uncompressed database, and the SHA-256 at its end. The database is
-/// not read, so `sha256` in the result is `None`. `path` is used only in error messages.
+/// Returns the file length, the database length and the stored SHA-256 (`trailer`) of an uncompressed snapshot. Computes
+/// no hash, so `sha256` in the result is `None`. `path` is used only in error messages.
 pub fn read_database_lengths_and_trailer(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
     let read = || {
         let file_len = file.metadata()?.len();
@@ -355,7 +355,7 @@ fn read_database_len(database_start: &[u8]) -> Option<u64> {
 ///
 /// A snapshot from etcd has exactly the length of the database. The database file of a member can be longer, because
 /// bbolt enlarges the file in advance, in steps of 16 MiB (`DB.grow`), before it writes a transaction.
-fn find_far_too_long_snapshot(database_start: &[u8], snapshot_len: u64) -> Option<Defect> {
+fn find_oversize_defect(database_start: &[u8], snapshot_len: u64) -> Option<Defect> {
     const MAX_EXTRA_LEN: u64 = 1 << 30;
     let Some(database_len) = read_database_len(database_start) else {
         // If the start of the archive is truncated or can't be decompressed, no defect is returned here, because the

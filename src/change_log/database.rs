@@ -11,7 +11,7 @@ use prost::Message;
 use super::backup_comparison::BackupComparison;
 use super::change_file::{ChangeFileHeader, MemberHash, add_lease_ttls};
 use super::file_list::ChangeFileName;
-use super::key_states::KeyStates;
+use super::key_states::LiveKeyTracker;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
 use crate::durable::proc_fd_path;
 use crate::encryption::Identities;
@@ -83,7 +83,7 @@ impl BackupWithChanges<'_> {
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
         let mut header_values = ChangeHeaderSummary { compact_revision, lease_ttls: BTreeMap::new(), hash: None };
-        let mut states = KeyStates::new(new_compaction);
+        let mut states = LiveKeyTracker::new(new_compaction);
         // The entries that a compaction removes are known only after all entries up to its revision were read.
         if new_compaction > 0 {
             self.visit_entries(new_compaction, &mut header_values, progress, &mut |entry| {
@@ -244,7 +244,7 @@ impl BackupWithChanges<'_> {
     }
 
     /// Adds an entry to `states`. Checks that it follows from the entries before it, unless it is in the backup.
-    fn add_entry(&self, states: &mut KeyStates, entry: &EntryWithSource<'_>) -> Result<()> {
+    fn add_entry(&self, states: &mut LiveKeyTracker, entry: &EntryWithSource<'_>) -> Result<()> {
         let EntryWithSource { at, stored_value, change_file } = *entry;
         let corrupt = |code, reason: &str| {
             let message = format!("revision {}: {reason}", at.revision.main);
@@ -263,7 +263,7 @@ impl BackupWithChanges<'_> {
     fn write_buckets(
         &self,
         new_compaction: i64,
-        states: &mut KeyStates,
+        states: &mut LiveKeyTracker,
         header_values: &mut ChangeHeaderSummary,
         empty_file: &File,
         progress: &dyn Progress,

@@ -23,7 +23,7 @@ struct LiveVersion {
 ///
 /// The memory use is 50 to 110 bytes for each live key, and 1 bit for each entry.
 #[derive(Debug)]
-pub(super) struct KeyStates {
+pub(super) struct LiveKeyTracker {
     live: HashMap<KeyHash, LiveVersion>,
     /// One bit for each entry. It is 1 if the entry remains after the compaction.
     remaining: Vec<u64>,
@@ -31,7 +31,7 @@ pub(super) struct KeyStates {
     compact_revision: i64,
 }
 
-impl KeyStates {
+impl LiveKeyTracker {
     /// Creates an empty key space. `compact_revision` is the revision of the compaction, or 0 for none.
     pub(super) fn new(compact_revision: i64) -> Self {
         Self { live: HashMap::new(), remaining: Vec::new(), entry_count: 0, compact_revision }
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn finds_the_entries_that_remain_after_a_compaction() {
-        let mut states = KeyStates::new(5);
+        let mut states = LiveKeyTracker::new(5);
         states.add_backup_entry_without_check(at(2, false), &put(b"a", 2, 2, 1));
         states.add_backup_entry_without_check(at(3, false), &put(b"b", 3, 3, 1));
         for (at, kv) in [
@@ -151,7 +151,7 @@ mod tests {
             (at(9, false), put(b"a", 9, 9, 1)),
             (at(9, false), put(b"a", 2, 8, 2)),
         ] {
-            let mut states = KeyStates::new(0);
+            let mut states = LiveKeyTracker::new(0);
             states.add_backup_entry_without_check(self::at(2, false), &put(b"a", 2, 2, 1));
             assert!(states.check_and_add_entry(at, &kv).is_err(), "{kv:?}");
         }

@@ -78,7 +78,7 @@ struct UnfinishedFile {
 
 /// Revisions that were written before the watch started, and were not recorded yet. The watch receives them late.
 #[derive(Clone, Copy, Default)]
-struct UnrecordedRevisionsBeforeWatch {
+struct RevisionsToCatchUp {
     late: RevisionsWrittenWhileDisconnected,
     /// True if the server has a bug that leaves out deletions if one of these revisions is compacted in the meantime.
     can_lack_deletions: bool,
@@ -100,7 +100,7 @@ pub(super) struct Recorder {
     unqueued_file: Option<UnwrittenFile>,
     /// Leases whose time to live could not be requested yet.
     lease_ids_without_ttl: BTreeSet<i64>,
-    before_watch: UnrecordedRevisionsBeforeWatch,
+    before_watch: RevisionsToCatchUp,
     backup: BackgroundWork<Result<ScheduledBackupOutcome>>,
     /// Time at which the next backup is due, or at which the recorder checks this again.
     next_backup: Instant,
@@ -158,7 +158,7 @@ impl Recorder {
             unfinished_file: None,
             unqueued_file: None,
             lease_ids_without_ttl: BTreeSet::new(),
-            before_watch: UnrecordedRevisionsBeforeWatch::default(),
+            before_watch: RevisionsToCatchUp::default(),
             backup: None,
             next_backup: Instant::now(),
             needs_backup,
@@ -405,7 +405,7 @@ impl Recorder {
             EtcdVersion::parse_version(&version).is_none_or(EtcdVersion::can_lose_watched_deletions);
         if let Some(position) = &self.position {
             let (first, written_after) = (position.last_revision + 1, position.recorded_until);
-            self.before_watch = UnrecordedRevisionsBeforeWatch {
+            self.before_watch = RevisionsToCatchUp {
                 late: RevisionsWrittenWhileDisconnected { first, last: newest, written_after },
                 can_lack_deletions,
             };
@@ -486,7 +486,7 @@ impl Recorder {
             self.lease_ids_without_ttl.retain(|id| !header.leases.contains_key(id));
             last_compaction = connection.find_last_compaction(position.compaction.revision).await.ok();
         }
-        let UnrecordedRevisionsBeforeWatch { late, can_lack_deletions } = self.before_watch;
+        let RevisionsToCatchUp { late, can_lack_deletions } = self.before_watch;
         if header.first_revision <= late.last {
             header.late.push(late);
             if can_lack_deletions && last_compaction.is_none() {

@@ -57,7 +57,7 @@ pub struct StagedDir {
     created_parents: CreatedParentsGuard,
     /// The files and directories that were moved to `public_dir`. [`StagedDir::undo_move_to_destination`] moves them
     /// back.
-    moved: Vec<MovedEntry>,
+    moved: Vec<MovableEntry>,
     /// Name of the old directory in `public_dir` after the swap.
     old_dir_name: Option<OsString>,
     is_kept: bool,
@@ -66,7 +66,7 @@ pub struct StagedDir {
 /// A file or directory in the destination or its parent (`public_dir`), which can be moved to the private directory of
 /// the restore. Another user may replace the entry, so its device and inode number are recorded in `id`.
 #[derive(Debug)]
-struct MovedEntry {
+struct MovableEntry {
     /// Name of the file or directory after it was moved to the private directory.
     private_name: OsString,
     /// Name of the file or directory in `public_dir`.
@@ -242,7 +242,7 @@ impl StagedDir {
             return Err(kept(format!("{} is mounted, unmount it first", inner.display())));
         }
         let moved = read_device_and_inode(old_dir, "".as_ref()).and_then(|id| {
-            self.move_from_public_to_private_dir(&MovedEntry {
+            self.move_from_public_to_private_dir(&MovableEntry {
                 private_name: INNER_DIR.into(),
                 public_name: name.clone(),
                 id,
@@ -269,7 +269,7 @@ impl StagedDir {
     fn move_from_private_to_public_dir(&mut self, private_name: &OsStr, public_name: &OsStr) -> io::Result<()> {
         let id = read_device_and_inode(self.private_dir(), private_name)?;
         renameat(self.private_dir(), private_name, &self.public_dir, public_name)?;
-        self.moved.push(MovedEntry { private_name: private_name.into(), public_name: public_name.into(), id });
+        self.moved.push(MovableEntry { private_name: private_name.into(), public_name: public_name.into(), id });
         Ok(())
     }
 
@@ -277,8 +277,8 @@ impl StagedDir {
     ///
     /// Returns an error if the name now belongs to another file or directory. Without this check, the owner of
     /// `public_dir` could swap in any directory, and this process could later delete it with root permissions.
-    fn move_from_public_to_private_dir(&self, entry: &MovedEntry) -> io::Result<()> {
-        let (private_dir, MovedEntry { private_name, public_name, id }) = (self.private_dir(), entry);
+    fn move_from_public_to_private_dir(&self, entry: &MovableEntry) -> io::Result<()> {
+        let (private_dir, MovableEntry { private_name, public_name, id }) = (self.private_dir(), entry);
         renameat(&self.public_dir, public_name, private_dir, private_name)?;
         if read_device_and_inode(private_dir, private_name)? == *id {
             return Ok(());

@@ -1,10 +1,8 @@
 //! Finds a single key in an archive without the index of all keys.
 //!
-//! An archive has a table with the newest revisions of each key
-//! ([`RandomAccessArchive::find_possible_newest_revisions`](crate::archive::RandomAccessArchive::find_possible_newest_revisions)).
-//! The snapshot may not contain all of them. The highest one that it contains is the newest entry of the key. If the
-//! table has no revision of the key, the key does not exist. In all other cases, for example to find an older entry,
-//! the index of all keys is needed.
+//! An archive has a table with candidates for the newest revision of each key. The highest candidate that is in the
+//! snapshot is the newest entry of the key. A key without candidates does not exist. All other searches, for example
+//! for an older entry, need the index of all keys.
 //!
 //! The table can't cause a wrong answer. If the snapshot has no entry of the key at any of its revisions, the reader
 //! ignores the table and builds the index. A backup contains the table only if every page of the bucket `key` was

@@ -53,7 +53,7 @@ pub struct KeyConflict {
 
 /// Write requests that an endpoint did not answer. The endpoint may still execute them.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct UnansweredRequests {
+pub struct UnansweredWrites {
     /// Endpoint to which the requests were sent.
     pub endpoint: String,
     /// Number of keys that the requests would create if the keys don't exist when the requests are executed.
@@ -81,7 +81,7 @@ pub struct PutBackReport {
     pub conflicts: Vec<KeyConflict>,
     /// Endpoints that did not answer a request and may still execute the request. If a client deletes one of the
     /// created keys before that, the late request creates the key again.
-    pub unanswered: Vec<UnansweredRequests>,
+    pub unanswered: Vec<UnansweredWrites>,
 }
 
 impl PutBackReport {
@@ -430,7 +430,7 @@ impl PutBackRun<'_> {
             let (endpoint, unanswered) = (endpoint.to_string(), &mut self.lock_report().unanswered);
             match unanswered.iter_mut().find(|one| one.endpoint == endpoint) {
                 Some(one) => one.creates += creates,
-                None => unanswered.push(UnansweredRequests { endpoint, creates }),
+                None => unanswered.push(UnansweredWrites { endpoint, creates }),
             }
         }
     }

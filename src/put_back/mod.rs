@@ -16,5 +16,5 @@
 mod apply;
 mod plan;
 
-pub use apply::{KeyConflict, PutBackReport, UnansweredRequests};
+pub use apply::{KeyConflict, PutBackReport, UnansweredWrites};
 pub use plan::{PlannedChange, PlannedChangeKind, PutBackOptions, PutBackPlan, PutBackPlanCounts};

@@ -56,7 +56,7 @@ pub struct Repository {
 
 /// Content of the manifest file next to an archive.
 #[derive(Serialize)]
-struct StoredManifest<'a> {
+struct ManifestFileContent<'a> {
     /// Size of the archive in bytes.
     archive_size: u64,
     /// The manifest in the archive.
@@ -159,7 +159,7 @@ impl Repository {
     pub fn add_manifest(&self, archive_path: &Path, archive_size: u64, manifest: &Manifest) -> Result<()> {
         let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
         let backup_name = file_name.split_once('.').map_or(&*file_name, |(name, _)| name);
-        let text = serde_json::to_vec_pretty(&StoredManifest { archive_size, manifest })
+        let text = serde_json::to_vec_pretty(&ManifestFileContent { archive_size, manifest })
             .map_err(|error| Error::io("describing", archive_path)(error.into()))?;
         let name = manifest_file_name(backup_name);
         self.snapshots.create(&name, &text)?;

@@ -75,7 +75,7 @@ impl MetaBucketContents {
             .fold(last_key_revision, i64::max)
     }
 
-    /// Returns the lowest current revision that any supported etcd release has after it starts with the database.
+    /// Returns the revision at which etcd starts with this database. If releases differ, returns the lowest one.
     ///
     /// An unfinished compaction may have removed the entries with the highest revisions. etcd releases before 3.4.32
     /// and 3.5.14 do not count the revision of such a compaction when they compute the current revision at their start

@@ -187,7 +187,7 @@ impl VerifiedSnapshot {
     #[must_use]
     pub fn report(&self) -> VerifyReport {
         let mut warnings = Vec::from_iter(self.not_a_snapshot_warning.clone());
-        warnings.extend(self.extracted.lost_footer_warning().map(str::to_owned));
+        warnings.extend(self.extracted.warn_if_footer_is_missing().map(str::to_owned));
         warnings.extend(self.contents.warnings());
         if !self.hash_checked {
             warnings.push(UNCHECKED_HASH_WARNING.to_owned());
@@ -266,7 +266,7 @@ pub fn check_database_and_get_status(
         let hash_defect = find_hash_or_length_defect(&database.extracted, database.sha256, false);
         let opened = database.result.into_valid_database(path, Vec::from_iter(hash_defect))?;
         let status = build_snapshot_status(&opened.database, &opened.contents);
-        Ok(StatusAndWarning { status, warning: database.extracted.lost_footer_warning().map(str::to_owned) })
+        Ok(StatusAndWarning { status, warning: database.extracted.warn_if_footer_is_missing().map(str::to_owned) })
     })
 }
 

@@ -97,7 +97,7 @@ struct WordPositionAndMask {
     chunk_index: u64,
     /// The index of the word in the chunk.
     word_index: usize,
-    /// The bits of the pages in the word.
+    /// Bit mask for the 64-bit word, with one bit set for each page of the range.
     mask: u64,
 }
 

@@ -13,7 +13,7 @@ use crate::page_set::PageSet;
 /// start is searched for entries.
 const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
-/// Maximum number of leaf pages for which the start of the last key is kept in memory. The full list needs 4 MiB.
+/// Maximum number of leaf pages to remember (4 MiB in total). For each page, the start of its last key is kept.
 const MAX_LAST_KEYS: usize = 1 << 18;
 
 /// A callback that is called with the key and the value of each entry that was found. It returns whether the entry is

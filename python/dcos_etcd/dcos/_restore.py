@@ -186,7 +186,7 @@ class _StartFileWriter:
         If it fails before the new data directory is in place, write back the old `initial-nodes` and `initial-state`.
         """
         try:
-            self._save_files_if_state_dir_locked()
+            self._remember_old_start_files()
             if not self.master.has_wal and self.lock.has_locked_state_dir:
                 self._write_file_owned_by_etcd(self.master.initial_state_path, "existing")
             report = restore_data_dir()
@@ -203,7 +203,7 @@ class _StartFileWriter:
         # The new data directory was built in the state directory of etcd. So the state directory exists now, and can be
         # locked. If it was missing at the start of the restore, another restore may have used it in the meantime.
         self.lock.lock_state_dir_or_nearest_parent()
-        self._save_files_if_state_dir_locked()
+        self._remember_old_start_files()
         _fail_if_etcd_runs(self.master)
         self._ignore_termination_signals()
         self._write_file_owned_by_etcd(self.master.initial_state_path, "existing")
@@ -220,7 +220,7 @@ class _StartFileWriter:
     def _write_file_owned_by_etcd(self, path: Path, content: str) -> None:
         _core.replace_file(str(path), content.encode(), mode=_FILE_MODE, owner=self.owner)
 
-    def _save_files_if_state_dir_locked(self) -> None:
+    def _remember_old_start_files(self) -> None:
         """Keep the old content of `initial-nodes` and `initial-state` in memory, if the state directory is locked.
 
         Without this lock, another restore could change the files. If the content was already saved, nothing happens.

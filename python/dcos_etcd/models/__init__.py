@@ -31,7 +31,7 @@ from dcos_etcd.models.put_back import (
     PutBackConflict,
     PutBackPlanCounts,
     PutBackReport,
-    UnansweredRequests,
+    UnansweredWrites,
 )
 from dcos_etcd.models.repository import (
     BackupList,
@@ -92,7 +92,7 @@ __all__ = [
     "SnapshotStatus",
     "StoredBackup",
     "Tls",
-    "UnansweredRequests",
+    "UnansweredWrites",
     "User",
     "VerifyReport",
 ]

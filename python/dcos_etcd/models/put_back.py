@@ -68,7 +68,7 @@ class PutBackConflict:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class UnansweredRequests:
+class UnansweredWrites:
     """Write requests that got no answer from a member. The member can still execute them later.
 
     Attributes:
@@ -113,7 +113,7 @@ class PutBackReport(ReportDisplay):
     lost_lease: int
     transactions: int
     conflicts: tuple[PutBackConflict, ...]
-    unanswered: tuple[UnansweredRequests, ...]
+    unanswered: tuple[UnansweredWrites, ...]
     warnings: tuple[str, ...]
 
     @property

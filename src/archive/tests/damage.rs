@@ -33,8 +33,8 @@ fn rejects_archives_truncated_at_any_byte() {
         // Only the footer can be missing.
         let accepted = (0..bytes.len()).filter(|len| !is_rejected(&bytes[..*len], &expected, &format!("{len}")));
         let [without_footer] = accepted.collect::<Vec<_>>()[..] else { panic!("{codec:?}") };
-        assert_eq!(None, expected.0.lost_footer_warning());
-        assert!(extract_bytes(&bytes[..without_footer]).unwrap().0.lost_footer_warning().is_some());
+        assert_eq!(None, expected.0.warn_if_footer_is_missing());
+        assert!(extract_bytes(&bytes[..without_footer]).unwrap().0.warn_if_footer_is_missing().is_some());
         assert_eq!("truncated", defect_code(&bytes[..1000]), "{codec:?}");
     }
 }

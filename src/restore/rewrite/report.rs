@@ -41,8 +41,7 @@ impl NewDatabaseReport {
 /// Returns an error if `--prefix` is given and the new database has no live key, because the prefixes were probably
 /// mistyped.
 ///
-/// There are two exceptions. The result is `Ok` if the prefix options excluded nothing. It is also `Ok` if the snapshot
-/// itself has no live key and `--revision` is not given.
+/// Returns `Ok` anyway if the prefixes kept every key, or if the snapshot has no live key and `--revision` is not given.
 pub(in crate::restore) fn fail_if_no_live_key_matches(
     snapshot_path: &Path,
     options: &RewriteOptions,
