@@ -140,12 +140,16 @@ def wait_until_healthy(master: Master, *flags: str) -> dict[str, Any]:
     return diagnose_until(master, lambda result: result["healthy"], *flags)
 
 
-def wait_for_finding(master: Master, name: str) -> dict[str, Any]:
-    """Repeat the diagnosis on a master until it has this finding with commands, and return the finding."""
+def wait_for_finding(master: Master, name: str, command_part: str = "") -> dict[str, Any]:
+    """Repeat the diagnosis on a master until it has this finding with commands, and return the finding.
+
+    One of the commands must contain `command_part`. Pass it for commands that need a quorum: if the broken master was
+    etcd's leader, the advice omits them until the other masters have elected a new one.
+    """
 
     def find(result: dict[str, Any]) -> dict[str, Any] | None:
-        found = result["findings"]
-        return next((finding for finding in found if finding["id"] == name and list_commands(finding)), None)
+        found = (finding for finding in result["findings"] if finding["id"] == name)
+        return next((one for one in found if any(command_part in command for command in list_commands(one))), None)
 
     finding = find(diagnose_until(master, find))
     assert finding is not None

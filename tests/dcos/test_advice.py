@@ -38,9 +38,13 @@ if TYPE_CHECKING:
     Scenario = Callable[[DcosTestBed], None]
 
 
-def follow_advice(name: str, advised: Master, broken: Master) -> None:
+MOVE_DATA_DIR = f"mv {DATA_DIR} "
+"""The start of the command that an advice uses to replace the data of a master."""
+
+
+def follow_advice(name: str, advised: Master, broken: Master, command_part: str = "") -> None:
     """Diagnoses the cluster on one master, and runs the commands of the advice on the broken master."""
-    for command in list_commands(wait_for_finding(advised, name)):
+    for command in list_commands(wait_for_finding(advised, name, command_part)):
         run_command(command, broken)
 
 
@@ -91,7 +95,7 @@ def follows_advice_of(*names: str) -> Callable[[Scenario], Scenario]:
     return add_scenario
 
 
-# One master. The leader is never the broken one.
+# One master. The leading master of DC/OS is never the broken one, but etcd's leader can be.
 
 
 @follows_advice_of("local-etcd-silent", "data-dir-write-cut-off")
@@ -110,14 +114,14 @@ def start_a_master_after_a_power_failure(bed: DcosTestBed) -> None:
 def replace_data_with_which_etcd_does_not_start(bed: DcosTestBed) -> None:
     damage_database(bed.masters[2])
 
-    follow_advice("member-unreachable", bed.leader, bed.masters[2])
+    follow_advice("member-unreachable", bed.leader, bed.masters[2], MOVE_DATA_DIR)
 
 
 @follows_advice_of("data-dir-damaged")
 def replace_damaged_data(bed: DcosTestBed) -> None:
     damage_database(bed.masters[2])
 
-    follow_advice("data-dir-damaged", bed.masters[2], bed.masters[2])
+    follow_advice("data-dir-damaged", bed.masters[2], bed.masters[2], MOVE_DATA_DIR)
 
 
 @follows_advice_of("data-dir-missing")
@@ -144,7 +148,7 @@ def write_start_files_again(bed: DcosTestBed) -> None:
 def add_a_removed_master(bed: DcosTestBed) -> None:
     remove_member(bed, bed.masters[2])
 
-    follow_advice("expected-member-missing", bed.leader, bed.masters[2])
+    follow_advice("expected-member-missing", bed.leader, bed.masters[2], MOVE_DATA_DIR)
 
 
 @follows_advice_of("member-unstarted")
@@ -155,14 +159,14 @@ def add_a_master_whose_member_was_added_too_early(bed: DcosTestBed) -> None:
     broken.lose_data()
     retry_until_accepted(lambda: bed.leader.etcdctl("member", "add", broken.name, f"--peer-urls={broken.peer_url}"))
 
-    follow_advice("member-unstarted", bed.leader, broken)
+    follow_advice("member-unstarted", bed.leader, broken, "member remove")
 
 
 @follows_advice_of("key-space-mismatch")
 def replace_wrong_data(bed: DcosTestBed) -> None:
     change_value_in_database(bed.masters[2], b"CHANGED after the backup")
 
-    follow_advice("key-space-mismatch", bed.leader, bed.masters[2])
+    follow_advice("key-space-mismatch", bed.leader, bed.masters[2], MOVE_DATA_DIR)
 
 
 # The list of masters
