@@ -38,7 +38,7 @@ use crate::version::EtcdVersion;
 const READ_KEY: &[u8] = b"\0";
 
 /// Maximum length of the changes in a file in bytes. Only a file with a single revision can be longer.
-const MAX_FILE_LEN: usize = 8 << 20;
+const MAX_FILE_LEN: usize = 4 << 20;
 
 /// Time between two reads that check whether the watch still receives all changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

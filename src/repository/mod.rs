@@ -20,6 +20,7 @@ mod drill;
 mod nearest_revisions;
 mod problem;
 mod prune;
+mod restoring;
 mod retention;
 mod revision;
 
@@ -37,6 +38,7 @@ pub use self::drill::DrillResult;
 pub use self::problem::BackupProblem;
 pub(crate) use self::problem::is_from_future;
 pub use self::prune::{PruneDecision, PruneReport};
+pub use self::restoring::restore_from_file_or_repository;
 pub use self::retention::KeepRules;
 pub use self::revision::{RecordedRevisionRange, SnapshotFileAtRevision, find_or_build_snapshot};
 use crate::archive::Manifest;

@@ -64,6 +64,23 @@ pub struct SnapshotFileAtRevision {
     pub built_file: Option<File>,
 }
 
+impl SnapshotFileAtRevision {
+    fn in_backup(backup: StoredBackup, revision: Option<i64>) -> Self {
+        Self { path: backup.path.clone(), revision, backup: Some(backup), built_file: None }
+    }
+}
+
+/// Result of [`find_snapshot_or_use_changes`].
+pub(super) enum FileOrResult<T> {
+    /// An existing file contains the revision.
+    File(SnapshotFileAtRevision),
+    /// The revision needs recorded changes. The value is the result of the function that has used them.
+    Result(T),
+}
+
+/// Function that builds a database from a backup and recorded changes, and may do more with it.
+pub(super) type UseChanges<'a, T> = &'a dyn Fn(&StoredBackup, &BackupWithChanges<'_>) -> Result<T>;
+
 /// Finds the snapshot file for a time (`at`, Unix time in seconds) or a revision. `path` is a snapshot file, or a
 /// repository. Without a time and a revision, the newest backup of a repository is used.
 ///
@@ -80,6 +97,23 @@ pub fn find_or_build_snapshot(
     identities: &Identities,
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
+    let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
+    let (FileOrResult::File(snapshot) | FileOrResult::Result(snapshot)) =
+        find_snapshot_or_use_changes(path, at, revision, identities, progress, &build)?;
+    Ok(snapshot)
+}
+
+/// Does the same as [`find_or_build_snapshot`], but calls `use_changes` instead of building a temporary file.
+///
+/// If `use_changes` finds that the changes do not belong to the backup, it is called again with the next best backup.
+pub(super) fn find_snapshot_or_use_changes<T>(
+    path: &Path,
+    at: Option<u64>,
+    revision: Option<i64>,
+    identities: &Identities,
+    progress: &dyn Progress,
+    use_changes: UseChanges<'_, T>,
+) -> Result<FileOrResult<T>> {
     let Some(repository) = Repository::at_path_if_repository(path)? else {
         if at.is_some() {
             let path = path.display();
@@ -87,10 +121,12 @@ pub fn find_or_build_snapshot(
                 format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
-        return Ok(SnapshotFileAtRevision { path: path.to_owned(), revision, backup: None, built_file: None });
+        let file = SnapshotFileAtRevision { path: path.to_owned(), revision, backup: None, built_file: None };
+        return Ok(FileOrResult::File(file));
     };
     if (at.is_some() || revision.is_some())
-        && let Some(snapshot) = repository.build_snapshot_if_recorded(at, revision, identities, progress)?
+        && let Some(snapshot) =
+            repository.build_snapshot_if_recorded(at, revision, identities, progress, use_changes)?
     {
         return Ok(snapshot);
     }
@@ -101,7 +137,7 @@ pub fn find_or_build_snapshot(
         let resolved = reader.resolve_revision(Some(revision));
         resolved.map_err(|error| repository.explain_missing_revision(error, at, revision))?;
     }
-    Ok(SnapshotFileAtRevision { path: backup.path.clone(), revision, backup: Some(backup), built_file: None })
+    Ok(FileOrResult::File(SnapshotFileAtRevision::in_backup(backup, revision)))
 }
 
 impl Repository {
@@ -134,13 +170,14 @@ impl Repository {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if changes are missing between the time and the backup before it.
-    fn build_snapshot_if_recorded(
+    fn build_snapshot_if_recorded<T>(
         &self,
         at: Option<u64>,
         revision: Option<i64>,
         identities: &Identities,
         progress: &dyn Progress,
-    ) -> Result<Option<SnapshotFileAtRevision>> {
+        use_changes: UseChanges<'_, T>,
+    ) -> Result<Option<FileOrResult<T>>> {
         let change_log = ChangeLog::at_path_or_url(&self.path)?;
         let (files, backups, until) =
             (change_log.list_files()?, self.list_unchecked_backups()?, at.unwrap_or(u64::MAX));
@@ -192,7 +229,7 @@ impl Repository {
         let recording_start = files.last().map_or(0, |first_file| first_file.first_arrival);
         let mut first_error = None;
         for backup in backups {
-            match build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress) {
+            match build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, use_changes) {
                 Err(error) if can_other_backup_be_used(&error, &backup) => {
                     first_error.get_or_insert(error);
                 }
@@ -217,7 +254,7 @@ impl Repository {
                 if backup.revision < chosen_revision {
                     return Ok(None);
                 }
-                build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress)
+                build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, use_changes)
                     .map(Some)
                     .map_err(|error| self.add_nearest_revisions(error, chosen_revision))
             }
@@ -245,7 +282,8 @@ impl Repository {
         if backup.revision < revision || backup.created_at <= recorded_at {
             return Ok(false);
         }
-        match build_snapshot(&backup, change_log, recorded_files, revision, identities, progress) {
+        let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
+        match build_snapshot(&backup, change_log, recorded_files, revision, identities, progress, &build) {
             Err(Error::Corrupt { defects, .. }) => Ok(defects.iter().any(|defect| defect.code == OTHER_HISTORY)),
             Err(Error::Interrupted) => Err(Error::Interrupted),
             // Without the revision, the backup can't be compared.
@@ -346,14 +384,15 @@ fn can_other_backup_be_used(error: &Error, backup: &StoredBackup) -> bool {
 }
 
 /// Builds the snapshot at a revision from a backup, and from the change files up to this revision, which have no gap.
-fn build_snapshot(
+fn build_snapshot<T>(
     stored_backup: &StoredBackup,
     change_log: &ChangeLog,
     files_newest_first: &[ChangeFileName],
     revision: i64,
     identities: &Identities,
     progress: &dyn Progress,
-) -> Result<SnapshotFileAtRevision> {
+    use_changes: UseChanges<'_, T>,
+) -> Result<FileOrResult<T>> {
     let backup_path = stored_backup.path.as_path();
     let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
     let backup = VerifiedSnapshot::open_and_verify(backup_path, &options, progress)?;
@@ -376,15 +415,23 @@ fn build_snapshot(
             return Err(Error::Compacted { revision, compact_revision });
         }
         with_changes.check_that_backup_contains_changes(progress)?;
-        let (path, backup) = (backup_path.to_owned(), Some(stored_backup.clone()));
-        return Ok(SnapshotFileAtRevision { path, revision: Some(revision), backup, built_file: None });
+        return Ok(FileOrResult::File(SnapshotFileAtRevision::in_backup(stored_backup.clone(), Some(revision))));
     }
-    let file = with_temp_file_elsewhere_if_full(backup_path, |file, _| {
-        with_changes.write_database(file, progress)?;
-        file.try_clone().map_err(Error::io("opening", backup_path))
+    use_changes(stored_backup, &with_changes).map(FileOrResult::Result)
+}
+
+/// Writes the database of a backup with recorded changes into a temporary file.
+fn build_temp_file(
+    backup: &StoredBackup,
+    changes: &BackupWithChanges<'_>,
+    progress: &dyn Progress,
+) -> Result<SnapshotFileAtRevision> {
+    let file = with_temp_file_elsewhere_if_full(&backup.path, |file, _| {
+        changes.write_database(file, progress)?;
+        file.try_clone().map_err(Error::io("opening", &backup.path))
     })?;
     let path = proc_fd_path(&file);
-    Ok(SnapshotFileAtRevision { path, revision: None, backup: Some(stored_backup.clone()), built_file: Some(file) })
+    Ok(SnapshotFileAtRevision { path, revision: None, backup: Some(backup.clone()), built_file: Some(file) })
 }
 
 #[cfg(test)]

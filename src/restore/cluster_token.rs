@@ -2,19 +2,27 @@
 
 use ring::digest::{SHA256, digest};
 
+use super::inputs::CheckedRestoreInputs;
 use super::options::RestoreOptions;
 use super::rewrite::{AuthAndLeaseOptions, RewriteOptions};
 use crate::hex::hex;
+use crate::snapshot::VerifiedSnapshot;
 
 /// Length in bytes of the options digest. The cluster token contains it as 16 hexadecimal digits.
 const DIGEST_LEN: usize = 8;
 
 /// Returns the token of the new cluster. If [`RestoreOptions::derive_token`] is true, it has a suffix that is derived
-/// from the snapshot. `snapshot_sha256` is the hash of the snapshot's database in hex.
-pub(super) fn build_cluster_token(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revision: i64) -> String {
+/// from the snapshot.
+pub(super) fn build_cluster_token(inputs: &CheckedRestoreInputs<'_>, snapshot: &VerifiedSnapshot) -> String {
+    let (options, contents) = (inputs.options, snapshot.contents());
     let mut token = options.bootstrap.initial_cluster_token.clone();
     if options.derive_token {
-        token.push_str(&derive_token_suffix(options, snapshot_sha256, snapshot_revision));
+        let revision = contents.current_revision();
+        token.push_str(&derive_token_suffix(options, &snapshot.database_sha256(), revision));
+        if inputs.changes.is_some() {
+            // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
+            token = format!("{token}-r{revision}-{:08x}", contents.hash);
+        }
     }
     token
 }

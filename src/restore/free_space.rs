@@ -26,21 +26,22 @@ const WAL_SIZE: u64 = 2 * SEGMENT_SIZE;
 ///
 /// If options such as `--prefix` need a new database, an archive is first unpacked into a temporary file, which needs
 /// the size of the database again. A dry run checks the space for a real restore, and for its own temporary files.
+///
+/// The size of a database with recorded changes is not known yet. So the size of its backup is used, and the caller
+/// must call [`check_space_for_member`] after it has built the database.
 pub(super) fn check_free_space(inputs: &CheckedRestoreInputs<'_>) -> Result<()> {
-    let CheckedRestoreInputs { snapshot_path, options, .. } = *inputs;
+    let CheckedRestoreInputs { snapshot_path, changes, options, .. } = *inputs;
+    if let Some(changes) = changes {
+        return check_space_for_member(inputs, changes.backup.database_size());
+    }
     let snapshot = SnapshotFile::open(snapshot_path, &options.identities)?;
     let database = snapshot.snapshot_len_or_lower_limit();
     let is_archive = snapshot.local_uncompressed_database_file().is_none();
     let is_rewritten = options.rewrite.needs_new_database();
-    let data_dir = inputs.data_dir.absolute_path();
     let temp_dir = choose_temp_dir_preferably_with_space(&temp_file_dirs(snapshot_path), database);
     let temp_file = temp_dir.as_deref().map(|dir| (dir, database));
 
-    let mut files = vec![(data_dir, database.saturating_add(MARGIN))];
-    files.push(match &inputs.wal_dir {
-        WalDestination::InDataDir(_) => (data_dir, WAL_SIZE),
-        WalDestination::Separate(wal_dir) => (wal_dir.absolute_path(), WAL_SIZE + MARGIN),
-    });
+    let mut files = list_member_files(inputs, database);
     files.extend(temp_file.filter(|_| is_archive && is_rewritten));
     check_space_for_files(&files)?;
     match temp_file {
@@ -50,6 +51,21 @@ pub(super) fn check_free_space(inputs: &CheckedRestoreInputs<'_>) -> Result<()> 
         }
         _ => Ok(()),
     }
+}
+
+/// Returns an error if there is no space for the new member, with a database of `database_len` bytes.
+pub(super) fn check_space_for_member(inputs: &CheckedRestoreInputs<'_>, database_len: u64) -> Result<()> {
+    check_space_for_files(&list_member_files(inputs, database_len))
+}
+
+/// Returns the directory and the number of bytes for the database of the new member, and for its WAL.
+fn list_member_files<'a>(inputs: &'a CheckedRestoreInputs<'_>, database_len: u64) -> Vec<(&'a Path, u64)> {
+    let data_dir = inputs.data_dir.absolute_path();
+    let wal = match &inputs.wal_dir {
+        WalDestination::InDataDir(_) => (data_dir, WAL_SIZE),
+        WalDestination::Separate(wal_dir) => (wal_dir.absolute_path(), WAL_SIZE + MARGIN),
+    };
+    vec![(data_dir, database_len.saturating_add(MARGIN)), wal]
 }
 
 /// Returns the first directory with enough space for a temporary file of `file_len` bytes. If there is none, returns

@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf, absolute};
 use bbolt::Defect;
 
 use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions};
+use crate::change_log::BackupWithChanges;
 use crate::data_dir::find_member_lock;
 use crate::durable::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 use crate::error::{Error, Result};
@@ -20,6 +21,8 @@ pub(super) const DISABLED_SEGMENT: &str = ".restore-unfinished.wal";
 pub(super) struct CheckedRestoreInputs<'o> {
     /// Path of the snapshot, as the caller wrote it.
     pub(super) snapshot_path: &'o Path,
+    /// The backup and the recorded changes, if `snapshot_path` is a repository from which the database is built.
+    pub(super) changes: Option<&'o BackupWithChanges<'o>>,
     pub(super) options: &'o RestoreOptions,
     pub(super) data_dir: DirDestination,
     pub(super) wal_dir: WalDestination,
@@ -37,7 +40,11 @@ pub(super) enum WalDestination {
 
 impl<'o> CheckedRestoreInputs<'o> {
     /// Checks the options, and the data and WAL directories. The snapshot is not read, and nothing is changed.
-    pub(super) fn check_options_and_dirs(snapshot_path: &'o Path, options: &'o RestoreOptions) -> Result<Self> {
+    pub(super) fn check_options_and_dirs(
+        snapshot_path: &'o Path,
+        changes: Option<&'o BackupWithChanges<'o>>,
+        options: &'o RestoreOptions,
+    ) -> Result<Self> {
         options.check_restore_options()?;
         let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
         derive_membership(&options.bootstrap)?;
@@ -63,7 +70,7 @@ impl<'o> CheckedRestoreInputs<'o> {
             )?),
         };
         let snapshot_in_old_dir = real_snapshot_path.strip_prefix(data_dir.absolute_path()).ok().map(Path::to_owned);
-        let inputs = Self { snapshot_path, options, data_dir, wal_dir, snapshot_in_old_dir };
+        let inputs = Self { snapshot_path, changes, options, data_dir, wal_dir, snapshot_in_old_dir };
         inputs.fail_if_data_dir_in_use()?;
         if options.existing == NonEmptyDataDirPolicy::Discard && inputs.data_dir.has_content() {
             inputs.fail_if_unsafe_to_delete_old_dir(&real_snapshot_path)?;

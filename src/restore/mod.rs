@@ -22,9 +22,10 @@ mod plan;
 mod report;
 mod rewrite;
 mod run;
+mod source;
 mod staged_member;
 
 pub use options::{ClusterMemberInRestoreReport, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
 pub use rewrite::{AuthAndLeaseOptions, NewDatabaseReport, RewriteOptions};
-pub use run::{restore, restore_with_hooks};
-pub use staged_member::MoveHooks;
+pub use run::{restore, restore_with_changes_and_hooks};
+pub use staged_member::{MoveHooks, NoMoveHooks};

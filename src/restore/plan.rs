@@ -24,7 +24,7 @@ pub(super) struct RestorePlan<'p> {
     /// Path of the snapshot, as the caller wrote it.
     pub(super) path: &'p Path,
     pub(super) options: &'p RestoreOptions,
-    inputs: &'p CheckedRestoreInputs<'p>,
+    pub(super) inputs: &'p CheckedRestoreInputs<'p>,
     pub(super) snapshot: &'p VerifiedSnapshot,
     /// Token of the new cluster.
     pub(super) cluster_token: String,
@@ -41,8 +41,7 @@ pub(super) struct RestorePlan<'p> {
 impl<'p> RestorePlan<'p> {
     pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, snapshot: &'p VerifiedSnapshot) -> Result<Self> {
         let CheckedRestoreInputs { snapshot_path: path, options, .. } = *inputs;
-        let cluster_token =
-            build_cluster_token(options, &snapshot.database_sha256(), snapshot.contents().current_revision());
+        let cluster_token = build_cluster_token(inputs, snapshot);
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
         let revision = options.rewrite.choose_revision_to_restore(snapshot.contents())?;

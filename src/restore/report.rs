@@ -71,16 +71,17 @@ fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
 }
 
 fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
-    let RestorePlan { path, options, snapshot, membership, .. } = plan;
+    let RestorePlan { path, inputs, options, snapshot, ref membership, .. } = *plan;
     let snap_dir = options.data_dir.join("member").join("snap");
     let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
+    let (file_path, file) = inputs.changes.map_or((path, snapshot), |changes| (changes.backup_path, changes.backup));
     let mut steps = vec![
         format!(
             "verify {}: {} of database, sha256 {}, revision {}",
-            path.display(),
-            format_size(snapshot.database_size()),
-            snapshot.database_sha256(),
-            snapshot.contents().current_revision()
+            file_path.display(),
+            format_size(file.database_size()),
+            file.database_sha256(),
+            file.contents().current_revision()
         ),
         format!(
             "write {}: replace the {} members of the snapshot by the {} new ones",

@@ -8,30 +8,35 @@ use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
 use super::plan::RestorePlan;
 use super::report::build_restore_report;
 use super::rewrite::RewriteOutcome;
+use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
 use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
+use crate::change_log::BackupWithChanges;
 use crate::data_dir::{find_member_lock, verify_raft_files_and_membership};
 use crate::durable::{OldDirDeletionError, StagedDir};
 use crate::error::Result;
 use crate::progress::{Progress, ProgressStage};
 use crate::raft::{snap, wal};
-use crate::snapshot::{VerifiedSnapshot, VerifyOptions};
+use crate::snapshot::VerifiedSnapshot;
 
 /// Restores the snapshot at `snapshot_path` as one member of a new cluster.
 ///
 /// To restore a cluster, call `restore` once for each member. Pass the same snapshot, `initial_cluster` and token each
 /// time, and the name of the member to restore.
 pub fn restore(snapshot_path: &Path, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
-    restore_with_hooks(snapshot_path, options, progress, &NoMoveHooks)
+    restore_with_changes_and_hooks(snapshot_path, None, options, progress, &NoMoveHooks)
 }
 
 /// Does the same as [`restore`], and calls `move_hooks` before and after the new directory is moved into place.
-pub fn restore_with_hooks(
+///
+/// With `changes`, the database is built from a backup and recorded changes. `snapshot_path` is then their repository.
+pub fn restore_with_changes_and_hooks(
     snapshot_path: &Path,
+    changes: Option<&BackupWithChanges<'_>>,
     options: &RestoreOptions,
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let inputs = CheckedRestoreInputs::check_options_and_dirs(snapshot_path, options)?;
+    let inputs = CheckedRestoreInputs::check_options_and_dirs(snapshot_path, changes, options)?;
     check_free_space(&inputs)?;
     if options.dry_run {
         return simulate_restore(&inputs, progress);
@@ -46,37 +51,18 @@ pub fn restore_with_hooks(
 impl RestoreOptions {
     /// Checks the options and the directories, as a restore does first. Changes nothing.
     ///
-    /// If the snapshot will be built from a repository, call this function before the build, with the repository as
-    /// `snapshot_path`. It then reports wrong options early, and rejects a `--discard-old` that would delete the
-    /// repository.
+    /// Call it before a repository is searched for a revision, so that wrong options are reported early.
     pub fn check_options_and_dirs(&self, snapshot_path: &Path) -> Result<()> {
-        CheckedRestoreInputs::check_options_and_dirs(snapshot_path, self).map(drop)
+        CheckedRestoreInputs::check_options_and_dirs(snapshot_path, None, self).map(drop)
     }
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
 fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
-    let snapshot =
-        VerifiedSnapshot::open_and_verify(inputs.snapshot_path, &build_snapshot_verify_options(inputs), progress)?;
+    let snapshot = verify_snapshot_without_copy(inputs, progress)?;
     let plan = RestorePlan::new(inputs, &snapshot)?;
     let rewritten = snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
     Ok(build_restore_report(&plan, rewritten.as_ref()))
-}
-
-fn build_snapshot_verify_options(inputs: &CheckedRestoreInputs<'_>) -> VerifyOptions {
-    let RestoreOptions { skip_hash_check, identities, .. } = inputs.options;
-    VerifyOptions { skip_hash_check: *skip_hash_check, identities: identities.clone() }
-}
-
-/// Verifies the snapshot, and copies its database to the new member. The database is not copied if options such as
-/// `--prefix` need a new one.
-fn verify_snapshot_and_copy_if_needed(staged: &StagedMember<'_>, progress: &dyn Progress) -> Result<VerifiedSnapshot> {
-    let (path, options) = (staged.inputs.snapshot_path, build_snapshot_verify_options(staged.inputs));
-    if staged.inputs.options.rewrite.needs_new_database() {
-        VerifiedSnapshot::open_and_verify(path, &options, progress)
-    } else {
-        VerifiedSnapshot::extract_database_and_verify(path, &staged.database_file, &options, progress)
-    }
 }
 
 /// A new member whose files are written but not yet checked.

@@ -43,7 +43,7 @@ pub trait MoveHooks {
 }
 
 /// [`MoveHooks`] that do nothing.
-pub(super) struct NoMoveHooks;
+pub struct NoMoveHooks;
 
 impl MoveHooks for NoMoveHooks {}
 

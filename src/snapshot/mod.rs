@@ -30,7 +30,7 @@ pub(crate) use content::misnamed_bucket_defect;
 pub(crate) use live_key_counter::count_matching_live_keys;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use verified_snapshot::{
-    StatusAndWarning, UNCHECKED_HASH_WARNING, VerifiedSnapshot, VerifyOptions, check_database_and_get_status,
-    check_hash_or_length_alignment, extract_to_temp_file_checking_hash, verify,
+    StatusAndWarning, VerifiedSnapshot, VerifyOptions, check_database_and_get_status, check_hash_or_length_alignment,
+    extract_to_temp_file_checking_hash, verify,
 };
 pub(crate) use verified_snapshot::{temp_file_dirs, with_temp_file_elsewhere_if_full};

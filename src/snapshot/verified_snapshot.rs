@@ -21,9 +21,6 @@ use super::content::DatabaseSummary;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::sha256::run_while_hashing_file;
 
-/// Warning about a snapshot that was accepted with [`VerifyOptions::skip_hash_check`].
-pub const UNCHECKED_HASH_WARNING: &str = "the SHA-256 was not checked, so the file may differ from what etcd sent";
-
 /// Options for the verification of a snapshot.
 #[derive(Debug, Clone, Default)]
 pub struct VerifyOptions {
@@ -96,6 +93,26 @@ impl VerifiedSnapshot {
                 synced.map_err(Error::io("syncing the copy of", path))?;
             }
             Self::new_if_valid(path, database?, options)
+        })
+    }
+
+    /// Verifies the pages and entries of the database in `file`, which this process has built from this snapshot and
+    /// later changes. etcd has never hashed this database, so the result has the SHA-256 of this snapshot.
+    pub fn verify_database_with_changes(&self, file: &File, progress: &dyn Progress) -> Result<Self> {
+        let extracted = read_database_lengths_and_trailer(&self.path, file)?;
+        let checked = DatabaseAndDefects::open_and_collect_defects(&self.path, file, extracted.database_len, progress)?;
+        let SummarizedDatabase { database, contents, page_usage } =
+            checked.into_valid_database(&self.path, Vec::new())?;
+        Ok(Self {
+            path: self.path.clone(),
+            database,
+            extracted,
+            sha256: self.sha256,
+            contents,
+            page_usage,
+            hash_checked: self.hash_checked,
+            inode_and_txid: None,
+            not_a_snapshot_warning: None,
         })
     }
 
@@ -190,7 +207,7 @@ impl VerifiedSnapshot {
         warnings.extend(self.extracted.warn_if_footer_is_missing().map(str::to_owned));
         warnings.extend(self.contents.warnings());
         if !self.hash_checked {
-            warnings.push(UNCHECKED_HASH_WARNING.to_owned());
+            warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
         }
         if let Some(manifest) = &self.extracted.manifest {
             warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));

@@ -49,7 +49,8 @@ class RestoreReport(ReportDisplay):
         bumped_revision: The revision after `bump_revision` has raised it, or `None`.
         snapshot_members: The number of members in the snapshot. The members of the new cluster replace them.
         database_size: The size of the database in the snapshot, in bytes.
-        sha256: The SHA-256 of the database in the snapshot, in hexadecimal.
+        sha256: The SHA-256 of the database in the snapshot, in hexadecimal. If recorded changes were added to a backup,
+            it is the SHA-256 of this backup.
         rewritten: The new database, or `None` if the database of the snapshot was copied.
         replaced: The new path of the old data directory, or `None` if no old directory was kept.
         dry_run: True if only the plan was made and nothing was written.

@@ -1,0 +1,134 @@
+//! Restores a member from a repository: from its newest backup, or at any recorded time or revision.
+
+use std::path::Path;
+
+use super::revision::{FileOrResult, find_snapshot_or_use_changes};
+use super::{RecordedRevisionRange, Repository, StoredBackup};
+use crate::change_log::BackupWithChanges;
+use crate::clock::format_rfc3339;
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+use crate::restore::{MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks};
+
+/// Restores a snapshot file, or the data of a repository. `at` (Unix time in seconds) and the revision in `options`
+/// select the data as in [`find_or_build_snapshot`](super::find_or_build_snapshot).
+pub fn restore_from_file_or_repository(
+    path: &Path,
+    at: Option<u64>,
+    options: &RestoreOptions,
+    progress: &dyn Progress,
+    move_hooks: &dyn MoveHooks,
+) -> Result<RestoreReport> {
+    let revision = options.rewrite.revision;
+    if at.is_some() || revision.is_some() {
+        options.check_options_and_dirs(path)?;
+    }
+    let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
+        Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, move_hooks)
+    };
+    let snapshot =
+        match find_snapshot_or_use_changes(path, at, revision, &options.identities, progress, &restore_changes)? {
+            FileOrResult::File(snapshot) => snapshot,
+            FileOrResult::Result(report) => return Ok(report),
+        };
+    let Some(backup) = &snapshot.backup else {
+        return restore_with_changes_and_hooks(path, None, options, progress, move_hooks);
+    };
+    let mut options = options.clone();
+    options.rewrite.revision = snapshot.revision;
+    Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, progress, move_hooks)
+}
+
+impl Repository {
+    /// Restores a backup that was chosen for the time `at` or the revision in `options`. A bad backup is refused, unless
+    /// it was chosen for a revision.
+    fn restore_backup(
+        &self,
+        backup: &StoredBackup,
+        at: Option<u64>,
+        options: &RestoreOptions,
+        progress: &dyn Progress,
+        move_hooks: &dyn MoveHooks,
+    ) -> Result<RestoreReport> {
+        let has_revision = options.rewrite.revision.is_some();
+        let problem = self.describe_problem_of_backup(backup);
+        if let Some(problem) = problem.filter(|_| !has_revision) {
+            return Err(self.bad_backup_error(backup, problem, at));
+        }
+        // Members that restore different data from a repository must not form one cluster. A cluster token that is
+        // derived from the data prevents this, but a token from the user does not.
+        if !options.derive_token && has_several_members(options) {
+            return Err(Error::invalid_argument(format!(
+                "restore all members from the same backup: with --initial-cluster-token, pass the path of one backup, \
+                 such as {}",
+                backup.path.display()
+            )));
+        }
+        // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a
+        // finished restore.
+        let newest_changes = if has_revision { Ok(None) } else { self.find_newest_range_if_restorable(at) };
+        let mut report = restore_with_changes_and_hooks(&backup.path, None, options, progress, move_hooks)?;
+        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+        report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
+        Ok(report)
+    }
+
+    /// Restores the database that is built from a backup and the recorded changes after it.
+    fn restore_backup_with_changes(
+        &self,
+        backup: &StoredBackup,
+        changes: &BackupWithChanges<'_>,
+        options: &RestoreOptions,
+        progress: &dyn Progress,
+        move_hooks: &dyn MoveHooks,
+    ) -> Result<RestoreReport> {
+        let problem = self.describe_problem_of_backup(backup);
+        let mut options = options.clone();
+        // The built database ends at the wanted revision.
+        options.rewrite.revision = None;
+        // No single file has this data, so only a derived token can keep members with different data apart.
+        options.derive_token |= has_several_members(&options);
+        let mut report = restore_with_changes_and_hooks(&self.path, Some(changes), &options, progress, move_hooks)?;
+        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+        let change = format!(
+            "add the recorded changes after {} up to revision {}; users and roles are those of this backup",
+            backup.name, report.revision
+        );
+        // The first step is the verification of the backup.
+        report.steps.insert(1, change.clone());
+        report.changes.insert(0, change);
+        Ok(report)
+    }
+}
+
+fn has_several_members(options: &RestoreOptions) -> bool {
+    options.bootstrap.initial_cluster.contains(',')
+}
+
+fn warn_about_bad_backup(backup: &StoredBackup, problem: &str) -> String {
+    format!("the data comes from the backup {}, although {problem}; see 'dcos-etcdctl list'", backup.name)
+}
+
+/// Returns a warning if changes were recorded after the last revision of a restored backup.
+fn warn_if_newer_changes_were_recorded(
+    backup: &StoredBackup,
+    restored_revision: i64,
+    newest_changes: Result<Option<RecordedRevisionRange>>,
+) -> Option<String> {
+    let RecordedRevisionRange { last_revision, ended_at, .. } = match newest_changes {
+        Ok(changes) => changes.filter(|changes| changes.last_revision > restored_revision)?,
+        Err(error) => return Some(format!("the recorded changes after this backup can't be listed: {error}")),
+    };
+    // Changes can have a higher revision than the backup although they were recorded before it. Then either the backup
+    // came from a server that had lost writes, or the cluster went back to an older revision.
+    let (order, advice) = if ended_at < backup.created_at {
+        (", before this backup", "Unless the cluster was restored in between")
+    } else {
+        ("", "To add them")
+    };
+    let time = format_rfc3339(ended_at);
+    Some(format!(
+        "this backup ends at revision {restored_revision}, but changes were recorded up to revision {last_revision} \
+         ({time}){order}. {advice}, restore every member with --revision {last_revision}"
+    ))
+}

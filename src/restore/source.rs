@@ -1,0 +1,61 @@
+//! Gets the verified database that is restored: from a snapshot file, or from a backup and recorded changes.
+
+use std::fs::File;
+
+use super::free_space::check_space_for_member;
+use super::inputs::CheckedRestoreInputs;
+use super::staged_member::StagedMember;
+use crate::change_log::BackupWithChanges;
+use crate::durable::run_while_repeatedly_syncing_file;
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+
+/// Verifies the snapshot, and copies its database to the new member. The database is not copied if options such as
+/// `--prefix` need a new one.
+pub(super) fn verify_snapshot_and_copy_if_needed(
+    staged: &StagedMember<'_>,
+    progress: &dyn Progress,
+) -> Result<VerifiedSnapshot> {
+    let (inputs, file) = (staged.inputs, &staged.database_file);
+    if inputs.options.rewrite.needs_new_database() {
+        return verify_snapshot_without_copy(inputs, progress);
+    }
+    let Some(changes) = inputs.changes else {
+        let options = build_verify_options(inputs);
+        return VerifiedSnapshot::extract_database_and_verify(inputs.snapshot_path, file, &options, progress);
+    };
+    let (snapshot, synced) = run_while_repeatedly_syncing_file(file, || build_and_verify(changes, file, progress));
+    synced.map_err(Error::io("syncing the database in", &inputs.options.data_dir))?;
+    let snapshot = snapshot?;
+    // The first check could only guess the size of the database. Now only the other files need space.
+    check_space_for_member(inputs, 0)?;
+    Ok(snapshot)
+}
+
+/// Verifies the snapshot. Nothing is written to the new member.
+pub(super) fn verify_snapshot_without_copy(
+    inputs: &CheckedRestoreInputs<'_>,
+    progress: &dyn Progress,
+) -> Result<VerifiedSnapshot> {
+    let Some(changes) = inputs.changes else {
+        return VerifiedSnapshot::open_and_verify(inputs.snapshot_path, &build_verify_options(inputs), progress);
+    };
+    let snapshot =
+        with_temp_file_elsewhere_if_full(changes.backup_path, |file, _| build_and_verify(changes, file, progress))?;
+    check_space_for_member(inputs, snapshot.database_size())?;
+    Ok(snapshot)
+}
+
+fn build_and_verify(
+    changes: &BackupWithChanges<'_>,
+    empty_file: &File,
+    progress: &dyn Progress,
+) -> Result<VerifiedSnapshot> {
+    changes.write_database(empty_file, progress)?;
+    changes.backup.verify_database_with_changes(empty_file, progress)
+}
+
+fn build_verify_options(inputs: &CheckedRestoreInputs<'_>) -> VerifyOptions {
+    VerifyOptions { skip_hash_check: inputs.options.skip_hash_check, identities: inputs.options.identities.clone() }
+}
