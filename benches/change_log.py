@@ -223,15 +223,29 @@ def measure_server_and_recorder_cpu(cluster: Cluster, recorder: Recorder | None 
     return server, sum(rest)
 
 
+def measure_server_cpu_with_etcdctl_watch(cluster: Cluster) -> float:
+    """Write `LOAD` while `etcdctl watch` receives all changes. Return the CPU time of the server in seconds."""
+    command = [str(cluster.binaries.etcdctl), "--endpoints", cluster.members[0].client_url, "watch", "--prefix", ""]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, env=create_clean_environment()) as watch:
+        try:
+            seconds, _ = measure_server_and_recorder_cpu(cluster)
+            if watch.poll() is not None:
+                raise MeasurementError("etcdctl watch has failed")
+        finally:
+            watch.kill()
+    return seconds
+
+
 def measure_recorder(bench: Benchmark, rounds: int) -> list[list[str]]:
     """Measure the costs of a recorder, and the size of its files. Return the rows in the table."""
-    alone, together, recorder_cpu = 0.0, 0.0, 0.0
+    alone, with_etcdctl, together, recorder_cpu = 0.0, 0.0, 0.0, 0.0
     pauses, peaks, sizes = [], [], []
     with start_cluster(bench) as cluster:
         [member] = cluster.members
         put_revisions(member.client_url, LOAD, 10 * LOAD.keys)
         for number in range(rounds):
             alone += measure_server_and_recorder_cpu(cluster)[0]
+            with_etcdctl += measure_server_cpu_with_etcdctl_watch(cluster)
             recorder = Recorder(bench.file_path(f"recorded-{number}"), member.client_url)
             started = time.time()
             server, own = measure_server_and_recorder_cpu(cluster, recorder)
@@ -244,7 +258,12 @@ def measure_recorder(bench: Benchmark, rounds: int) -> list[list[str]]:
     core_share = 100 * recorder_cpu / (rounds * LOAD_SECONDS)
     return [
         format_row(f"CPU of the recorder at {LOAD_RATE:,} puts per second", core_share, 5, "% of a core", max(peaks)),
-        format_row("more CPU time of the server for each put", 100 * (together / alone - 1), 17, "%"),
+        format_row(
+            "more CPU time of the server; target: `etcdctl watch`",
+            100 * (together / alone - 1),
+            round(100 * (with_etcdctl / alone - 1), 1),
+            "%",
+        ),
         format_row("age of the oldest change that is not saved", max(pauses), 2, "s"),
         format_row("size of a revision of a Kubernetes object", max(sizes), 60, "bytes"),
     ]
