@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crc32c::crc32c;
+
 use crate::change_log::{
     COMPARED_REVISIONS, ChangeFileId, ChangeFileName, ChangeLog, GapReason, RecordedCompaction, RecordingStatus,
 };
@@ -40,8 +42,8 @@ pub(super) struct HistoryPosition {
     pub(super) has_backup: bool,
     /// Last known compaction.
     pub(super) compaction: RecordedCompaction,
-    /// Hashes of the last revisions.
-    recent_hashes: BTreeMap<i64, [u8; 32]>,
+    /// CRC-32C of the changes of each of the last revisions.
+    recent_hashes: BTreeMap<i64, u32>,
 }
 
 impl HistoryPosition {
@@ -210,7 +212,7 @@ impl HistoryPosition {
     }
 
     fn add_recent_hash(&mut self, revision: i64, encoded_changes: &[u8]) {
-        self.recent_hashes.insert(revision, blake3::hash(encoded_changes).into());
+        self.recent_hashes.insert(revision, crc32c(encoded_changes));
         while self.recent_hashes.len() as u64 > COMPARED_REVISIONS.unsigned_abs() {
             self.recent_hashes.pop_first();
         }
@@ -219,8 +221,7 @@ impl HistoryPosition {
     /// Returns whether the cluster has other changes with this revision than those that were recorded. Returns false if
     /// the recorded changes are not known any more.
     pub(super) fn has_other_changes(&self, revision: i64, encoded_changes: &[u8]) -> bool {
-        let received: [u8; 32] = blake3::hash(encoded_changes).into();
-        self.recent_hashes.get(&revision).is_some_and(|recorded| *recorded != received)
+        self.recent_hashes.get(&revision).is_some_and(|recorded| *recorded != crc32c(encoded_changes))
     }
 }
 

@@ -21,7 +21,7 @@ const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// Time for which a watch lets messages collect in the socket. Reading many messages at once needs much less CPU time
 /// than waking up for each of them.
-const BATCH_PAUSE: Duration = Duration::from_millis(10);
+const BATCH_PAUSE: Duration = Duration::from_millis(25);
 
 /// Number of the event type `DELETE` in etcd.
 const DELETION: i32 = 1;
@@ -71,7 +71,7 @@ impl KeySpaceWatch {
     ///
     /// The caller may drop the returned future, and call the function again. No message is lost.
     ///
-    /// After each batch of messages, the function blocks its thread for 10 ms. So it needs its own runtime.
+    /// After each batch of messages, the function blocks its thread for 25 ms. So it needs its own runtime.
     ///
     /// # Errors
     /// The reason why the watch has ended.
