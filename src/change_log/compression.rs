@@ -12,6 +12,7 @@ use serde::Deserialize;
 use zstd::bulk::Compressor;
 use zstd::stream::read::Decoder;
 use zstd::stream::write::Encoder;
+use zstd::zstd_safe::DCtx;
 
 use super::change_file::{
     ChangeFile, ChangeFileHeader, FORMAT_VERSION, LENGTH_PREFIX_LEN, RecordedRevision, decode_revision,
@@ -136,10 +137,21 @@ impl CompressedChangeFile {
     pub fn visit_revisions(
         &self,
         last_revision: i64,
+        visit: impl FnMut(&RecordedRevision<'_>) -> Result<()>,
+    ) -> Result<()> {
+        self.visit_revisions_with_context(&mut DCtx::create(), last_revision, visit)
+    }
+
+    /// Does the same as [`visit_revisions`](Self::visit_revisions). `zstd_context` can be used for the next file, if all
+    /// revisions of this file were visited. This is faster, because its buffer has 32 MiB.
+    pub(super) fn visit_revisions_with_context(
+        &self,
+        zstd_context: &mut DCtx<'static>,
+        last_revision: i64,
         mut visit: impl FnMut(&RecordedRevision<'_>) -> Result<()>,
     ) -> Result<()> {
         let frame = self.content.get(self.revisions_offset..).unwrap_or_default();
-        let mut decoder = Decoder::with_buffer(frame).map_err(Error::io("reading", &self.path))?;
+        let mut decoder = Decoder::with_context(frame, zstd_context);
         decoder.window_log_max(ZSTD_WINDOW_LOG).map_err(Error::io("reading", &self.path))?;
         let (mut reader, mut encoded) = (BufReader::with_capacity(128 << 10, decoder), Vec::new());
         for revision in self.header.first_revision..=self.header.last_revision.min(last_revision) {

@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::io::{Seek, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::thread;
 
 use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
 use prost::Message;
+use zstd::zstd_safe::DCtx;
 
+use super::background_writer::BackgroundWriter;
 use super::backup_comparison::BackupComparison;
 use super::change_file::{ChangeFileHeader, MemberHash, add_lease_ttls};
 use super::file_list::ChangeFileName;
@@ -90,7 +94,10 @@ impl BackupWithChanges<'_> {
                 self.add_entry(&mut states, entry)
             })?;
         }
-        self.write_buckets(new_compaction, &mut states, &mut header_values, empty_file, progress)?;
+        thread::scope(|scope| {
+            let output = BackgroundWriter::new(empty_file, scope);
+            self.write_buckets(new_compaction, &mut states, &mut header_values, output, progress)
+        })?;
         drop(states);
         header_values.hash.map_or(Ok(()), |expected| self.compare_hash(&expected, empty_file, progress))
     }
@@ -200,12 +207,12 @@ impl BackupWithChanges<'_> {
         }
         let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
         let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
-        let mut read_files = 0;
+        let (mut read_files, mut zstd_context) = (0, DCtx::create());
         self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
             progress.report_progress(ProgressStage::Read, read_files, Some(needed_files.len() as u64))?;
             read_files += 1;
             header_values.add_ttls_and_hash(&file.header, self.revision);
-            file.visit_revisions(last_revision, |recorded| {
+            file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
                 let revision = recorded.revision;
                 if revision != next_revision {
                     let message = format!("the changes of revision {next_revision} are missing before it");
@@ -265,12 +272,12 @@ impl BackupWithChanges<'_> {
         new_compaction: i64,
         states: &mut LiveKeyTracker,
         header_values: &mut ChangeHeaderSummary,
-        empty_file: &File,
+        output: impl Write + Seek,
         progress: &dyn Progress,
     ) -> Result<()> {
         let write_error = |error| Error::io("writing the database of", self.backup_path)(error);
         let database = self.backup.database();
-        let mut writer = NewDatabaseWriter::new(empty_file, database.meta().page_size);
+        let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
         let buckets = database.buckets().map_err(|defect| self.corrupt_backup_error(defect))?;
         let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
         names.extend([buckets::LEASE, buckets::META]);
@@ -303,7 +310,7 @@ impl BackupWithChanges<'_> {
                 writer.write_entry(key, value).map_err(write_error)?;
             }
         }
-        writer.write_remaining_pages_and_metas(0).map(drop).map_err(write_error)
+        writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)
     }
 
     fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {

@@ -25,6 +25,7 @@ pub struct ChangeFileId(u64);
 
 impl ChangeFileId {
     /// Value of `previous_id` for a change file that has no previous file.
+    #[cfg(test)]
     pub const NONE: Self = Self(0);
 
     /// Returns a new random id.

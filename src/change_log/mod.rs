@@ -16,6 +16,7 @@
 //!
 //! Only keys and leases are recorded. Users, roles, alarms and members come from the backup.
 
+mod background_writer;
 mod backup_comparison;
 mod change_file;
 mod compression;
@@ -111,16 +112,7 @@ impl ChangeLog {
     /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::InvalidArgument`] if no identity
     /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
-        self.decrypt_and_check_file(name, self.dir.read(&name.to_string())?, identities)
-    }
-
-    /// Does the work of [`ChangeLog::read_file`] for a file whose content was already read.
-    fn decrypt_and_check_file(
-        &self,
-        name: &ChangeFileName,
-        content: Vec<u8>,
-        identities: &Identities,
-    ) -> Result<CompressedChangeFile> {
+        let content = self.dir.read(&name.to_string())?;
         let path = self.path_or_url_of(name);
         let file = CompressedChangeFile::parse_and_check(&path, decrypt_if_encrypted(content, &path, identities)?)?;
         let (first, last) = (file.header.first_revision, file.header.last_revision);

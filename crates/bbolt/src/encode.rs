@@ -94,6 +94,7 @@ fn encode_page<T>(
     })?;
     let table = PAGE_HEADER_SIZE + elements.len() * ELEMENT_SIZE;
     let mut bytes = vec![0; table];
+    bytes.reserve(elements.iter().map(&key_and_value).map(|(key, value)| key.len() + value.len()).sum());
     PageHeader { id: 0, flags: page_flags, count, overflow: 0 }.write_page_header(&mut bytes);
     for (index, element) in elements.iter().enumerate() {
         let (key, value) = key_and_value(element);
