@@ -83,6 +83,7 @@ pub struct SkippedEndpoint {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BackupReport {
     /// Path of the archive.
+    #[serde(skip)]
     pub path: PathBuf,
     /// Compression of the file: `gzip`, `zstd` or `none`.
     pub compression: &'static str,

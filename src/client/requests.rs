@@ -19,7 +19,7 @@ const MAX_NEW_TOKENS: u32 = 5;
 /// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
 pub(super) const MAX_PARALLEL_REQUESTS: usize = 16;
 
-/// Members, alarms, leases, users, roles and storage version of a running cluster.
+/// Members, alarms, leases, users, roles and versions of a running cluster or of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMetadata {
     /// Members of the cluster.
@@ -28,12 +28,16 @@ pub struct ClusterMetadata {
     pub alarms: Vec<Alarm>,
     /// Id and granted time to live of each lease. The time is in seconds.
     pub leases: Vec<(i64, i64)>,
-    /// Users with their roles. Their passwords and options are missing, because etcd does not return them.
+    /// Users with their roles. A running cluster does not return their passwords and options.
     pub users: Vec<StoredUser>,
     /// Roles with their permissions.
     pub roles: Vec<StoredRole>,
     /// Version of the database format, for example `3.6.0`. Servers before etcd 3.6 do not report it.
     pub storage_version: Option<String>,
+    /// Cluster version. `None` for a running cluster, which does not report it.
+    pub cluster_version: Option<String>,
+    /// True if authentication is enabled. `None` for a running cluster, which does not report it.
+    pub auth_enabled: Option<bool>,
 }
 
 /// The answer to a request. It may contain a cluster id, which [`Connection::send_request`] uses to reject answers from
@@ -227,6 +231,7 @@ impl Connection {
             users: self.fetch_users_with_roles().await?,
             roles: self.fetch_roles_with_permissions().await?,
             storage_version: Some(self.status().await?.storage_version).filter(|version| !version.is_empty()),
+            ..ClusterMetadata::default()
         })
     }
 

@@ -15,13 +15,12 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
-use serde::Serialize;
 
 use crate::durable::{PinnedDir, find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
 use crate::error::{Error, Result};
 
 /// A running process that has locked a file of a member, and the path of this file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberLockHolder {
     /// Path of the locked file: the database or a WAL segment.
     pub path: PathBuf,

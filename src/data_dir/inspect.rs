@@ -44,12 +44,15 @@ impl From<StoredMember> for RecordedMember {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct MemberInspection {
     /// The data directory.
+    #[serde(skip)]
     pub data_dir: PathBuf,
     /// The WAL directory.
+    #[serde(skip)]
     pub wal_dir: PathBuf,
     /// True if the data directory exists.
     pub exists: bool,
     /// Process that uses the data directory, and the file that it has locked. `None` if no process uses the directory.
+    #[serde(skip)]
     pub in_use: Option<MemberLockHolder>,
     /// Cluster id in hexadecimal, from the WAL.
     pub cluster_id: Option<String>,

@@ -127,7 +127,7 @@ impl RejectedChangeSummary {
         describe_first_change: impl Fn(&PlannedChange) -> String,
     ) -> Option<RequestFailure> {
         let (change_index, failure) = self.first.as_ref()?;
-        let change = plan.planned_change(*change_index)?;
+        let change = plan.changes.get(*change_index)?;
         let key = change.key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(&change.key).escape_ascii();
         let more_keys = if self.count > 1 { format!(" and {} more keys", self.count - 1) } else { String::new() };
         let message = format!("{}: key b\"{key}\"{}{more_keys}", failure.message, describe_first_change(change));
@@ -192,7 +192,7 @@ impl PutBackPlan {
             Error::Interrupted => Error::Interrupted,
             cause => {
                 let report = run.lock_report();
-                let (done, planned) = (report.count_completed_changes(), self.len() as u64);
+                let (done, planned) = (report.count_completed_changes(), self.changes.len() as u64);
                 let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
                 Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
             }
@@ -203,15 +203,16 @@ impl PutBackPlan {
 impl PutBackRun<'_> {
     async fn write_planned_changes(&mut self, progress: &dyn Progress) -> Result<()> {
         let mut at = 0;
-        while at < self.plan.len() {
-            let chunk = self.select_changes_for_next_batch(at..self.plan.len(), MAX_READ_KEYS, MAX_READ_BYTES, 1);
+        while at < self.plan.changes.len() {
+            let chunk =
+                self.select_changes_for_next_batch(at..self.plan.changes.len(), MAX_READ_KEYS, MAX_READ_BYTES, 1);
             let values = self.read_snapshot_values(chunk.clone(), progress)?;
             while at < chunk.end {
                 let batch = self.select_changes_for_next_batch(at..chunk.end, self.max_keys, MAX_BYTES, KEY_COPIES);
                 at = batch.end;
                 self.write_batch_in_transactions(batch.clone().collect(), &values, progress).await?;
                 let put = batch
-                    .filter_map(|at| self.plan.planned_change(at))
+                    .filter_map(|at| self.plan.changes.get(at))
                     .filter(|one| one.action != PlannedChangeKind::Delete);
                 self.bytes += put.map(|one| size_in_request(one, 1)).sum::<u64>();
             }
@@ -250,7 +251,7 @@ impl PutBackRun<'_> {
     }
 
     fn report_progress(&self, progress: &dyn Progress) -> Result<()> {
-        progress.report_progress(ProgressStage::Write, self.bytes, Some(self.plan.counts().bytes))
+        progress.report_progress(ProgressStage::Write, self.bytes, Some(self.plan.counts.bytes))
     }
 
     /// Returns the first changes of `change_indexes` that fit into one batch together, but at least one change.
@@ -264,7 +265,7 @@ impl PutBackRun<'_> {
     ) -> Range<usize> {
         let mut bytes = 0;
         let mut last = change_indexes.start;
-        while let Some(planned) = self.plan.planned_change(last).filter(|_| last < change_indexes.end) {
+        while let Some(planned) = self.plan.changes.get(last).filter(|_| last < change_indexes.end) {
             bytes += size_in_request(planned, copies_of_key);
             let is_full = last - change_indexes.start >= max_keys || bytes > max_bytes;
             if is_full && last > change_indexes.start {
@@ -345,7 +346,7 @@ impl PutBackRun<'_> {
 
     /// Returns the lease id in the write request for a change, or 0 if the request contains no lease.
     fn lease_in_request(&self, change_index: usize) -> i64 {
-        let put = self.plan.planned_change(change_index).filter(|one| one.action != PlannedChangeKind::Delete);
+        let put = self.plan.changes.get(change_index).filter(|one| one.action != PlannedChangeKind::Delete);
         put.map_or(0, |one| self.lease_or_zero_if_missing(one))
     }
 
@@ -361,7 +362,7 @@ impl PutBackRun<'_> {
         change_indexes: &[usize],
         values: &ValuesByKey,
     ) -> std::result::Result<Vec<usize>, RequestFailure> {
-        let planned = || change_indexes.iter().filter_map(|at| self.plan.planned_change(*at));
+        let planned = || change_indexes.iter().filter_map(|at| self.plan.changes.get(*at));
         let writes = planned().map(|one| ConditionalWrite {
             key: one.key.clone(),
             mod_revision: one.mod_revision,
@@ -395,7 +396,7 @@ impl PutBackRun<'_> {
         let is_unchanged =
             |planned: &PlannedChange| found.get(&planned.key).copied().unwrap_or(0) == planned.mod_revision;
         let (unchanged, changed): (Vec<usize>, Vec<usize>) =
-            change_indexes.iter().copied().partition(|at| self.plan.planned_change(*at).is_none_or(is_unchanged));
+            change_indexes.iter().copied().partition(|at| self.plan.changes.get(*at).is_none_or(is_unchanged));
         let mut checked = Ok(());
         for at in &changed {
             checked = self.check_key_for_conflict(*at, &found, values).await;
@@ -443,7 +444,7 @@ impl PutBackRun<'_> {
         live_revisions: &BTreeMap<Vec<u8>, i64>,
         values: &ValuesByKey,
     ) -> std::result::Result<(), RequestFailure> {
-        let Some(planned) = self.plan.planned_change(change_index) else { return Ok(()) };
+        let Some(planned) = self.plan.changes.get(change_index) else { return Ok(()) };
         let live = self.writer.read_key(&planned.key).await?;
         let already_correct = match (live, planned.action) {
             (None, PlannedChangeKind::Delete) => true,
@@ -464,9 +465,9 @@ impl PutBackRun<'_> {
 
     /// Reads the values for the planned changes from the snapshot.
     fn read_snapshot_values(&self, change_indexes: Range<usize>, progress: &dyn Progress) -> Result<ValuesByKey> {
-        let planned = change_indexes.filter_map(|at| self.plan.planned_change(at));
+        let planned = change_indexes.filter_map(|at| self.plan.changes.get(at));
         let keys = planned.filter(|one| one.action != PlannedChangeKind::Delete).map(|one| one.key.as_slice());
-        let rows = self.plan.store.get_existing_keys(keys, Some(self.plan.revision), progress)?;
+        let rows = self.plan.store.get_existing_keys(keys, Some(self.plan.snapshot_revision), progress)?;
         Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
     }
 }

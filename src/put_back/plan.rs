@@ -84,14 +84,19 @@ pub struct PutBackPlanCounts {
 #[derive(Debug)]
 pub struct PutBackPlan {
     pub(super) store: Arc<SnapshotReader>,
-    pub(super) revision: i64,
     pub(super) access: ClusterAccess,
     pub(super) start: Vec<u8>,
     pub(super) cluster_id: u64,
-    cluster_revision: i64,
-    endpoint: String,
-    changes: Vec<PlannedChange>,
-    counts: PutBackPlanCounts,
+    /// Revision of the snapshot at which the keys are read.
+    pub snapshot_revision: i64,
+    /// Revision of the cluster at which the plan was made.
+    pub cluster_revision: i64,
+    /// Endpoint from which the keys of the cluster were read.
+    pub endpoint: String,
+    /// The planned changes in key order.
+    pub changes: Vec<PlannedChange>,
+    /// Numbers of the keys that will be created, updated and deleted, and of the keys that stay as they are.
+    pub counts: PutBackPlanCounts,
 }
 
 impl PutBackPlan {
@@ -116,7 +121,7 @@ impl PutBackPlan {
         let live = open().await?;
         let mut plan = Self {
             store,
-            revision,
+            snapshot_revision: revision,
             access: options.access.clone(),
             start: range.start().to_vec(),
             cluster_id: live.cluster_id(),
@@ -135,48 +140,6 @@ impl PutBackPlan {
         }
         plan.counts.unchanged += diff.counts_so_far().same;
         Ok(plan)
-    }
-
-    /// Returns the revision of the snapshot at which the keys are read.
-    #[must_use]
-    pub fn snapshot_revision(&self) -> i64 {
-        self.revision
-    }
-
-    /// Returns the revision of the cluster at which the plan was made.
-    #[must_use]
-    pub fn cluster_revision(&self) -> i64 {
-        self.cluster_revision
-    }
-
-    /// Returns the endpoint from which the keys of the cluster were read.
-    #[must_use]
-    pub fn endpoint(&self) -> &str {
-        &self.endpoint
-    }
-
-    /// Returns how many keys will be created, updated and deleted, and how many keys stay as they are.
-    #[must_use]
-    pub fn counts(&self) -> PutBackPlanCounts {
-        self.counts
-    }
-
-    /// Returns the number of planned changes.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.changes.len()
-    }
-
-    /// Returns whether the plan contains no changes.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.changes.is_empty()
-    }
-
-    /// Returns the planned change number `index`, in key order and counted from 0.
-    #[must_use]
-    pub fn planned_change(&self, index: usize) -> Option<&PlannedChange> {
-        self.changes.get(index)
     }
 
     /// Adds the change that a key needs if it differs between the cluster (A) and the snapshot (B). Only counts the key

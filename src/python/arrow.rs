@@ -6,9 +6,9 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use arrow_array::builder::{BinaryBuilder, BooleanBuilder, Int64Builder};
 use arrow_array::ffi_stream::FFI_ArrowArrayStream;
@@ -95,7 +95,7 @@ impl Progress for ReadCancelFlag {
 struct ArrowBatchReader {
     schema: SchemaRef,
     stop: Arc<ReadCancelFlag>,
-    ready: Mutex<Receiver<Result<ArrowBatchBuilder>>>,
+    ready: Receiver<Result<ArrowBatchBuilder>>,
 }
 
 impl ArrowBatchReader {
@@ -117,7 +117,7 @@ impl ArrowBatchReader {
             }
         };
         start_named_thread("dcos-etcd-arrow", work)?;
-        Ok(Self { schema, stop, ready: Mutex::new(ready) })
+        Ok(Self { schema, stop, ready })
     }
 }
 
@@ -125,8 +125,7 @@ impl Iterator for ArrowBatchReader {
     type Item = std::result::Result<RecordBatch, ArrowError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.ready.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()?;
-        let columns = match next {
+        let columns = match self.ready.recv().ok()? {
             Ok(columns) => columns.finish_columns(&self.schema),
             Err(error) => return Some(Err(ArrowError::ExternalError(Box::new(error)))),
         };

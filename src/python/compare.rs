@@ -4,18 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyList};
 
 use super::access::ClusterAccessFromPython;
-use super::cluster_metadata::{ClusterMetadataDict, LeaseDict};
 use super::progress::TaskReporter;
-use super::reader::{LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython};
-use super::report::report_to_dict;
+use super::reader::{
+    LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython, read_metadata_without_leases,
+};
 use super::work::PyStartableTask;
-use crate::client::{ClusterAccess, ClusterKeyReader};
-use crate::compare::{KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
+use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
+use crate::compare::{KeyChangeKind, KeyDiffCounts, KeySource, KeySpaceComparer};
 use crate::error::Result;
-use crate::history::{KeyMetadataAndValueHash, KeyRange};
+use crate::history::KeyRange;
 use crate::progress::Progress;
 
 /// A snapshot or a cluster, as Python passes it to a comparison.
@@ -51,10 +50,12 @@ struct ComparisonOptions {
 }
 
 /// Summary of a comparison. The individual differences are sent to Python separately, as events.
+#[derive(IntoPyObject)]
 struct ComparisonSummary {
-    revisions: (i64, i64),
+    revision_a: i64,
+    revision_b: i64,
     counts: KeyDiffCounts,
-    metadata: Option<(ClusterMetadataDict, ClusterMetadataDict)>,
+    metadata: Option<(ClusterMetadata, ClusterMetadata)>,
     warnings: Vec<String>,
 }
 
@@ -88,15 +89,7 @@ pub(super) fn compare_key_spaces(
     let work = |reporter: Arc<TaskReporter>| async move {
         compare_sides_and_send_differences(sides, &options, &reporter).await
     };
-    Ok(PyStartableTask::from_async_function(Duration::ZERO, work, |py, result| {
-        let dict = PyDict::new(py);
-        dict.set_item("revision_a", result.revisions.0)?;
-        dict.set_item("revision_b", result.revisions.1)?;
-        dict.set_item("counts", report_to_dict(py, &result.counts)?)?;
-        dict.set_item("metadata", result.metadata)?;
-        dict.set_item("warnings", result.warnings)?;
-        Ok(dict.into_any())
-    }))
+    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }
 
 async fn compare_sides_and_send_differences(
@@ -127,12 +120,11 @@ async fn compare_sides_and_send_differences(
         if found.is_empty() {
             break;
         }
-        found.retain(|found| !options.ignore_rewritten || found.change.change_kind_name() != "rewritten");
+        found.retain(|found| !options.ignore_rewritten || found.change != KeyChangeKind::Rewritten);
         found.truncate(remaining);
         remaining -= found.len();
         if !found.is_empty() {
-            reporter
-                .send_event_with_optional_pause("found", |py| (differences_to_list(py, found)?,).into_pyobject(py))?;
+            reporter.send_event_with_optional_pause("found", (found,))?;
         }
     }
     let mut counts = comparer.counts_so_far();
@@ -140,12 +132,8 @@ async fn compare_sides_and_send_differences(
         counts.same += counts.rewritten;
         counts.rewritten = 0;
     }
-    Ok(ComparisonSummary {
-        revisions: comparer.revisions_of_a_and_b(),
-        counts,
-        metadata: metadata_a.zip(metadata_b),
-        warnings,
-    })
+    let (revision_a, revision_b) = comparer.revisions_of_a_and_b();
+    Ok(ComparisonSummary { revision_a, revision_b, counts, metadata: metadata_a.zip(metadata_b), warnings })
 }
 
 impl SnapshotOrClusterFromPython<'_> {
@@ -188,52 +176,22 @@ impl ComparisonSide {
         range: &KeyRange,
         with_metadata: bool,
         progress: &dyn Progress,
-    ) -> Result<(KeySource, Option<ClusterMetadataDict>)> {
+    ) -> Result<(KeySource, Option<ClusterMetadata>)> {
         match &mut self.source {
             SnapshotOrCluster::Snapshot(source) => {
                 let store = source.get_or_open_snapshot(self.revision, progress)?.reader;
-                let mut metadata =
-                    with_metadata.then(|| ClusterMetadataDict::from_snapshot_without_leases(&store)).transpose()?;
+                let mut metadata = with_metadata.then(|| read_metadata_without_leases(&store)).transpose()?;
                 if let Some(metadata) = &mut metadata {
-                    let leases = store.leases(progress)?;
-                    metadata.leases = leases
-                        .iter()
-                        .map(|held| LeaseDict::lease_without_keys(held.lease.id, held.lease.ttl))
-                        .collect();
+                    metadata.leases =
+                        store.leases(progress)?.iter().map(|held| (held.lease.id, held.lease.ttl)).collect();
                 }
                 Ok((KeySource::from_snapshot(store, range, self.revision, progress)?, metadata))
             }
             SnapshotOrCluster::Cluster(access) => {
                 let keys = ClusterKeyReader::open(access, range.start(), range.end_key(), self.revision).await?;
-                let metadata = if with_metadata {
-                    Some(ClusterMetadataDict::from_cluster(keys.read_cluster_metadata().await?))
-                } else {
-                    None
-                };
+                let metadata = if with_metadata { Some(keys.read_cluster_metadata().await?) } else { None };
                 Ok((KeySource::from_cluster(keys), metadata))
             }
         }
     }
-}
-
-/// Converts differences to dictionaries with the fields of the Python class `KeyDifference`.
-fn differences_to_list(py: Python<'_>, differences: Vec<KeyDifference>) -> PyResult<Bound<'_, PyList>> {
-    let list = PyList::empty(py);
-    for difference in differences {
-        let entry = |digest: Option<KeyMetadataAndValueHash>, value: Option<Vec<u8>>| {
-            digest.map(|digest| {
-                let (key, value) = (PyBytes::new(py, &difference.key), PyBytes::new(py, &value.unwrap_or_default()));
-                (key, value, digest.create_revision, digest.mod_revision, digest.version, digest.lease)
-            })
-        };
-        let dict = PyDict::new(py);
-        dict.set_item("key", PyBytes::new(py, &difference.key))?;
-        dict.set_item("change", difference.change.change_kind_name())?;
-        dict.set_item("a", entry(difference.a, difference.value_a))?;
-        dict.set_item("b", entry(difference.b, difference.value_b))?;
-        dict.set_item("size_a", difference.a.map(|digest| digest.size))?;
-        dict.set_item("size_b", difference.b.map(|digest| digest.size))?;
-        list.append(dict)?;
-    }
-    Ok(list)
 }

@@ -6,10 +6,10 @@ use std::path::Path;
 use bbolt::Defect;
 use pyo3::exceptions::{PyKeyboardInterrupt, PyOSError};
 use pyo3::prelude::*;
-use pyo3::types::{IntoPyDict, PyBytes, PyDict, PyTuple};
+use pyo3::types::PyTuple;
 use rustix::io::Errno;
 
-use super::report::report_to_dict;
+use super::results::{dict, serialize_to_dict};
 use crate::error::Error;
 
 impl From<Error> for PyErr {
@@ -23,49 +23,40 @@ impl From<Error> for PyErr {
 pub(super) fn snapshot_closed_error(py: Python<'_>, path: &Path) -> PyErr {
     let message = format!("{} is closed", path.display());
     let made = import_exceptions_module(py).and_then(|module| {
-        let attributes = [("path", path.as_os_str())].into_py_dict(py)?;
-        module.getattr("SnapshotClosedError")?.call((message,), Some(&attributes))
+        module.getattr("SnapshotClosedError")?.call((message,), Some(&dict!(py, path: path.as_os_str())))
     });
     made.map_or_else(|failure| failure, PyErr::from_value)
 }
 
 fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
-    /// Creates a dictionary with the attributes of an exception.
-    macro_rules! attributes {
-        ($($name:ident: $value:expr),*) => {{
-            let attributes = PyDict::new(py);
-            $(attributes.set_item(stringify!($name), $value)?;)*
-            attributes
-        }};
-    }
     let (class, attributes) = match error {
         Error::Io { action, path, source } => return build_os_error(py, action, path, source),
         Error::Interrupted => return Ok(PyKeyboardInterrupt::new_err(())),
-        Error::ArchiveExists { path } => ("ArchiveExistsError", attributes!(path: path.as_os_str())),
+        Error::ArchiveExists { path } => ("ArchiveExistsError", dict!(py, path: path.as_os_str())),
         Error::DataDirNotEmpty { path, message: _ } => {
-            ("RestoreDestinationNotEmptyError", attributes!(path: path.as_os_str()))
+            ("RestoreDestinationNotEmptyError", dict!(py, path: path.as_os_str()))
         }
-        Error::InUse { path, message: _ } => ("DataDirInUseError", attributes!(path: path.as_os_str())),
+        Error::InUse { path, message: _ } => ("DataDirInUseError", dict!(py, path: path.as_os_str())),
         Error::NoSpace { path, needed, free } => {
-            ("NoDiskSpaceError", attributes!(path: path.as_os_str(), needed: needed, free: free))
+            ("NoDiskSpaceError", dict!(py, path: path.as_os_str(), needed: needed, free: free))
         }
-        Error::InvalidArgument { message: _ } => ("InvalidArgumentError", attributes!()),
-        Error::Bootstrap { message: _ } => ("InitialClusterError", attributes!()),
+        Error::InvalidArgument { message: _ } => ("InvalidArgumentError", dict!(py)),
+        Error::Bootstrap { message: _ } => ("InitialClusterError", dict!(py)),
         Error::NotASnapshot { path, reason } => {
-            ("NotASnapshotError", attributes!(path: path.as_os_str(), reason: reason))
+            ("NotASnapshotError", dict!(py, path: path.as_os_str(), reason: reason))
         }
-        Error::MissingHash { path } => ("MissingHashError", attributes!(path: path.as_os_str())),
+        Error::MissingHash { path } => ("MissingHashError", dict!(py, path: path.as_os_str())),
         Error::Corrupt { path, defects } => {
-            ("CorruptSnapshotError", attributes!(path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
+            ("CorruptSnapshotError", dict!(py, path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
         }
         Error::StorageVersion { path, found, supported } => {
-            ("UnsupportedStorageVersionError", attributes!(path: path.as_os_str(), found: found, supported: supported))
+            ("UnsupportedStorageVersionError", dict!(py, path: path.as_os_str(), found: found, supported: supported))
         }
         Error::Compacted { revision, compact_revision } => {
-            ("CompactedError", attributes!(revision: revision, compact_revision: compact_revision))
+            ("CompactedError", dict!(py, revision: revision, compact_revision: compact_revision))
         }
         Error::FutureRevision { revision, current_revision } => {
-            ("FutureRevisionError", attributes!(revision: revision, current_revision: current_revision))
+            ("FutureRevisionError", dict!(py, revision: revision, current_revision: current_revision))
         }
         Error::RevisionNotRestorable { cause, message } => {
             let exception = build_exception(py, cause)?;
@@ -73,25 +64,25 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
             return Ok(exception);
         }
         Error::Changed { path, before, now } => {
-            ("DatabaseChangedError", attributes!(path: path.as_os_str(), before: before, now: now))
+            ("DatabaseChangedError", dict!(py, path: path.as_os_str(), before: before, now: now))
         }
-        Error::Unavailable { tried } => ("NoEndpointAvailableError", attributes!(tried: PyTuple::new(py, tried)?)),
-        Error::Denied { endpoint, message: _ } => ("AccessDeniedError", attributes!(endpoint: endpoint)),
-        Error::Refused { endpoint, message: _ } => ("RequestRefusedError", attributes!(endpoint: endpoint)),
+        Error::Unavailable { tried } => ("NoEndpointAvailableError", dict!(py, tried: PyTuple::new(py, tried)?)),
+        Error::Denied { endpoint, message: _ } => ("AccessDeniedError", dict!(py, endpoint: endpoint)),
+        Error::Refused { endpoint, message: _ } => ("RequestRefusedError", dict!(py, endpoint: endpoint)),
         Error::PutBackStopped { done, planned, conflicts, cause: _ } => {
-            let conflicts = PyTuple::new(py, conflicts.iter().map(|key| PyBytes::new(py, key)))?;
-            let attributes = attributes!(completed_changes: done, planned_changes: planned, conflicts: conflicts);
+            let conflicts = PyTuple::new(py, conflicts)?;
+            let attributes = dict!(py, completed_changes: done, planned_changes: planned, conflicts: conflicts);
             ("PutBackStoppedError", attributes)
         }
         Error::SnapshotTransfer { endpoint, received, reason } => {
-            ("SnapshotTransferError", attributes!(endpoint: endpoint, received: received, reason: reason))
+            ("SnapshotTransferError", dict!(py, endpoint: endpoint, received: received, reason: reason))
         }
         Error::Stalled { endpoint, after, received, expected } => {
             let after = after.as_secs_f64();
-            ("StalledError", attributes!(endpoint: endpoint, after: after, received: received, expected: expected))
+            ("StalledError", dict!(py, endpoint: endpoint, after: after, received: received, expected: expected))
         }
         Error::RestoredData { path, defects } => {
-            ("RestoredDataError", attributes!(path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
+            ("RestoredDataError", dict!(py, path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
         }
     };
     let class = import_exceptions_module(py)?.getattr(class)?;
@@ -108,7 +99,7 @@ fn import_exceptions_module(py: Python<'_>) -> PyResult<Bound<'_, PyModule>> {
 
 fn defects_to_tuple<'py>(py: Python<'py>, defects: &[Defect]) -> PyResult<Bound<'py, PyTuple>> {
     let class = import_exceptions_module(py)?.getattr("DataDefect")?;
-    let to_python = |defect: &Defect| class.call((), Some(report_to_dict(py, defect)?.cast::<PyDict>()?));
+    let to_python = |defect: &Defect| class.call((), Some(&serialize_to_dict(defect, dict!(py))?));
     PyTuple::new(py, defects.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }
 

@@ -1,13 +1,10 @@
 //! The Python functions for local files: `find_lock_holder` and `inspect_member_dir` examine a data directory, and
 //! `read_small_file` and `replace_file` read and replace configuration files.
 
-use std::mem;
 use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
-use super::progress::TaskReporter;
-use super::report::{add_paths_to_report_dict, report_to_dict};
 use super::work::PyStartableTask;
 use crate::data_dir::MemberLockHolder;
 
@@ -26,16 +23,8 @@ pub(super) fn find_lock_holder(
 #[pyfunction]
 #[pyo3(signature = (data_dir, *, wal_dir, check_pages))]
 pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, check_pages: bool) -> PyStartableTask {
-    let work = move |reporter: &TaskReporter| {
+    PyStartableTask::from_blocking_function(move |reporter| {
         crate::data_dir::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
-    };
-    PyStartableTask::from_blocking_function(work, |py, mut found| {
-        let (data_dir, wal_dir) = (mem::take(&mut found.data_dir), mem::take(&mut found.wal_dir));
-        let holder = found.in_use.take().as_ref().map(MemberLockHolder::describe_lock_holder);
-        let dict = report_to_dict(py, &found)?;
-        add_paths_to_report_dict(&dict, &[("data_dir", &data_dir), ("wal_dir", &wal_dir)])?;
-        dict.set_item("in_use", holder)?;
-        Ok(dict)
     })
 }
 

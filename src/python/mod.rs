@@ -5,27 +5,22 @@
 //! of a class in `dcos_etcd.models`, and an [`Error`](crate::Error) becomes an exception from `dcos_etcd.exceptions`.
 //! The code that reads snapshots and sends requests to clusters is not in this folder.
 //!
-//! Only Python classes have names that begin with `Py`. The types whose names end with `FromPython` are arguments, and
-//! those whose names end with `Dict` become Python dictionaries.
+//! Only Python classes have names that begin with `Py`. The types whose names end with `FromPython` are arguments.
 
 #![expect(clippy::needless_pass_by_value, reason = "pyo3 hands arguments over by value")]
 
 mod access;
 mod arrow;
-mod backup;
-mod change_recorder;
-mod cluster_metadata;
+mod cluster;
 mod compare;
-mod diagnose;
 mod error;
 mod files;
-mod ping;
 mod progress;
 mod put_back;
 mod reader;
-mod report;
 mod repository;
 mod restore;
+mod results;
 mod snapshot;
 mod work;
 
@@ -35,17 +30,13 @@ mod _core {
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
-    use super::backup::back_up_cluster;
-    #[pymodule_export]
-    use super::change_recorder::record_changes_and_back_up;
+    use super::cluster::{
+        back_up_cluster, diagnose_cluster, record_changes_and_back_up, report_result, request_member_list,
+    };
     #[pymodule_export]
     use super::compare::compare_key_spaces;
     #[pymodule_export]
-    use super::diagnose::{diagnose_cluster, request_member_list};
-    #[pymodule_export]
     use super::files::{create_or_replace_file, find_lock_holder, inspect_member_dir, read_small_file};
-    #[pymodule_export]
-    use super::ping::report_result;
     #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
     #[pymodule_export]

@@ -8,8 +8,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
 
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
@@ -19,13 +19,22 @@ use crate::threads::CancelFlag;
 /// for a fast reaction to Ctrl-C.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Function that creates the arguments for the handler of an event.
-type ArgumentConverter = Box<dyn for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyTuple>> + Send>;
+/// A value that a task passes to Python: its result, or the tuple of arguments for the handler of an event. The task
+/// does not have the GIL, so the thread that receives the value converts it.
+pub(super) trait ValueForPython: Send + 'static {
+    fn convert(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
+}
+
+impl<T: for<'py> IntoPyObject<'py> + Send + 'static> ValueForPython for T {
+    fn convert(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        (*self).into_py_any(py)
+    }
+}
 
 /// An event of a running task, for a handler in Python.
 pub(super) struct TaskEvent {
     pub(super) handler_name: &'static str,
-    pub(super) to_arguments: ArgumentConverter,
+    pub(super) arguments: Box<dyn ValueForPython>,
     /// Dropping this sender signals to the waiting task that the Python handler has returned. Nothing is ever sent
     /// through the channel.
     pub(super) unhandled: Sender<()>,
@@ -57,7 +66,7 @@ impl TaskReporter {
     /// # Errors
     /// [`Error::Interrupted`] if the hook has raised an exception, or if the task was cancelled.
     pub(super) fn call_move_hook(&self, handler_name: &'static str) -> Result<()> {
-        self.send_event(handler_name, |py| Ok(PyTuple::empty(py)), true)
+        self.send_event(handler_name, (), true)
     }
 
     /// Sends an event to its handler in Python. If `pauses_for_event_handlers` is set, waits until the handler has
@@ -68,21 +77,15 @@ impl TaskReporter {
     pub(super) fn send_event_with_optional_pause(
         &self,
         handler_name: &'static str,
-        to_arguments: impl for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyTuple>> + Send + 'static,
+        arguments: impl ValueForPython,
     ) -> Result<()> {
-        self.send_event(handler_name, to_arguments, self.pauses_for_event_handlers)
+        self.send_event(handler_name, arguments, self.pauses_for_event_handlers)
     }
 
-    /// Sends an event to its handler in Python, and does not wait for the handler.
-    ///
-    /// # Errors
-    /// [`Error::Interrupted`] if the task is cancelled.
-    pub(super) fn send_event_without_pause(
-        &self,
-        handler_name: &'static str,
-        to_arguments: impl for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyTuple>> + Send + 'static,
-    ) -> Result<()> {
-        self.send_event(handler_name, to_arguments, false)
+    /// Sends an event to its handler in Python, and does not wait for the handler. The event is lost if the task was
+    /// cancelled.
+    pub(super) fn send_event_without_pause(&self, handler_name: &'static str, arguments: impl ValueForPython) {
+        let _ = self.send_event(handler_name, arguments, false);
     }
 
     /// Sends an event to its handler in Python. With `waits_for_handler`, waits until the handler has returned.
@@ -92,11 +95,11 @@ impl TaskReporter {
     fn send_event(
         &self,
         handler_name: &'static str,
-        to_arguments: impl for<'py> FnOnce(Python<'py>) -> PyResult<Bound<'py, PyTuple>> + Send + 'static,
+        arguments: impl ValueForPython,
         waits_for_handler: bool,
     ) -> Result<()> {
         let (unhandled, handled) = channel();
-        let event = TaskEvent { handler_name, to_arguments: Box::new(to_arguments), unhandled };
+        let event = TaskEvent { handler_name, arguments: Box::new(arguments), unhandled };
         // Sending fails if Python has deleted the task. The task is then treated as cancelled.
         if self.is_cancelled() || self.events.send(event).is_err() {
             return Err(Error::Interrupted);
@@ -120,9 +123,6 @@ impl Progress for TaskReporter {
         }
         *last_progress = Some((stage, Instant::now()));
         drop(last_progress);
-        self.send_event_with_optional_pause("progress", move |py| {
-            (stage.stage_name(), done_bytes, total_bytes).into_pyobject(py)
-        })
-        .is_ok()
+        self.send_event_with_optional_pause("progress", (stage.stage_name(), done_bytes, total_bytes)).is_ok()
     }
 }

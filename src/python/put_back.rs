@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyList};
+use pyo3::types::PyDict;
 
 use super::access::ClusterAccessFromPython;
 use super::progress::TaskReporter;
 use super::reader::{OpenSnapshotAtRevision, SnapshotInputFromPython};
-use super::report::report_to_dict;
+use super::results::dict;
 use super::work::PyStartableTask;
-use crate::put_back::{PutBackOptions, PutBackPlan, PutBackReport};
+use crate::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 
 /// Maximum time that a cancelled task waits for the answer to its last transaction.
 const CLEANUP_TIME: Duration = Duration::from_millis(500);
@@ -61,34 +61,27 @@ pub(super) fn plan_and_optionally_put_back(
         let last_report = Mutex::new(apply_plan.then_some(report));
         Ok(PyPutBackPlan { plan: Arc::new(plan), last_report, warnings })
     };
-    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work, |py, plan| Ok(Bound::new(py, plan)?.into_any())))
+    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
 
 #[pymethods]
 impl PyPutBackPlan {
     fn plan_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let about = PyDict::new(py);
-        about.set_item("planned", report_to_dict(py, &self.plan.counts())?)?;
-        about.set_item("revision", self.plan.snapshot_revision())?;
-        about.set_item("cluster_revision", self.plan.cluster_revision())?;
-        about.set_item("endpoint", self.plan.endpoint())?;
-        about.set_item("warnings", &self.warnings)?;
-        Ok(about)
+        let PutBackPlan { counts, snapshot_revision, cluster_revision, endpoint, .. } = &*self.plan;
+        Ok(dict!(
+            py,
+            planned: *counts,
+            revision: snapshot_revision,
+            cluster_revision: cluster_revision,
+            endpoint: endpoint,
+            warnings: &self.warnings,
+        ))
     }
 
     /// Returns at most 1024 planned changes, with the fields of the Python class `PlannedKeyChange`. `first_index` is
     /// the index of the first returned change. An empty list means that there are no more changes.
-    fn get_batch_of_changes<'py>(&self, py: Python<'py>, first_index: usize) -> PyResult<Bound<'py, PyList>> {
-        let list = PyList::empty(py);
-        for change in (first_index..).map_while(|at| self.plan.planned_change(at)).take(MAX_CHANGES_PER_CALL) {
-            let dict = PyDict::new(py);
-            dict.set_item("key", PyBytes::new(py, &change.key))?;
-            dict.set_item("action", change.action.action_name())?;
-            dict.set_item("size", change.size)?;
-            dict.set_item("mod_revision", change.mod_revision)?;
-            list.append(dict)?;
-        }
-        Ok(list)
+    fn get_batch_of_changes(&self, first_index: usize) -> Vec<PlannedChange> {
+        self.plan.changes.iter().skip(first_index).take(MAX_CHANGES_PER_CALL).cloned().collect()
     }
 
     /// Creates a task that writes the planned changes to the cluster. The task returns a report.
@@ -98,33 +91,18 @@ impl PyPutBackPlan {
         *self.last_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&report));
         // The task keeps its own reference to its report. If an event handler calls `apply` again, `self.last_report`
         // becomes the report of the new task.
-        let task_report = Arc::clone(&report);
-        let work = |reporter: Arc<TaskReporter>| async move { plan.apply_planned_changes(&report, &*reporter).await };
-        PyStartableTask::from_async_function(CLEANUP_TIME, work, move |py, ()| {
-            put_back_report_to_dict(py, &task_report)
+        PyStartableTask::from_async_function(CLEANUP_TIME, |reporter| async move {
+            plan.apply_planned_changes(&report, &*reporter).await?;
+            Ok(clone_content(&report))
         })
     }
 
     /// Returns the current report of the last task that wrote the changes, or `None` if there was no such task.
-    fn last_apply_report<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let last_report = self.last_report.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        last_report.map(|report| put_back_report_to_dict(py, &report)).transpose()
+    fn last_apply_report(&self) -> Option<PutBackReport> {
+        clone_content(&self.last_report).map(|report| clone_content(&report))
     }
 }
 
-/// Converts the report of a put-back to a dictionary with fields of the Python class `PutBackReport`.
-fn put_back_report_to_dict<'py>(py: Python<'py>, report: &Mutex<PutBackReport>) -> PyResult<Bound<'py, PyAny>> {
-    let report = report.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let dict = report_to_dict(py, &report)?;
-    let conflicts = PyList::empty(py);
-    for conflict in report.conflicts {
-        let fields = PyDict::new(py);
-        fields.set_item("key", PyBytes::new(py, &conflict.key))?;
-        fields.set_item("action", conflict.action.action_name())?;
-        fields.set_item("planned", conflict.planned)?;
-        fields.set_item("found", conflict.found)?;
-        conflicts.append(fields)?;
-    }
-    dict.set_item("conflicts", conflicts)?;
-    Ok(dict)
+fn clone_content<T: Clone>(mutex: &Mutex<T>) -> T {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }

@@ -5,21 +5,22 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyList, PyTuple};
+use pyo3::types::PyDict;
 
 use super::access::read_identities;
 use super::arrow::PySnapshotTable;
-use super::cluster_metadata::{ClusterMetadataDict, LeaseDict};
 use super::error::snapshot_closed_error;
-use super::progress::TaskReporter;
-use super::report::report_to_dict;
+use super::progress::ValueForPython;
+use super::results::dict;
 use super::work::PyStartableTask;
+use crate::client::ClusterMetadata;
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
-use crate::history::{HashKvVariant, KeyCursor, KeyGroupStats, KeyRange, KeySpaceStats, SnapshotReader, TopKey};
+use crate::facts::{Alarm, Member};
+use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
 use crate::progress::{NoProgress, Progress};
 use crate::repository::find_or_build_snapshot;
-use crate::schema::KeyVersion;
+use crate::schema::{KeyVersion, StoredAlarm, StoredMember};
 use crate::version::EtcdVersion;
 
 /// A range of keys, from a Python dictionary.
@@ -143,14 +144,13 @@ impl PySnapshotReader {
     }
 
     /// Creates a task that calls `work` with the open snapshot.
-    fn create_task_for_open_snapshot<T: Send + 'static>(
+    fn create_task<T: ValueForPython>(
         &self,
         py: Python<'_>,
-        work: impl FnOnce(&Arc<SnapshotReader>, &dyn Progress) -> Result<T> + Send + 'static,
-        result_to_python: impl for<'py> FnOnce(Python<'py>, T) -> PyResult<Bound<'py, PyAny>> + Send + 'static,
+        work: impl FnOnce(&SnapshotReader, &dyn Progress) -> Result<T> + Send + 'static,
     ) -> PyResult<PyStartableTask> {
         let store = self.get_open_snapshot(py)?;
-        Ok(PyStartableTask::from_blocking_function(move |reporter| work(&store, reporter), result_to_python))
+        Ok(PyStartableTask::from_blocking_function(move |reporter| work(&store, reporter)))
     }
 }
 
@@ -163,11 +163,10 @@ pub(super) fn open_snapshot(
     identity: Option<PathBuf>,
 ) -> Result<PyStartableTask> {
     let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: read_identities(identity)? };
-    let work = move |reporter: &TaskReporter| snapshot.get_or_open_snapshot(revision, reporter);
-    Ok(PyStartableTask::from_blocking_function(work, |py, OpenSnapshotAtRevision { reader, revision, .. }| {
+    Ok(PyStartableTask::from_blocking_function(move |reporter| {
+        let OpenSnapshotAtRevision { reader, revision, .. } = snapshot.get_or_open_snapshot(revision, reporter)?;
         let path = reader.path().to_owned();
-        let reader = PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) };
-        Ok(Bound::new(py, reader)?.into_any())
+        Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
     }))
 }
 
@@ -184,33 +183,30 @@ impl PySnapshotReader {
 
     fn snapshot_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let store = self.get_open_snapshot(py)?;
-        let about = PyDict::new(py);
-        about.set_item("kind", store.format().extension_without_dot())?;
-        about.set_item("warnings", store.warnings())?;
-        about.set_item("revision", self.chosen_revision.unwrap_or_else(|| store.current_revision()))?;
-        about.set_item("chosen_revision", self.chosen_revision)?;
-        about.set_item("compact_revision", store.compact_revision().unwrap_or_default())?;
-        about.set_item("size", store.database_size())?;
-        about.set_item("storage_version", store.meta().storage_version.as_deref())?;
-        Ok(about)
+        Ok(dict!(
+            py,
+            kind: store.format().extension_without_dot(),
+            warnings: store.warnings(),
+            revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
+            chosen_revision: self.chosen_revision,
+            compact_revision: store.compact_revision().unwrap_or_default(),
+            size: store.database_size(),
+            storage_version: store.meta().storage_version.as_deref(),
+        ))
     }
 
     /// Returns the members, alarms, users, roles and versions in the snapshot. The list of leases is empty, see
     /// `read_leases`.
-    fn cluster_metadata_without_leases(&self, py: Python<'_>) -> PyResult<ClusterMetadataDict> {
-        self.read_without_gil(py, |store| ClusterMetadataDict::from_snapshot_without_leases(store))
+    fn cluster_metadata_without_leases(&self, py: Python<'_>) -> PyResult<ClusterMetadata> {
+        self.read_without_gil(py, |store| read_metadata_without_leases(store))
     }
 
     fn compute_size_in_use(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
-        let work = |store: &Arc<SnapshotReader>, progress: &dyn Progress| store.compute_size_in_use(progress);
-        self.create_task_for_open_snapshot(py, work, |py, size| Ok(size.into_pyobject(py)?.into_any()))
+        self.create_task(py, SnapshotReader::compute_size_in_use)
     }
 
     fn read_leases(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
-        let work = |store: &Arc<SnapshotReader>, progress: &dyn Progress| store.leases(progress);
-        self.create_task_for_open_snapshot(py, work, |py, leases| {
-            leases.into_iter().map(LeaseDict::from).collect::<Vec<_>>().into_pyobject(py)
-        })
+        self.create_task(py, SnapshotReader::leases)
     }
 
     /// Raises an exception if the revision was compacted, does not exist yet or is not positive.
@@ -226,8 +222,7 @@ impl PySnapshotReader {
 
     /// Creates a task that builds the key index. The index exists only in this reader, and is not written to a file.
     fn build_index_in_memory(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
-        let work = |store: &Arc<SnapshotReader>, progress: &dyn Progress| store.get_or_build_index(progress).map(drop);
-        self.create_task_for_open_snapshot(py, work, |py, ()| Ok(py.None().into_bound(py)))
+        self.create_task(py, |store, progress| store.get_or_build_index(progress).map(|_| None::<()>))
     }
 
     #[pyo3(signature = (key_range, *, revision))]
@@ -239,28 +234,17 @@ impl PySnapshotReader {
         self.read_without_gil(py, |store| store.contains_key(key, revision, &NoProgress))
     }
 
-    fn get_key<'py>(
-        &self,
-        py: Python<'py>,
-        key: &[u8],
-        revision: Option<i64>,
-    ) -> PyResult<Option<Bound<'py, PyTuple>>> {
-        let row = self.read_without_gil(py, |store| store.get_key(key, revision, &NoProgress))?;
-        row.map(|row| key_version_to_tuple(py, &row)).transpose()
+    fn get_key(&self, py: Python<'_>, key: &[u8], revision: Option<i64>) -> PyResult<Option<KeyVersion>> {
+        self.read_without_gil(py, |store| store.get_key(key, revision, &NoProgress))
     }
 
     /// Creates a task that returns the same as `get_key`. The task builds the index if it needs it.
     fn get_key_in_task(&self, py: Python<'_>, key: Vec<u8>, revision: Option<i64>) -> PyResult<PyStartableTask> {
-        let work = move |store: &Arc<SnapshotReader>, progress: &dyn Progress| store.get_key(&key, revision, progress);
-        self.create_task_for_open_snapshot(py, work, |py, row| match row {
-            Some(row) => Ok(key_version_to_tuple(py, &row)?.into_any()),
-            None => Ok(py.None().into_bound(py)),
-        })
+        self.create_task(py, move |store, progress| store.get_key(&key, revision, progress))
     }
 
     fn read_key_history(&self, py: Python<'_>, key: Vec<u8>) -> PyResult<PyStartableTask> {
-        let work = move |store: &Arc<SnapshotReader>, progress: &dyn Progress| store.read_key_history(&key, progress);
-        self.create_task_for_open_snapshot(py, work, |py, rows| Ok(key_versions_to_list(py, rows.iter())?.into_any()))
+        self.create_task(py, move |store, progress| store.read_key_history(&key, progress))
     }
 
     #[pyo3(signature = (key_range, *, revision, limit, keys_only))]
@@ -290,11 +274,10 @@ impl PySnapshotReader {
             let unknown = || Error::invalid_argument(format!("etcd_version: {text:?} is not a version such as 3.5.30"));
             EtcdVersion::parse_version(text).map(HashKvVariant::select_hash_kv_variant).ok_or_else(unknown)
         };
-        let work = move |store: &Arc<SnapshotReader>, progress: &dyn Progress| {
+        self.create_task(py, move |store, progress| {
             let variant = etcd_version.as_deref().map(parse_version).transpose()?.unwrap_or_default();
             store.compute_hash_kv(revision, variant, progress)
-        };
-        self.create_task_for_open_snapshot(py, work, |py, hash| report_to_dict(py, &hash))
+        })
     }
 
     #[pyo3(signature = (key_range, *, revision, prefix_depth, top_count, max_revision_spans))]
@@ -308,10 +291,9 @@ impl PySnapshotReader {
         max_revision_spans: usize,
     ) -> PyResult<PyStartableTask> {
         let range = key_range.into_key_range()?;
-        let work = move |store: &Arc<SnapshotReader>, progress: &dyn Progress| {
+        self.create_task(py, move |store, progress| {
             store.compute_key_and_version_stats(&range, revision, prefix_depth, top_count, max_revision_spans, progress)
-        };
-        self.create_task_for_open_snapshot(py, work, |py, stats| Ok(stats_to_dict(py, stats)?.into_any()))
+        })
     }
 
     #[pyo3(signature = (key_range, *, revision, history, keys_only))]
@@ -332,52 +314,33 @@ impl PySnapshotReader {
 #[pymethods]
 impl PyKeyCursor {
     /// Returns the next keys with their values and revisions. An empty list means that there are no more keys.
-    fn next_entries<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let rows = py.detach(|| self.0.next_key_values(&NoProgress))?;
-        key_versions_to_list(py, rows.iter())
+    fn next_entries(&mut self, py: Python<'_>) -> Result<Vec<KeyVersion>> {
+        py.detach(|| self.0.next_key_values(&NoProgress))
     }
 
     /// Returns the next keys without their values. The keys come from the index, so no values are read. An empty list
     /// means that there are no more keys.
-    fn next_keys<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let keys = py.detach(|| self.0.next_keys());
-        PyList::new(py, keys.iter().map(|key| PyBytes::new(py, key)))
+    fn next_keys(&mut self, py: Python<'_>) -> Vec<Vec<u8>> {
+        py.detach(|| self.0.next_keys())
     }
 }
 
-/// Converts a key with its value to a Python tuple. The tuple has the fields of the Python class `Entry`.
-fn key_version_to_tuple<'py>(py: Python<'py>, row: &KeyVersion) -> PyResult<Bound<'py, PyTuple>> {
-    let (key, value) = (PyBytes::new(py, &row.key), PyBytes::new(py, &row.value));
-    (key, value, row.create_revision, row.mod_revision, row.version, row.lease).into_pyobject(py)
-}
-
-fn key_versions_to_list<'py, 'a>(
-    py: Python<'py>,
-    key_versions: impl ExactSizeIterator<Item = &'a KeyVersion>,
-) -> PyResult<Bound<'py, PyList>> {
-    let list = PyList::empty(py);
-    for key_version in key_versions {
-        list.append(key_version_to_tuple(py, key_version)?)?;
-    }
-    Ok(list)
-}
-
-/// Converts statistics to a dictionary with the fields of the Python class `SnapshotStats`.
-fn stats_to_dict(py: Python<'_>, stats: KeySpaceStats) -> PyResult<Bound<'_, PyDict>> {
-    let KeySpaceStats { revision, total, groups, largest, most_rewritten, spans } = stats;
-    let to_prefix_stats = |prefix: &[u8], stats: &KeyGroupStats| {
-        let dict = report_to_dict(py, stats)?;
-        dict.set_item("prefix", PyBytes::new(py, prefix))?;
-        Ok(dict)
+/// Reads the members, alarms, users, roles and versions from a snapshot. The leases are missing, because finding their
+/// keys takes long.
+pub(super) fn read_metadata_without_leases(store: &SnapshotReader) -> Result<ClusterMetadata> {
+    let to_member = |member: StoredMember| {
+        let StoredMember { id, name, peer_urls, client_urls, is_learner } = member;
+        Member { id, name, peer_urls, client_urls, is_learner }
     };
-    let to_rows = |top_keys: Vec<TopKey>| top_keys.into_iter().map(|top| (top.key, top.number)).collect::<Vec<_>>();
-    let dict = PyDict::new(py);
-    dict.set_item("revision", revision)?;
-    dict.set_item("total", to_prefix_stats(b"", &total)?)?;
-    let groups = groups.iter().map(|(prefix, group)| to_prefix_stats(prefix, group));
-    dict.set_item("prefixes", groups.collect::<PyResult<Vec<_>>>()?)?;
-    dict.set_item("largest", to_rows(largest))?;
-    dict.set_item("most_rewritten", to_rows(most_rewritten))?;
-    dict.set_item("spans", report_to_dict(py, &spans)?)?;
-    Ok(dict)
+    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
+    Ok(ClusterMetadata {
+        members: store.members()?.into_iter().map(to_member).collect(),
+        alarms: store.alarms()?.into_iter().map(to_alarm).collect(),
+        leases: Vec::new(),
+        users: store.users()?,
+        roles: store.roles()?,
+        storage_version: store.meta().storage_version.clone(),
+        cluster_version: store.cluster_version()?,
+        auth_enabled: Some(store.is_auth_enabled()?),
+    })
 }

@@ -1,13 +1,11 @@
 //! The Python function `restore_snapshot`, which creates a data directory from a snapshot.
 
-use std::mem;
 use std::path::{Path, PathBuf};
 
 use pyo3::prelude::*;
 
 use super::access::read_identities;
 use super::progress::TaskReporter;
-use super::report::{add_paths_to_report_dict, report_to_dict};
 use super::work::PyStartableTask;
 use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
@@ -218,13 +216,5 @@ pub(super) fn restore_snapshot(
         }
         Ok(report)
     };
-    Ok(PyStartableTask::from_blocking_function(work, |py, mut report| {
-        let replaced = report.replaced.take();
-        let (path, data_dir, wal_dir) =
-            (mem::take(&mut report.path), mem::take(&mut report.data_dir), mem::take(&mut report.wal_dir));
-        let dict = report_to_dict(py, &report)?;
-        add_paths_to_report_dict(&dict, &[("path", &path), ("data_dir", &data_dir), ("wal_dir", &wal_dir)])?;
-        dict.set_item("replaced", replaced)?;
-        Ok(dict)
-    }))
+    Ok(PyStartableTask::from_blocking_function(work))
 }

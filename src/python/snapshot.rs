@@ -1,34 +1,26 @@
 //! The Python functions `check_database_and_get_status`, `verify_snapshot` and `make_snapshot`, which read or create a
 //! snapshot file.
 
-use std::mem;
 use std::path::PathBuf;
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
 use super::access::read_identities;
-use super::progress::TaskReporter;
-use super::report::{add_paths_to_report_dict, report_to_dict};
 use super::work::PyStartableTask;
 use crate::compose::KeyChange;
 use crate::error::Result;
 use crate::repository::find_or_build_snapshot;
-use crate::snapshot::{StatusAndWarning, VerifyOptions};
+use crate::snapshot::VerifyOptions;
 
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
 #[pyo3(signature = (path, *, identity))]
 pub(super) fn check_database_and_get_status(path: PathBuf, identity: Option<PathBuf>) -> Result<PyStartableTask> {
     let identities = read_identities(identity)?;
-    let work = move |reporter: &TaskReporter| {
+    Ok(PyStartableTask::from_blocking_function(move |reporter| {
         let snapshot = find_or_build_snapshot(&path, None, None, &identities, reporter)?;
         crate::snapshot::check_database_and_get_status(&snapshot.path, &identities, reporter)
-    };
-    Ok(PyStartableTask::from_blocking_function(work, |py, StatusAndWarning { status, warning }| {
-        let dict = report_to_dict(py, &status)?;
-        dict.set_item("warnings", Vec::from_iter(warning))?;
-        Ok(dict)
     }))
 }
 
@@ -41,15 +33,9 @@ pub(super) fn verify_snapshot(
     skip_hash_check: bool,
 ) -> Result<PyStartableTask> {
     let options = VerifyOptions { identities: read_identities(identity)?, skip_hash_check };
-    let work = move |reporter: &TaskReporter| {
+    Ok(PyStartableTask::from_blocking_function(move |reporter| {
         let snapshot = find_or_build_snapshot(&path, None, None, &options.identities, reporter)?;
         crate::snapshot::verify(&snapshot.path, &options, reporter)
-    };
-    Ok(PyStartableTask::from_blocking_function(work, |py, mut report| {
-        let path = mem::take(&mut report.path);
-        let dict = report_to_dict(py, &report)?;
-        add_paths_to_report_dict(&dict, &[("path", &path)])?;
-        Ok(dict)
     }))
 }
 

@@ -16,12 +16,11 @@ use std::time::Duration;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
-use pyo3::types::PyTuple;
 use tokio::runtime::Builder;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_start_error;
-use super::progress::{POLL_INTERVAL, TaskEvent, TaskReporter};
+use super::progress::{POLL_INTERVAL, TaskEvent, TaskReporter, ValueForPython};
 use crate::error::{Error, Result};
 use crate::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
 
@@ -29,14 +28,13 @@ use crate::threads::{CancelFlag, check_can_start_thread, start_named_thread, use
 /// Without the pause, the caller's polling loop would use a whole processor core.
 const THREAD_END_PAUSE: Duration = Duration::from_micros(200);
 
-/// Function that converts the result of a task to a Python object.
-type ResultConverter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+type TaskResult = Result<Box<dyn ValueForPython>>;
 /// Function that does the work of a task.
-type TaskFunction = Box<dyn FnOnce(Arc<TaskReporter>) -> Result<ResultConverter> + Send>;
+type TaskFunction = Box<dyn FnOnce(Arc<TaskReporter>) -> TaskResult + Send>;
 
 enum TaskState {
     Unstarted(TaskFunction),
-    Running(JoinHandle<Result<ResultConverter>>),
+    Running(JoinHandle<TaskResult>),
     /// The thread of the task has ended, and its result was taken.
     Ended,
 }
@@ -62,19 +60,17 @@ struct TaskEventQueue {
 impl PyStartableTask {
     /// Creates a task that reads and writes files. `work` must report progress regularly, so that the task can be
     /// cancelled.
-    pub(super) fn from_blocking_function<T: Send + 'static>(
+    pub(super) fn from_blocking_function<T: ValueForPython>(
         work: impl FnOnce(&TaskReporter) -> Result<T> + Send + 'static,
-        result_to_python: impl for<'py> FnOnce(Python<'py>, T) -> PyResult<Bound<'py, PyAny>> + Send + 'static,
     ) -> Self {
-        Self::new(move |reporter| work(&reporter), result_to_python)
+        Self::new(move |reporter| work(&reporter))
     }
 
     /// Creates a task that sends requests to servers. A cancelled task may continue for `cleanup_time`, for example to
     /// delete temporary files.
-    pub(super) fn from_async_function<T: Send + 'static, F: Future<Output = Result<T>>>(
+    pub(super) fn from_async_function<T: ValueForPython, F: Future<Output = Result<T>>>(
         cleanup_time: Duration,
         work: impl FnOnce(Arc<TaskReporter>) -> F + Send + 'static,
-        result_to_python: impl for<'py> FnOnce(Python<'py>, T) -> PyResult<Bound<'py, PyAny>> + Send + 'static,
     ) -> Self {
         let work = move |reporter: Arc<TaskReporter>| {
             // Each task has its own Tokio runtime. So a task can pause while an event handler in Python starts and
@@ -88,17 +84,11 @@ impl PyStartableTask {
             runtime.shutdown_background();
             result
         };
-        Self::new(work, result_to_python)
+        Self::new(work)
     }
 
-    fn new<T: Send + 'static>(
-        work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static,
-        result_to_python: impl for<'py> FnOnce(Python<'py>, T) -> PyResult<Bound<'py, PyAny>> + Send + 'static,
-    ) -> Self {
-        let function: TaskFunction = Box::new(move |reporter| {
-            let result = work(reporter)?;
-            Ok(Box::new(move |py| result_to_python(py, result).map(Bound::unbind)))
-        });
+    fn new<T: ValueForPython>(work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static) -> Self {
+        let function: TaskFunction = Box::new(move |reporter| Ok(Box::new(work(reporter)?)));
         Self {
             state: Mutex::new(TaskState::Unstarted(function)),
             is_cancelled: Arc::default(),
@@ -114,7 +104,7 @@ impl PyStartableTask {
     /// Waits until the thread of the task has ended, and returns the result. Returns `None` if there is no thread,
     /// because the task was not started or its result was already returned. After this call, an unstarted task can no
     /// longer be started.
-    fn join_thread_if_any(&self, py: Python<'_>) -> Option<Result<ResultConverter>> {
+    fn join_thread_if_any(&self, py: Python<'_>) -> Option<TaskResult> {
         let TaskState::Running(thread) = mem::replace(&mut *self.lock_state(), TaskState::Ended) else { return None };
         let result = py.detach(|| thread.join()).unwrap_or_else(|panic| resume_unwind(panic));
         self.is_complete.store(result.is_ok(), Ordering::Relaxed);
@@ -153,11 +143,7 @@ impl PyStartableTask {
     /// With `wait_briefly`, the function waits at most 50 ms for an event. The time is short, so that Python can run
     /// signal handlers. Without `wait_briefly`, the function does not wait.
     #[pyo3(signature = (*, wait_briefly))]
-    fn next_event<'py>(
-        &self,
-        py: Python<'py>,
-        wait_briefly: bool,
-    ) -> PyResult<Option<(&'static str, Bound<'py, PyTuple>)>> {
+    fn next_event(&self, py: Python<'_>, wait_briefly: bool) -> PyResult<Option<(&'static str, Py<PyAny>)>> {
         // The lock is taken with `lock_py_attached`, which releases the GIL while it waits. Otherwise, two threads that
         // call this function could block each other.
         let mut queue = self.events.lock_py_attached(py).unwrap_or_else(PoisonError::into_inner);
@@ -175,7 +161,7 @@ impl PyStartableTask {
         });
         let Ok(event) = event else { return Ok(None) };
         queue.unhandled = Some(event.unhandled);
-        Ok(Some((event.handler_name, (event.to_arguments)(py)?)))
+        Ok(Some((event.handler_name, event.arguments.convert(py)?)))
     }
 
     /// Cancels the task. A cancelled task may continue for a short time, for example to delete temporary files.
@@ -193,7 +179,7 @@ impl PyStartableTask {
     /// Waits until the task has ended, and returns its result.
     fn wait_for_result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let result = self.join_thread_if_any(py).ok_or_else(|| PyRuntimeError::new_err("this task has no result"))?;
-        result?(py)
+        result?.convert(py)
     }
 }
 

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use serde::Serialize;
-
 use super::catalog::{BackupsAndOrphanedManifests, manifest_file_name};
 use super::problem::{MAX_CLOCK_DIFFERENCE, mark_future_and_unrestorable_backups};
 use super::revision::is_backup_of_recorded_cluster;
@@ -20,7 +18,7 @@ const MIN_INCOMPLETE_AGE: Duration = Duration::from_hours(24);
 const MIN_MERGED_FILE_AGE: Duration = Duration::from_mins(10);
 
 /// A backup, and the rules that keep it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PruneDecision {
     /// The backup.
     pub backup: StoredBackup,
@@ -30,7 +28,7 @@ pub struct PruneDecision {
 }
 
 /// Backups that `prune` has kept and deleted, or would keep and delete.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PruneReport {
     /// All backups. The oldest backup is the first.
     pub decisions: Vec<PruneDecision>,

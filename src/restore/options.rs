@@ -125,10 +125,13 @@ impl From<&StoredMember> for ClusterMemberInRestoreReport {
 pub struct RestoreReport {
     /// Path of the snapshot, as the caller wrote it. If the snapshot was in the old data directory, it has moved, and a
     /// warning names its new path.
+    #[serde(skip)]
     pub path: PathBuf,
     /// Path of the new data directory.
+    #[serde(skip)]
     pub data_dir: PathBuf,
     /// Path of the new WAL directory.
+    #[serde(skip)]
     pub wal_dir: PathBuf,
     /// Name of the restored member.
     pub name: String,
@@ -157,6 +160,7 @@ pub struct RestoreReport {
     pub rewritten: Option<NewDatabaseReport>,
     /// Path to which the old data directory was renamed. `None` if there was no old data directory, or if it was
     /// deleted completely or partly.
+    #[serde(skip)]
     pub replaced: Option<PathBuf>,
     /// True if the restore was only simulated (`--dry-run`).
     pub dry_run: bool,

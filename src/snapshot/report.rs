@@ -26,6 +26,7 @@ pub struct SnapshotStatus {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct VerifyReport {
     /// Path of the snapshot file.
+    #[serde(skip)]
     pub path: PathBuf,
     /// File format of the snapshot: `tar.gz`, `tar.zst`, `tar`, `db`, `db.gz` or `db.zst`.
     pub kind: &'static str,

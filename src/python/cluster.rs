@@ -1,0 +1,103 @@
+//! The Python functions that back up, record and diagnose a running cluster, and `report_result`, which calls the URL
+//! of a monitoring service.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pyo3::prelude::*;
+
+use super::access::{ClusterAccessFromPython, seconds_to_duration};
+use super::progress::TaskReporter;
+use super::work::PyStartableTask;
+use crate::backup::BackupOptions;
+use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
+use crate::diagnose::DiagnoseOptions;
+use crate::error::Result;
+
+/// Time that the task waits for a cancelled backup to clean up. It is unlimited, because the backup has its own time
+/// limit. A task that gave up earlier could report an interruption although the archive is complete.
+const BACKUP_CLEANUP_TIME: Duration = Duration::MAX;
+
+/// Maximum time that a cancelled recorder gets to write the changes that it has received.
+const RECORDER_CLEANUP_TIME: Duration = Duration::from_mins(1);
+
+/// Creates a task that saves a snapshot of a running cluster to a file.
+#[pyfunction]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, as_database, recipients, allow_other_cluster))]
+pub(super) fn back_up_cluster(
+    path: PathBuf,
+    access: ClusterAccessFromPython,
+    stall_timeout: f64,
+    max_rate: Option<u64>,
+    as_database: bool,
+    recipients: Vec<String>,
+    allow_other_cluster: bool,
+) -> Result<PyStartableTask> {
+    let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
+    let access = access.into_cluster_access()?;
+    let options = BackupOptions { access, stall_timeout, max_rate, as_database, recipients, allow_other_cluster };
+    let work = |reporter: Arc<TaskReporter>| async move { crate::backup::backup(&path, &options, reporter).await };
+    Ok(PyStartableTask::from_async_function(BACKUP_CLEANUP_TIME, work))
+}
+
+/// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
+#[pyfunction]
+#[expect(clippy::too_many_arguments, reason = "each by its name")]
+#[pyo3(signature = (
+    path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval
+))]
+pub(super) fn record_changes_and_back_up(
+    path: PathBuf,
+    access: ClusterAccessFromPython,
+    stall_timeout: f64,
+    max_rate: Option<u64>,
+    recipients: Vec<String>,
+    allow_other_cluster: bool,
+    max_delay: f64,
+    backup_interval: f64,
+) -> Result<PyStartableTask> {
+    let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
+    let access = access.into_cluster_access()?;
+    let options = RecordingOptions {
+        backup: BackupOptions { access, stall_timeout, max_rate, as_database: false, recipients, allow_other_cluster },
+        max_delay: seconds_to_duration("--max-delay", max_delay)?,
+        backup_interval: seconds_to_duration("--backup-every", backup_interval)?,
+    };
+    let work = |reporter: Arc<TaskReporter>| async move {
+        let (notice_reporter, start_reporter) = (Arc::clone(&reporter), Arc::clone(&reporter));
+        let notify: NoticeFunction =
+            Arc::new(move |message: String| notice_reporter.send_event_without_pause("notice", (message,)));
+        let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
+        crate::change_recorder::record_changes_and_back_up(&path, &options, reporter, notify, on_start).await
+    };
+    Ok(PyStartableTask::from_async_function(RECORDER_CLEANUP_TIME, work))
+}
+
+#[pyfunction]
+#[pyo3(signature = (*, access, expected_members))]
+pub(super) fn diagnose_cluster(
+    access: ClusterAccessFromPython,
+    expected_members: Vec<String>,
+) -> Result<PyStartableTask> {
+    let options = DiagnoseOptions { access: access.into_cluster_access()?, expect: expected_members };
+    let work = |_| async move { crate::diagnose::diagnose(&options).await };
+    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+}
+
+#[pyfunction]
+#[pyo3(signature = (*, access))]
+pub(super) fn request_member_list(access: ClusterAccessFromPython) -> Result<PyStartableTask> {
+    let access = access.into_cluster_access()?;
+    let work = |_| async move { crate::client::member_list(&access).await };
+    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+}
+
+/// Creates a task that reports a success or a failure. Its result is the reason why the service can't be reached, or
+/// `None`.
+#[pyfunction]
+#[pyo3(signature = (url, *, failure))]
+pub(super) fn report_result(url: String, failure: Option<String>) -> PyStartableTask {
+    let work = |_| async move { Ok(crate::ping::report_result(&url, failure).await.err()) };
+    PyStartableTask::from_async_function(Duration::ZERO, work)
+}

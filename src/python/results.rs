@@ -1,0 +1,173 @@
+//! Converts the results of the Rust core to Python objects.
+//!
+//! Each result implements [`IntoPyObject`], so tasks and functions return it unchanged. Most results become a `dict`
+//! with the fields of a class in `dcos_etcd.models`.
+
+use pyo3::IntoPyObjectExt;
+use pyo3::exceptions::PyRuntimeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use serde::Serialize;
+
+use crate::backup::BackupReport;
+use crate::change_recorder::RecordingReport;
+use crate::client::ClusterMetadata;
+use crate::compare::{KeyDiffCounts, KeyDifference};
+use crate::data_dir::{MemberInspection, MemberLockHolder};
+use crate::diagnose::Diagnosis;
+use crate::facts::{Alarm, Member, MemberList};
+use crate::history::{KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey};
+use crate::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
+use crate::repository::{DrillResult, PruneDecision, PruneReport, RecordedRevisionRange, StoredBackup};
+use crate::restore::RestoreReport;
+use crate::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
+use crate::snapshot::{StatusAndWarning, VerifyReport};
+
+/// Creates a Python `dict`, for example `dict!(py, size: 7, name: "a")`.
+macro_rules! dict {
+    ($py:ident $(, $name:ident: $value:expr)* $(,)?) => {{
+        let dict = pyo3::types::PyDict::new($py);
+        $(dict.set_item(stringify!($name), $value)?;)*
+        dict
+    }};
+}
+pub(super) use dict;
+
+/// Implements [`IntoPyObject`] for a type with the given conversion, or for a list of types with [`serialize_to_dict`].
+macro_rules! into_python {
+    ($type:ty, |$py:ident, $value:ident| $conversion:expr) => {
+        impl<'py> IntoPyObject<'py> for $type {
+            type Target = PyAny;
+            type Output = Bound<'py, PyAny>;
+            type Error = PyErr;
+
+            fn into_pyobject(self, $py: Python<'py>) -> PyResult<Self::Output> {
+                let $value = self;
+                $conversion.into_bound_py_any($py)
+            }
+        }
+    };
+    ($($type:ty),*) => {
+        $(into_python!($type, |py, report| serialize_to_dict(&report, dict!(py))?);)*
+    };
+}
+
+/// Adds the serialized fields of `report` to `other_fields`, and returns this `dict`.
+///
+/// The fields are converted through JSON. So paths and keys must be in `other_fields`, because they may not be valid
+/// UTF-8.
+pub(super) fn serialize_to_dict<'py>(
+    report: &impl Serialize,
+    other_fields: Bound<'py, PyDict>,
+) -> PyResult<Bound<'py, PyDict>> {
+    let text = serde_json::to_string(report).map_err(|error| PyRuntimeError::new_err(error.to_string()))?;
+    let fields = other_fields.py().import("json")?.call_method1("loads", (text,))?;
+    other_fields.update(fields.cast()?)?;
+    Ok(other_fields)
+}
+
+// Results for snapshot files and data directories.
+
+into_python!(RecordingReport);
+into_python!(BackupReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
+into_python!(VerifyReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
+into_python!(StatusAndWarning, |py, found| {
+    serialize_to_dict(&found.status, dict!(py, warnings: Vec::from_iter(found.warning)))?
+});
+into_python!(RestoreReport, |py, report| {
+    let (path, data_dir, wal_dir) = (report.path.as_os_str(), report.data_dir.as_os_str(), report.wal_dir.as_os_str());
+    serialize_to_dict(&report, dict!(py, path: path, data_dir: data_dir, wal_dir: wal_dir, replaced: &report.replaced))?
+});
+into_python!(MemberInspection, |py, found| {
+    let (data_dir, wal_dir) = (found.data_dir.as_os_str(), found.wal_dir.as_os_str());
+    let in_use = found.in_use.as_ref().map(MemberLockHolder::describe_lock_holder);
+    serialize_to_dict(&found, dict!(py, data_dir: data_dir, wal_dir: wal_dir, in_use: in_use))?
+});
+
+// Results for repositories.
+
+into_python!(DrillResult, RecordedRevisionRange);
+into_python!(StoredBackup, |py, backup| serialize_to_dict(&backup, dict!(py, path: backup.path.as_os_str()))?);
+into_python!(PruneDecision, |py, decision| dict!(py, backup: decision.backup, keep: decision.keep));
+into_python!(PruneReport, |py, report| {
+    let PruneReport { decisions, incomplete, change_files, dry_run } = report;
+    dict!(py, decisions: decisions, incomplete: incomplete, change_files: change_files, dry_run: dry_run)
+});
+
+// Members, alarms, leases, users and roles.
+
+into_python!(Alarm, Diagnosis, Member, MemberList);
+into_python!(LeaseWithKeys, |py, found| {
+    dict!(py, id: found.lease.id, ttl: found.lease.ttl, remaining_ttl: found.lease.remaining_ttl, keys: found.keys)
+});
+into_python!(StoredUser, |py, user| {
+    let no_password = user.options.is_some_and(|options| options.no_password);
+    dict!(py, name: String::from_utf8_lossy(&user.name), roles: user.roles, no_password: no_password)
+});
+into_python!(StoredRole, |py, role| {
+    dict!(py, name: String::from_utf8_lossy(&role.name), permissions: role.permissions)
+});
+into_python!(StoredPermission, |py, permission| {
+    dict!(py, kind: permission.permission_type_name(), key: permission.key, range_end: permission.range_end)
+});
+into_python!(ClusterMetadata, |py, metadata| {
+    // The keys and the remaining time of a lease are left out, because they differ between a snapshot and a cluster.
+    let to_lease = |(id, ttl)| LeaseWithKeys { lease: Lease { id, ttl, remaining_ttl: 0 }, keys: Vec::new() };
+    dict!(
+        py,
+        members: metadata.members,
+        alarms: metadata.alarms,
+        leases: metadata.leases.into_iter().map(to_lease).collect::<Vec<_>>(),
+        users: metadata.users,
+        roles: metadata.roles,
+        storage_version: metadata.storage_version,
+        cluster_version: metadata.cluster_version,
+        auth_enabled: metadata.auth_enabled,
+    )
+});
+
+// Keys and their statistics. A key with its value becomes a tuple with the fields of the Python class `Entry`.
+
+into_python!(KeySpaceHash, RevisionSpanStats);
+into_python!(KeyVersion, |py, row| (row.key, row.value, row.create_revision, row.mod_revision, row.version, row.lease));
+into_python!(TopKey, |py, top| (top.key, top.number));
+into_python!(KeySpaceStats, |py, stats| {
+    let to_dict = |(prefix, group): (Vec<u8>, _)| serialize_to_dict(&group, dict!(py, prefix: prefix));
+    dict!(
+        py,
+        revision: stats.revision,
+        total: to_dict((Vec::new(), stats.total))?,
+        prefixes: stats.groups.into_iter().map(to_dict).collect::<PyResult<Vec<_>>>()?,
+        largest: stats.largest,
+        most_rewritten: stats.most_rewritten,
+        spans: stats.spans,
+    )
+});
+
+// Results of comparisons and put-backs.
+
+into_python!(KeyDiffCounts, PutBackPlanCounts);
+into_python!(KeyDifference, |py, difference| {
+    let to_entry = |found: KeyMetadataAndValueHash, value: Option<Vec<u8>>| {
+        let KeyMetadataAndValueHash { create_revision, mod_revision, version, lease, .. } = found;
+        (&difference.key, value.unwrap_or_default(), create_revision, mod_revision, version, lease)
+    };
+    dict!(
+        py,
+        key: &difference.key,
+        change: difference.change.change_kind_name(),
+        a: difference.a.map(|found| to_entry(found, difference.value_a)),
+        b: difference.b.map(|found| to_entry(found, difference.value_b)),
+        size_a: difference.a.map(|found| found.size),
+        size_b: difference.b.map(|found| found.size),
+    )
+});
+into_python!(PlannedChange, |py, change| {
+    let PlannedChange { key, action, size, mod_revision, .. } = change;
+    dict!(py, key: key, action: action.action_name(), size: size, mod_revision: mod_revision)
+});
+into_python!(KeyConflict, |py, conflict| {
+    let KeyConflict { key, action, planned, found } = conflict;
+    dict!(py, key: key, action: action.action_name(), planned: planned, found: found)
+});
+into_python!(PutBackReport, |py, report| serialize_to_dict(&report, dict!(py, conflicts: report.conflicts.clone()))?);
