@@ -41,14 +41,12 @@
 mod blocks;
 mod decompressed_reader;
 mod encoder;
-mod file_decompressor;
 mod format;
 mod key_revisions;
 mod layout;
 mod manifest;
 mod pool;
 mod random_access;
-mod sequential_source;
 mod snapshot_file;
 mod tar_header;
 mod tar_reader;

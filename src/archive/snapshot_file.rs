@@ -13,8 +13,7 @@ use std::thread::{self, Builder};
 use bbolt::{Defect, FileSource, ReadAt, read_newest_valid_meta};
 
 use super::blocks::{BlockDecompressor, BlockIndex, find_manifest_and_index_by_footer};
-use super::decompressed_reader::{DecompressedReader, convert_decompressor_error};
-use super::file_decompressor::FileDecompressor;
+use super::decompressed_reader::DecompressedReader;
 use super::format::{Codec, SnapshotFileFormat};
 use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
 use super::manifest::Manifest;
@@ -23,7 +22,7 @@ use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
 use crate::durable::open_regular_file_unless_untrusted_symlink;
 use crate::encryption::{DecryptedSource, Identities};
 use crate::error::{Error, Result, convert_read_error};
-use crate::progress::{Progress, ProgressStage};
+use crate::progress::{NoProgress, Progress, ProgressStage};
 use crate::size::format_size;
 #[cfg(feature = "client")]
 use crate::store::{ObjectSource, ObjectUrl};
@@ -118,14 +117,11 @@ impl SnapshotFile {
             Some(decrypted) => Arc::new(decrypted),
             None => source,
         };
-        let mut decompressor = FileDecompressor::new(&*source).map_err(Error::io("reading", path))?;
-        let mut head = Vec::new();
-        let outcome = io::copy(&mut io::Read::take(&mut decompressor, HEAD_LEN as u64), &mut head);
-        let format =
-            SnapshotFileFormat::detect_format(decompressor.codec(), &head).map_err(|reason| match outcome {
-                Err(error) => convert_decompressor_error(error, decompressor.offset_in_compressed_file(), path),
-                Ok(_) => Error::NotASnapshot { path: path.to_owned(), reason },
-            })?;
+        let reader = DecompressedReader::new(&*source, path, &NoProgress)?;
+        let codec = reader.codec;
+        let (head, read_error) = reader.read_head(HEAD_LEN);
+        let format = SnapshotFileFormat::detect_format(codec, &head)
+            .map_err(|reason| read_error.unwrap_or(Error::NotASnapshot { path: path.to_owned(), reason }))?;
         let blocks = if format.is_tar {
             find_manifest_and_index_by_footer(&*source, format.codec)
                 .map_err(|error| convert_read_error(error, path))?
@@ -142,7 +138,6 @@ impl SnapshotFile {
             Codec::None => source.len(),
             Codec::Gzip | Codec::Zstd => read_database_len(&head).unwrap_or_default().max(source.len()),
         });
-        drop(decompressor);
         Ok(Self { path: path.to_owned(), source, file_len, database_file: None, format, snapshot_len, blocks })
     }
 

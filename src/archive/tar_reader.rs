@@ -48,7 +48,7 @@ pub(super) fn read_snapshot_tar(
         if block == [0; TAR_BLOCK] {
             check_end_of_tar(reader)?;
             let reason = format!("the tar does not contain {SNAPSHOT_ENTRY}");
-            let snapshot_len = snapshot_len.ok_or(Error::NotASnapshot { path: reader.path().to_owned(), reason })?;
+            let snapshot_len = snapshot_len.ok_or(Error::NotASnapshot { path: reader.path.to_owned(), reason })?;
             return Ok(SnapshotLenAndManifest { snapshot_len, manifest });
         }
         let mut header = tar_header::parse_tar_header(&block)
@@ -125,7 +125,7 @@ fn unexpected_tar_entry_error(
     let kind = if header.entry_type.is_file() { "a file" } else { "not a regular file" };
     if !is_snapshot_archive {
         let reason = format!("the tar contains \"{name}\" ({kind}) instead of {SNAPSHOT_ENTRY}");
-        return Error::NotASnapshot { path: reader.path().to_owned(), reason };
+        return Error::NotASnapshot { path: reader.path.to_owned(), reason };
     }
     reader.new_corrupt_error("tar-entry", format!("unexpected tar entry \"{name}\" ({kind})"), header_offset)
 }
