@@ -129,10 +129,12 @@ impl SnapshotFile {
             None
         };
         let announced_snapshot_len = if format.is_tar { tar_reader::read_announced_snapshot_len(&head) } else { None };
-        if let Some(snapshot_len) = announced_snapshot_len
-            && let Some(defect) = find_oversize_defect(head.get(TAR_BLOCK..).unwrap_or_default(), snapshot_len)
-        {
-            return Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] });
+        if let Some(snapshot_len) = announced_snapshot_len {
+            let database_len = read_database_len(head.get(TAR_BLOCK..).unwrap_or_default());
+            // If the start of the archive is truncated or can't be decompressed, the extraction reports this later.
+            if database_len.is_some() || head.len() == HEAD_LEN {
+                fail_if_snapshot_is_too_long(path, snapshot_len, database_len)?;
+            }
         }
         let snapshot_len = announced_snapshot_len.unwrap_or_else(|| match format.codec {
             Codec::None => source.len(),
@@ -255,8 +257,15 @@ impl SnapshotFile {
         progress: &dyn Progress,
     ) -> Result<SnapshotLenAndManifest> {
         let mut reader = DecompressedReader::new(&*self.source, &self.path, progress)?;
-        let mut written = 0;
+        let (mut written, mut database_len) = (0, None);
         let sink: &mut EntrySink<'_> = &mut |bytes| {
+            if written == 0 {
+                database_len = read_database_len(bytes);
+            }
+            // The length of a compressed database, or a length in a PAX header, was unknown when the file was opened.
+            if self.format.codec != Codec::None {
+                fail_if_snapshot_is_too_long(&self.path, written, database_len)?;
+            }
             target.write_all_at(bytes, written).map_err(Error::io("writing the database of", &self.path))?;
             written += bytes.len() as u64;
             // The length is rounded down to a multiple of 512 bytes, so that etcd's 32-byte SHA-256 at the end of the
@@ -345,27 +354,22 @@ fn read_database_len(database_start: &[u8]) -> Option<u64> {
     Some(meta.high_water_mark.saturating_mul(meta.page_size.into()))
 }
 
-/// Returns a defect if a snapshot is much longer than the database at its start. A small compressed archive with such a
-/// snapshot could fill the disk.
+/// Returns an error if a snapshot is much longer than its database needs. A small compressed file with such a snapshot
+/// could fill the disk. `database_len` is the result of [`read_database_len`].
 ///
 /// A snapshot from etcd has exactly the length of the database. The database file of a member can be longer, because
 /// bbolt enlarges the file in advance, in steps of 16 MiB (`DB.grow`), before it writes a transaction.
-fn find_oversize_defect(database_start: &[u8], snapshot_len: u64) -> Option<Defect> {
+fn fail_if_snapshot_is_too_long(path: &Path, min_snapshot_len: u64, database_len: Option<u64>) -> Result<()> {
     const MAX_EXTRA_LEN: u64 = 1 << 30;
-    let Some(database_len) = read_database_len(database_start) else {
-        // If the start of the archive is truncated or can't be decompressed, no defect is returned here, because the
-        // extraction reports it later.
-        let is_start_complete = database_start.len() == HEAD_LEN - TAR_BLOCK;
-        return (is_start_complete && snapshot_len > MAX_EXTRA_LEN).then(|| {
-            let message = format!("the snapshot has {snapshot_len} bytes, but no valid meta page");
-            Defect::new("snapshot-size", message).at_offset(0)
-        });
+    if min_snapshot_len <= database_len.unwrap_or_default().saturating_mul(2).saturating_add(MAX_EXTRA_LEN) {
+        return Ok(());
+    }
+    let reason = match database_len {
+        Some(len) => format!("its database needs only {}", format_size(len)),
+        None => "no valid meta page".to_owned(),
     };
-    (snapshot_len > database_len.saturating_mul(2).saturating_add(MAX_EXTRA_LEN)).then(|| {
-        let (snapshot_size, database_size) = (format_size(snapshot_len), format_size(database_len));
-        let message = format!("the snapshot has {snapshot_size}, but its database needs only {database_size}");
-        Defect::new("snapshot-size", message).at_offset(0)
-    })
+    let message = format!("the snapshot has at least {}, but {reason}", format_size(min_snapshot_len));
+    Err(Error::Corrupt { path: path.to_owned(), defects: vec![Defect::new("snapshot-size", message).at_offset(0)] })
 }
 
 /// Opens a regular file. If the file grows later, the new bytes are ignored.

@@ -123,6 +123,22 @@ fn rejects_a_snapshot_that_is_much_longer_than_its_database() {
 }
 
 #[test]
+fn stops_extracting_a_much_too_long_snapshot_of_unknown_length() {
+    let database = bbolt::build_database(4096, &std::collections::BTreeMap::new()).unwrap();
+    let tar = TarBuilder::default().add_pax_header(&[("size", "4294967296")]).add_header(b"etcd_snapshot.db", b'0', 0);
+    let frames_with_zeros = zstd(&vec![0; 1 << 20]).repeat(1100);
+    let target = std::fs::File::options().write(true).open("/dev/null").unwrap();
+    for headers in [tar.0, Vec::new()] {
+        let start = zstd(&[headers.as_slice(), &database].concat());
+        let file = open_bytes(&[start.as_slice(), &frames_with_zeros].concat()).unwrap();
+
+        let error = file.extract_database(&target, &channel().0, &NoProgress).unwrap_err();
+
+        assert!(matches!(&error, Error::Corrupt { defects, .. } if defects[0].code == "snapshot-size"), "{error}");
+    }
+}
+
+#[test]
 fn rejects_a_long_snapshot_without_a_meta_page() {
     for (len, code) in [(1 << 30, "truncated"), (4 << 30, "snapshot-size")] {
         let mut tar = TarBuilder::default().add_header(b"etcd_snapshot.db", b'0', len);
