@@ -136,8 +136,7 @@ impl SnapshotReader {
 
     fn from_snapshot_file(snapshot_file: &SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (snapshot_file.path(), snapshot_file.format());
-        let (source, extraction_warning) = open_or_extract_database(snapshot_file, extraction_progress)?;
-        let mut warnings = Vec::from_iter(extraction_warning);
+        let (source, mut warnings) = open_or_extract_database(snapshot_file, extraction_progress)?;
         let corrupt = |defects| Error::Corrupt { path: path.to_owned(), defects };
         let database = Database::open(source).map_err(corrupt)?;
         if format == SnapshotFileFormat::DATABASE {
@@ -505,25 +504,26 @@ fn has_stored_sha256(database: &Database<DatabaseStorage>) -> bool {
 }
 
 /// Opens the database in `snapshot_file` for reading. Returns a warning if the database had to be extracted into a
-/// temporary file.
+/// temporary file, and a second one if the reason is a lost footer.
 fn open_or_extract_database(
     snapshot_file: &SnapshotFile,
     progress: &dyn Progress,
-) -> Result<(DatabaseStorage, Option<String>)> {
+) -> Result<(DatabaseStorage, Vec<String>)> {
     if let Some(file) = snapshot_file.local_uncompressed_database_file() {
         let path = snapshot_file.path();
         let len = read_database_lengths_and_trailer(path, file)?.database_len;
         let file = file.try_clone().map_err(Error::io("opening", path))?;
-        return Ok((DatabaseStorage::File(FileSource::new(file, len)), None));
+        return Ok((DatabaseStorage::File(FileSource::new(file, len)), Vec::new()));
     }
     if let Some(archive) = snapshot_file.open_for_random_access() {
-        return Ok((DatabaseStorage::Archive(archive), None));
+        return Ok((DatabaseStorage::Archive(archive), Vec::new()));
     }
-    let file = snapshot::extract_to_temp_file_checking_hash(snapshot_file, progress)?;
-    let warning = format!(
+    let (file, extracted) = snapshot::extract_to_temp_file_checking_hash(snapshot_file, progress)?;
+    let mut warnings = vec![format!(
         "{} can't be read in parts, so it was copied to a temporary file of {} that exists until it is closed",
         snapshot_file.path().display(),
         format_size(file.len())
-    );
-    Ok((DatabaseStorage::File(file), Some(warning)))
+    )];
+    warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+    Ok((DatabaseStorage::File(file), warnings))
 }

@@ -179,6 +179,22 @@ fn single_keys_of_an_archive_need_no_index() {
 }
 
 #[test]
+fn warns_if_an_archive_has_lost_its_footer() {
+    let directory = TempDir::new().unwrap();
+    let database = build_database(PAGE_SIZE, &example()).unwrap();
+    let sha256 = ring::digest::digest(&ring::digest::SHA256, &database);
+    for (codec, footer_len) in [(Codec::Gzip, 66), (Codec::Zstd, 48)] {
+        let bytes = archive(codec, &[database.as_slice(), sha256.as_ref()].concat());
+        assert!(write(&directory, "complete", &bytes).unwrap().warnings().is_empty());
+
+        let store = write(&directory, "without-footer", &bytes[..bytes.len() - footer_len]).unwrap();
+
+        assert_eq!(store.current_revision(), 6);
+        assert!(store.warnings().iter().any(|warning| warning.starts_with("the end of the archive is damaged")));
+    }
+}
+
+#[test]
 fn many_searches_build_the_index() {
     let written = TestKeyWriter::default().put(2, 0, b"a", b"1", 0);
     let OpenTestSnapshot { store, .. } = open_with_key_revisions(&written.buckets(), [(&b"a"[..], 2)], 2);

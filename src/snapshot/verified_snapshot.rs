@@ -271,7 +271,7 @@ pub fn check_database_and_get_status(
 }
 
 /// Extracts the database of an archive into an unnamed temporary file, which exists until the returned value is
-/// dropped.
+/// dropped. Also returns the format and the manifest of the archive.
 ///
 /// The archive and the SHA-256 of the database are checked. If there is no SHA-256, only the length of the database is
 /// checked. The pages of the database are not checked.
@@ -279,13 +279,16 @@ pub fn check_database_and_get_status(
 /// # Errors
 /// [`Error::Corrupt`] for a damaged container or a wrong SHA-256; [`Error::NotASnapshot`]; [`Error::Io`];
 /// [`Error::Interrupted`].
-pub fn extract_to_temp_file_checking_hash(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<FileSource> {
+pub fn extract_to_temp_file_checking_hash(
+    snapshot_file: &SnapshotFile,
+    progress: &dyn Progress,
+) -> Result<(FileSource, SnapshotFileInfo)> {
     let path = snapshot_file.path();
     with_temp_file_elsewhere_if_full(path, |temp_file, _| {
         let database = run_on_extracted_database(snapshot_file, temp_file, progress, |_| Ok(()))?;
         database.fail_on_hash_or_length_defect(path)?;
         let file = temp_file.try_clone().map_err(Error::io("opening", path))?;
-        Ok(FileSource::new(file, database.extracted.database_len))
+        Ok((FileSource::new(file, database.extracted.database_len), database.extracted))
     })
 }
 
