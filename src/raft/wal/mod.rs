@@ -11,8 +11,6 @@
 //!
 //! Source: etcd `server/storage/wal`: `wal.go`, `encoder.go`, `decoder.go`, `util.go`.
 
-#[cfg(test)]
-mod corruption_tests;
 pub(crate) mod frame;
 mod reader;
 #[cfg(test)]

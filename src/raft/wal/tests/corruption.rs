@@ -1,8 +1,6 @@
 //! Replaces every number in a WAL by extreme values. Each change must cause a defect or a different result.
 
-use super::encode_restored_wal_records;
-use super::frame::WalEncoder;
-use super::tests::read_one_segment;
+use super::{WalEncoder, encode_restored_wal_records, read_one_segment};
 use crate::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
 use crate::raft::WalRecord;
 use crate::raft::fixture::create_three_member_cluster;

@@ -1,5 +1,7 @@
 //! Tests of [`read_wal_dir`] with valid and damaged WALs.
 
+mod corruption;
+
 use std::fs;
 
 use proptest::prelude::*;
@@ -23,7 +25,7 @@ fn read_segments(segments: &[(String, Vec<u8>)]) -> WalSummary {
     read_wal_dir(dir.path()).unwrap()
 }
 
-pub(super) fn read_one_segment(bytes: Vec<u8>) -> WalSummary {
+fn read_one_segment(bytes: Vec<u8>) -> WalSummary {
     read_segments(&[(restored_wal_segment_name(), bytes)])
 }
 
