@@ -6,7 +6,6 @@
 //! A restored cluster has a new id, and its backups must continue without a new setting. So a new id is accepted with a
 //! warning if the old and the new cluster have a member in common.
 
-use std::cell::OnceCell;
 use std::io;
 use std::net::IpAddr;
 
@@ -133,31 +132,26 @@ impl Repository {
         }
         // Backups from the future are skipped. They would stay the newest ones, even after the cluster was replaced.
         let backups = backups.iter().rev().filter(|backup| !is_from_future(backup.created_at));
-        let warning_about_manifest = OnceCell::new();
-        let mut stored = backups.take(MAX_COMPARED_BACKUPS).filter_map(|backup| {
-            let read = self.read_cluster_in_manifest(backup);
-            if let Some(warning) = read.as_ref().err().and_then(format_skipped_check_warning) {
-                warning_about_manifest.get_or_init(|| warning);
+        let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
+        for backup in backups.take(MAX_COMPARED_BACKUPS) {
+            match self.read_cluster_in_manifest(backup) {
+                Err(error) => warning_about_manifest = warning_about_manifest.or(format_skipped_check_warning(&error)),
+                Ok(cluster) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
+                // Older manifests are needed only if the newest one is of another cluster.
+                Ok(cluster) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
+                Ok(cluster) => stored.push(cluster),
             }
-            let cluster = read.ok()?;
-            (cluster.cluster_id != UNKNOWN_CLUSTER_ID).then_some(cluster)
-        });
-        // The other manifests are read only if the cluster has another id.
-        let Some(newest) = stored.next().filter(|newest| newest.cluster_id != new.cluster_id) else {
-            return Ok(warning_about_manifest.get().cloned());
-        };
-        let (old_id, new_id) = (newest.cluster_id.clone(), &new.cluster_id);
-        let has_common_member = newest.can_have_common_member(new);
-        let old_cluster = newest.id_and_member_names();
-        if has_common_member && !has_alternating_clusters(new, &[newest].into_iter().chain(stored).collect::<Vec<_>>())
-        {
+        }
+        let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };
+        let (old_id, new_id) = (&newest.cluster_id, &new.cluster_id);
+        if newest.can_have_common_member(new) && !has_alternating_clusters(new, &stored) {
             return Ok(Some(format!(
                 "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal after \
                  a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' don't \
                  distinguish them"
             )));
         }
-        let repository = self.path.display();
+        let (repository, old_cluster) = (self.path.display(), newest.id_and_member_names());
         Err(Error::invalid_argument(format!(
             "{repository} contains backups of another cluster: {old_cluster}, and not {}. Give each cluster its own \
              repository, because 'prune' and 'restore' don't distinguish them. If {new_id} has replaced {old_id}, run \
