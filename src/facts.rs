@@ -2,9 +2,9 @@
 //!
 //! Most fields have the same names as in etcd.
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
-use crate::hex::{hex_id, serialize_hex_id};
+use crate::hex::{deserialize_hex_id, hex_id, serialize_hex_id};
 
 /// Header of an etcd response, without the revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -19,11 +19,11 @@ pub struct ResponseHeaderWithoutRevision {
     pub raft_term: u64,
 }
 
-/// A member of a cluster, with the data of etcd's member list.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+/// A member of a cluster, with the data of etcd's member list. The manifest of an archive contains its JSON form.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Member id.
-    #[serde(serialize_with = "serialize_hex_id")]
+    #[serde(serialize_with = "serialize_hex_id", deserialize_with = "deserialize_hex_id")]
     pub id: u64,
     /// Name of the member. Empty if the member was added to a running cluster and has never started.
     pub name: String,

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Formats bytes as lower-case hex text, with two digits for each byte.
 #[must_use]
@@ -33,6 +33,11 @@ pub(crate) fn serialize_hex_id<T: Copy + Into<Option<u64>>, S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     (*id).into().map(hex_id).serialize(serializer)
+}
+
+/// Reads an id that [`serialize_hex_id`] has written.
+pub(crate) fn deserialize_hex_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    u64::from_str_radix(&String::deserialize(deserializer)?, 16).map_err(de::Error::custom)
 }
 
 #[cfg(test)]

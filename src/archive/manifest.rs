@@ -8,7 +8,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::facts::Member;
-use crate::hex::hex_id;
 
 /// Newest version of the manifest format. This release writes this version, and reads it and all older versions.
 pub const FORMAT_VERSION: u32 = 2;
@@ -43,38 +42,11 @@ pub struct Manifest {
     /// Raft index of the etcd member when the backup started. 0 if the index is unknown.
     pub raft_index: u64,
     /// Members of the etcd cluster when the backup started.
-    pub members: Vec<ClusterMemberInManifest>,
+    pub members: Vec<Member>,
     /// Length of the database in bytes, without the SHA-256 that etcd appends.
     pub size: u64,
     /// SHA-256 of the database in hex.
     pub sha256: String,
-}
-
-/// A member of the backed-up etcd cluster, as stored in the manifest.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterMemberInManifest {
-    /// Id of the etcd member in hex.
-    pub id: String,
-    /// Name of the etcd member. Empty if the member has never started.
-    pub name: String,
-    /// Peer URLs, at which other etcd members reach this member.
-    pub peer_urls: Vec<String>,
-    /// URLs for clients.
-    pub client_urls: Vec<String>,
-    /// True if the etcd member is a learner (a member without a vote).
-    pub is_learner: bool,
-}
-
-impl From<Member> for ClusterMemberInManifest {
-    fn from(member: Member) -> Self {
-        Self {
-            id: hex_id(member.id),
-            name: member.name,
-            peer_urls: member.peer_urls,
-            client_urls: member.client_urls,
-            is_learner: member.is_learner,
-        }
-    }
 }
 
 /// Table in the manifest with the file offset of each compressed block, and the hash of its uncompressed content.
@@ -176,8 +148,8 @@ pub(super) mod tests {
             revision: 42,
             raft_term: 3,
             raft_index: u64::MAX,
-            members: vec![ClusterMemberInManifest {
-                id: "8e9e05c52164694d".into(),
+            members: vec![Member {
+                id: 0x8e9e_05c5_2164_694d,
                 name: "}\n".into(),
                 peer_urls: vec!["https://10.0.0.1:2380".into()],
                 client_urls: vec![],

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::SkippedEndpoint;
-use crate::archive::{ClusterMemberInManifest, FORMAT_VERSION, Manifest};
+use crate::archive::{FORMAT_VERSION, Manifest};
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
     SnapshotStream, all_endpoints_failed_error,
@@ -317,7 +317,7 @@ fn create_manifest_without_hash(
         revision: status.revision,
         raft_term: status.raft_term,
         raft_index: status.raft_index,
-        members: members.into_iter().map(ClusterMemberInManifest::from).collect(),
+        members,
         size: stream.database_len(),
         sha256: String::new(),
     }

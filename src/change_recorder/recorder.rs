@@ -18,7 +18,6 @@ use super::history_position::{GapReasonAndMessage, HistoryPosition};
 use super::member_hash::{HashRequestResult, request_hash};
 use super::writer::{ChangeFileWriter, UnwrittenFile};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions, RecordingReport};
-use crate::archive::ClusterMemberInManifest;
 use crate::change_log::{
     ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, MemberHash,
     RecordedChange, RevisionsWrittenWhileDisconnected, encode_revision,
@@ -375,7 +374,6 @@ impl Recorder {
             if is_other_cluster && !self.options.backup.allow_other_cluster {
                 // Nothing is written to a repository with backups of another cluster.
                 let members = connection.local_member_list().await?.members;
-                let members = members.into_iter().map(ClusterMemberInManifest::from).collect();
                 let cluster = ClusterIdAndMembers { cluster_id: cluster_id.clone(), members };
                 let checked = refuse_repository_of_other_cluster(self.path.clone(), cluster).await;
                 checked.map_err(ConnectionEndReason::OtherCluster)?;

@@ -14,8 +14,9 @@ use serde::Deserialize;
 use super::catalog::manifest_file_name;
 use super::problem::is_from_future;
 use super::{Repository, StoredBackup};
-use crate::archive::{ClusterMemberInManifest, Manifest};
+use crate::archive::Manifest;
 use crate::error::{Error, Result};
+use crate::facts::Member;
 
 /// Maximum number of backups whose clusters are compared with the cluster of a new backup.
 const MAX_COMPARED_BACKUPS: usize = 32;
@@ -32,7 +33,7 @@ pub struct ClusterIdAndMembers {
     /// Id of the cluster in hex.
     pub cluster_id: String,
     /// Members of the cluster. Empty if they are unknown.
-    pub members: Vec<ClusterMemberInManifest>,
+    pub members: Vec<Member>,
 }
 
 impl From<&Manifest> for ClusterIdAndMembers {
@@ -59,7 +60,7 @@ impl ClusterIdAndMembers {
 
 /// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
 /// members of different clusters can have them.
-fn has_same_unique_name_or_url(a: &ClusterMemberInManifest, b: &ClusterMemberInManifest) -> bool {
+fn has_same_unique_name_or_url(a: &Member, b: &Member) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
     has_same_name || a.peer_urls.iter().any(|url| !is_loopback_url(url) && b.peer_urls.contains(url))
 }
@@ -173,13 +174,7 @@ mod tests {
     fn cluster(cluster_id: &str, members: &[&str]) -> ClusterIdAndMembers {
         let make = |member: &&str| {
             let (name, url) = member.split_once('=').unwrap();
-            ClusterMemberInManifest {
-                id: String::new(),
-                name: name.to_owned(),
-                peer_urls: vec![url.to_owned()],
-                client_urls: Vec::new(),
-                is_learner: false,
-            }
+            Member { name: name.to_owned(), peer_urls: vec![url.to_owned()], ..Member::default() }
         };
         ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: members.iter().map(make).collect() }
     }
