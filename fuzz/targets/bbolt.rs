@@ -5,10 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use bbolt::{
-    AppendedEntry, BatchRejectedError, Database, DatabasePatch, DatabaseVisitor, Defect, EntryRef,
-    visit_entries_and_defects,
-};
+use bbolt::{AppendedEntry, Database, DatabasePatch, DatabaseVisitor, Defect, EntryRef, visit_entries_and_defects};
 use dcos_etcd_fuzz::{database, memory_limit, run_mutator};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 
@@ -37,15 +34,6 @@ impl DatabaseVisitor for VisitRecorder {
 
     fn visit_defect(&mut self, defect: Defect) {
         self.defects.push(defect);
-    }
-
-    // The fuzzed databases are small, so the check uses no other threads.
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<()> {
-        None
-    }
-
-    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), BatchRejectedError> {
-        Err(BatchRejectedError)
     }
 }
 

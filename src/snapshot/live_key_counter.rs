@@ -9,7 +9,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use bbolt::{BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
+use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
 use hashbrown::HashSet;
 
 use crate::error::Result;
@@ -141,16 +141,6 @@ impl DatabaseVisitor for FilteredKeyVisitor<'_> {
     }
 
     fn visit_defect(&mut self, _defect: Defect) {}
-
-    /// Returns `None`, so that no other threads are used. `should_count_key` may only be called on the current thread.
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<()> {
-        None
-    }
-
-    /// Not called, because `new_accumulator_if_bucket_allows_threads` returns `None`.
-    fn add_accumulated_entries(&mut self, _accumulator: ()) -> std::result::Result<(), BatchRejectedError> {
-        Err(BatchRejectedError)
-    }
 }
 
 #[cfg(test)]

@@ -18,9 +18,7 @@ pub trait DatabaseVisitor {
 
     /// Called for each nested bucket, which is a bucket inside the current bucket. etcd creates no nested buckets.
     /// Their pages are checked, but `visit_entry` is not called for their entries.
-    fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {
-        let _ = element;
-    }
+    fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {}
 
     /// Called for each defect. A damaged database may have any number of defects, so an implementation that stores them
     /// must set a limit.
@@ -28,14 +26,19 @@ pub trait DatabaseVisitor {
 
     /// Returns an empty accumulator, with which a worker thread collects entries of the current bucket. Returns `None`
     /// if worker threads can't read this bucket. Then [`DatabaseVisitor::visit_entry`] is called for every entry.
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<Self::Accumulator>;
+    /// This is the default.
+    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<Self::Accumulator> {
+        None
+    }
 
     /// Adds the entries that a worker thread has collected. In key order, the new entries come after all entries that
     /// the visitor has already received.
     ///
     /// # Errors
     /// Return [`BatchRejectedError`] to receive these entries with [`DatabaseVisitor::visit_entry`] instead.
-    fn add_accumulated_entries(&mut self, accumulator: Self::Accumulator) -> Result<(), BatchRejectedError>;
+    fn add_accumulated_entries(&mut self, _accumulator: Self::Accumulator) -> Result<(), BatchRejectedError> {
+        Err(BatchRejectedError)
+    }
 }
 
 /// The error of a visitor or an accumulator that can't process several entries together. The visitor then receives each
