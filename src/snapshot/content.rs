@@ -302,11 +302,13 @@ impl DatabaseVisitor for EntryChecker {
     }
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
-        let hash = crc32c::crc32c_append(self.contents.hash, element.key);
-        self.contents.hash = crc32c::crc32c_append(hash, element.value);
         if let Err((code, message)) = self.check_and_count_entry(&element) {
             self.visit_defect(Defect::new(code, message).on_page(element.page).at_offset(element.offset));
         }
+    }
+
+    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+        self.contents.hash = crc32c::crc32c_append(self.contents.hash, keys_and_values);
     }
 
     fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {

@@ -6,6 +6,8 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
+use std::mem;
+use std::sync::Mutex;
 use std::sync::mpsc::Receiver;
 use std::thread::{self, available_parallelism};
 
@@ -18,10 +20,13 @@ use crate::meta::PGID_NO_FREELIST;
 use crate::page::{Page, PageKind};
 use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together, page_out_of_bounds_defect};
 use crate::page_set::PageSet;
-use crate::subtree_threads::{SubtreeCheckResult, SubtreeCheckTask, SubtreeCheckThreads, ValidSubtreeSummary};
+use crate::subtree_threads::{
+    AccumulatingVisitor, ClaimedPages, SubtreeCheckResult, SubtreeCheckTask, SubtreeCheckThreads, SubtreeTaskQueue,
+    ValidSubtreeSummary,
+};
 use crate::tree_shape::{LeafShapeChecker, find_table_and_child_count_defects};
 use crate::tree_traversal::{page_used_twice_defect, tree_too_deep_defect};
-use crate::visitor::DatabaseVisitor;
+use crate::visitor::{DatabaseVisitor, EntryAccumulator};
 
 /// The number of bytes between two calls of the progress callback.
 const PROGRESS_INTERVAL_BYTES: u64 = 512 << 10;
@@ -93,14 +98,18 @@ pub(crate) fn visit_entries_and_defects_with_threads<R: ReadAt, V: DatabaseVisit
     if threads < 2 {
         return DatabaseChecker::new(db, visitor, progress, None).check_all_pages(db);
     }
+    let of_all_threads = &Mutex::default();
+    let run_tasks = |queue: &SubtreeTaskQueue<V::Accumulator>| {
+        let mut visitor = AccumulatingVisitor(None);
+        let mut checker = DatabaseChecker::new(db, &mut visitor, &|_, _| true, None);
+        while let Some((task, answer)) = queue.receive_task() {
+            checker.claimed_pages = Some(ClaimedPages { of_all_threads, of_task: Vec::new() });
+            // Sending the result fails only if the check of the database was cancelled. So the error is ignored.
+            let _ = answer.send(checker.check_subtree_on_worker_thread(task));
+        }
+    };
     thread::scope(|scope| {
-        let workers = SubtreeCheckThreads::try_start_subtree_check_threads(
-            scope,
-            db.source(),
-            db.page_size(),
-            db.meta().high_water_mark,
-            threads,
-        );
+        let workers = SubtreeCheckThreads::try_start_subtree_check_threads(scope, threads, &run_tasks);
         DatabaseChecker::new(db, visitor, progress, workers).check_all_pages(db)
     })
 }
@@ -116,7 +125,7 @@ enum BucketLevel {
     Nested,
 }
 
-/// Checks all pages of a database.
+/// Checks all pages of a database, or the subtrees that a worker thread gets.
 struct DatabaseChecker<'d, R, V: DatabaseVisitor> {
     pages: PageReader<'d, R>,
     page_size: u64,
@@ -124,6 +133,8 @@ struct DatabaseChecker<'d, R, V: DatabaseVisitor> {
     reported: u64,
     progress: &'d CheckProgress<'d>,
     workers: Option<SubtreeCheckThreads<V::Accumulator>>,
+    /// `None` on the main thread.
+    claimed_pages: Option<ClaimedPages<'d>>,
     checker: LoadedPageChecker<'d, V>,
 }
 
@@ -161,6 +172,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             reported: 0,
             progress,
             workers,
+            claimed_pages: None,
             checker: LoadedPageChecker {
                 visitor,
                 referenced: PageSet::default(),
@@ -175,7 +187,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         let meta = db.meta();
         self.call_progress_callback(0, db.size_up_to_high_water_mark())?;
         for defect in db.unused_meta_defect().cloned().into_iter().chain(meta.find_too_large_txid_defect()) {
-            self.checker.visitor.visit_defect(defect);
+            self.report_defect(defect);
         }
         self.check_meta_page_headers()?;
         if meta.freelist != PGID_NO_FREELIST {
@@ -191,7 +203,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             if let Some(HeaderAndPageCount { header, .. }) = self.report_header_defects_and_mark_pages(page_id, 1)?
                 && header.page_kind() != PageKind::Meta
             {
-                self.checker.visitor.visit_defect(header.wrong_page_type_defect(page_id));
+                self.report_defect(header.wrong_page_type_defect(page_id));
             }
         }
         Ok(())
@@ -204,37 +216,36 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             return Ok(());
         };
         if header.page_kind() != PageKind::Freelist {
-            self.checker.visitor.visit_defect(header.wrong_page_type_defect(page_id));
+            self.report_defect(header.wrong_page_type_defect(page_id));
             return Ok(());
         }
         let page = match self.pages.read_page(page_id, page_count) {
             Ok(page) => page,
             Err(error) => return self.checker.report_defect_or_return_io_error(error),
         };
+        let LoadedPageChecker { visitor, freed, .. } = &mut self.checker;
         let (ids, count_defect) = page.read_free_page_ids_and_defect();
         for id in ids {
             if id < 2 || id >= self.high_water_mark {
-                self.checker
-                    .visitor
-                    .visit_defect(page_out_of_bounds_defect(id, self.high_water_mark).at_offset(page.offset));
-            } else if !self.checker.freed.insert(id) {
+                visitor.visit_defect(page_out_of_bounds_defect(id, self.high_water_mark).at_offset(page.offset));
+            } else if !freed.insert(id) {
                 let message = format!("page {id}: already freed");
-                self.checker.visitor.visit_defect(Defect::new("page-already-freed", message).on_page(id));
+                visitor.visit_defect(Defect::new("page-already-freed", message).on_page(id));
             }
         }
         if let Some(defect) = count_defect {
-            self.checker.visitor.visit_defect(defect);
+            visitor.visit_defect(defect);
         }
-        for page in (page_id..page_id.saturating_add(page_count)).filter(|page| self.checker.freed.contains(*page)) {
-            self.checker.visitor.visit_defect(freed_in_use_defect(page));
+        for page in (page_id..page_id.saturating_add(page_count)).filter(|page| freed.contains(*page)) {
+            visitor.visit_defect(freed_in_use_defect(page));
         }
         Ok(())
     }
 
     /// Checks all pages of the tree with the root page `root_page`.
     fn check_tree(&mut self, root_page: u64, level: BucketLevel, depth: u32) -> Result<(), CheckAbortedError> {
-        let last_key = std::mem::take(&mut self.checker.last_key);
-        let leaf_shape = std::mem::replace(&mut self.checker.leaf_shape, LeafShapeChecker::new(depth));
+        let last_key = mem::take(&mut self.checker.last_key);
+        let leaf_shape = mem::replace(&mut self.checker.leaf_shape, LeafShapeChecker::new(depth));
         let checked = self.check_subtree_at_page(root_page, 1, AllowedKeyRange::default(), level, depth);
         (self.checker.last_key, self.checker.leaf_shape) = (last_key, leaf_shape);
         checked
@@ -249,7 +260,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         depth: u32,
     ) -> Result<(), CheckAbortedError> {
         if depth >= MAX_DEPTH {
-            self.checker.visitor.visit_defect(tree_too_deep_defect(page_id));
+            self.report_defect(tree_too_deep_defect(page_id));
             return Ok(());
         }
         let checked = self.report_header_defects_and_mark_pages(page_id, pages_to_read_together)?;
@@ -270,7 +281,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
                 self.check_buckets(&buckets, level, depth)
             }
             _ => {
-                self.checker.visitor.visit_defect(header.wrong_page_type_defect(page_id));
+                self.report_defect(header.wrong_page_type_defect(page_id));
                 Ok(())
             }
         }
@@ -288,11 +299,10 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             Ok(branch_bytes) => branch_bytes,
             Err(error) => return self.checker.report_defect_or_return_io_error(error),
         };
-        if let Ok(branch) = Page::new(page_id, self.pages.page_offset(page_id), &branch_bytes) {
-            self.check_children(&branch, allowed_keys, level, depth)?;
-        }
+        let branch = Page::new(page_id, self.pages.page_offset(page_id), &branch_bytes);
+        let checked = branch.map_or(Ok(()), |branch| self.check_children(&branch, allowed_keys, level, depth));
         self.pages.subtract_from_used_memory(branch_bytes.len() as u64);
-        Ok(())
+        checked
     }
 
     fn check_children(
@@ -303,14 +313,14 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         depth: u32,
     ) -> Result<(), CheckAbortedError> {
         for defect in find_table_and_child_count_defects(branch) {
-            self.checker.visitor.visit_defect(defect);
+            self.report_defect(defect);
         }
         let mut pending = self.prepare_subtree_checks_if_threads_usable(branch, allowed_keys, level, depth);
         for child in allowed_keys.iterate_children_and_check_keys(*branch) {
             let subtree = self.wait_for_next_subtree_result(&mut pending);
             if let Some(defect) = self.checker.last_key.find_child_key_defect(branch, &child) {
                 // The key in the branch page is damaged, but the child page may be valid. So the child page is checked.
-                self.checker.visitor.visit_defect(defect);
+                self.report_defect(defect);
                 if child.allowed_keys.first_key.is_none() {
                     self.checker.last_key.forget_last_key();
                 }
@@ -387,7 +397,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         if let Err(defect) =
             self.pages.add_used_memory_and_check_limit(first.root_page_id_unless_inline().unwrap_or_default(), size)
         {
-            self.checker.visitor.visit_defect(defect);
+            self.report_defect(defect);
             return Ok(());
         }
         let level = if parent_bucket_level == BucketLevel::Root { BucketLevel::TopLevel } else { BucketLevel::Nested };
@@ -414,9 +424,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         pages_to_read_together: u64,
     ) -> Result<Option<HeaderAndPageCount>, CheckAbortedError> {
         if self.checker.referenced.contains(page_id) {
-            self.checker
-                .visitor
-                .visit_defect(page_used_twice_defect(page_id).at_offset(self.pages.page_offset(page_id)));
+            self.report_defect(page_used_twice_defect(page_id).at_offset(self.pages.page_offset(page_id)));
             return Ok(None);
         }
         let (mut found, defects) = match self.pages.read_header_and_find_defects(page_id, pages_to_read_together) {
@@ -424,23 +432,30 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             Err(error) => return self.checker.report_defect_or_return_io_error(error).map(|()| None),
         };
         for defect in defects {
-            self.checker.visitor.visit_defect(defect);
+            self.report_defect(defect);
         }
-        let readable_pages = std::mem::take(&mut found.page_count);
+        if let Some(claimed) = &mut self.claimed_pages {
+            // The main thread marks the pages of a worker thread when it merges the subtree.
+            claimed.try_claim_page(page_id, found.page_count, self.page_size).ok_or(CheckAbortedError::Cancelled)?;
+            return Ok(Some(found));
+        }
+        let readable_pages = mem::take(&mut found.page_count);
         for page in page_id..page_id.saturating_add(readable_pages.max(1)) {
             if !self.checker.referenced.insert(page) {
-                self.checker
-                    .visitor
-                    .visit_defect(page_used_twice_defect(page).at_offset(self.pages.page_offset(page_id)));
+                self.report_defect(page_used_twice_defect(page).at_offset(self.pages.page_offset(page_id)));
                 break;
             }
             if self.checker.freed.contains(page) {
-                self.checker.visitor.visit_defect(freed_in_use_defect(page).at_offset(self.pages.page_offset(page_id)));
+                self.report_defect(freed_in_use_defect(page).at_offset(self.pages.page_offset(page_id)));
             }
             found.page_count += 1;
         }
         self.report_progress_if_due()?;
         Ok((readable_pages > 0).then_some(found))
+    }
+
+    fn report_defect(&mut self, defect: Defect) {
+        self.checker.visitor.visit_defect(defect);
     }
 
     fn report_progress_if_due(&mut self) -> Result<(), CheckAbortedError> {
@@ -469,6 +484,22 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
         let reachable = referenced.len().min(pages);
         let free = if has_freelist { freed.len() } else { pages - reachable };
         PageCounts { pages_reachable: reachable, pages_free: free, pages }
+    }
+}
+
+impl<R: ReadAt, A: EntryAccumulator> DatabaseChecker<'_, R, AccumulatingVisitor<A>> {
+    fn check_subtree_on_worker_thread(&mut self, task: SubtreeCheckTask<A>) -> SubtreeCheckResult<A> {
+        // At this depth, no page below the leaves is read. So a worker thread has only one branch page in memory.
+        let branch_depth = MAX_DEPTH - 2;
+        let SubtreeCheckTask { page_id, first_key, max, accumulator } = task;
+        self.checker.visitor.0 = Some(accumulator);
+        self.checker.last_key.forget_last_key();
+        self.checker.leaf_shape = LeafShapeChecker::new(branch_depth);
+        self.checker.leaf_shape.store_or_match_leaf_depth(branch_depth + 1);
+        let allowed_keys = AllowedKeyRange { first_key: first_key.as_deref(), max: max.as_deref() };
+        self.check_subtree_at_page(page_id, 1, allowed_keys, BucketLevel::TopLevel, branch_depth).ok()?;
+        let (pages, accumulator) = (self.claimed_pages.take()?.of_task, self.checker.visitor.0.take()?);
+        Some(ValidSubtreeSummary { pages, last_key: mem::take(&mut self.checker.last_key), accumulator })
     }
 }
 
@@ -505,6 +536,8 @@ impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
         level: BucketLevel,
     ) -> Vec<Bucket> {
         let (visitor, mut buckets) = (&mut *self.visitor, Vec::new());
+        // The keys and values of a page normally have no gaps between them, so they are hashed with one call.
+        let mut unhashed = 0..0;
         let last_key = check_leaf_and_get_last_key(page, allowed_keys, |element| {
             let element = match element {
                 Ok(element) => element,
@@ -515,7 +548,15 @@ impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
                     let message = "the root bucket has an entry that is not a bucket";
                     visitor.visit_defect(page.new_defect("root-entry", 0, message));
                 }
-                (false, BucketLevel::TopLevel) => visitor.visit_entry(EntryRef::new(page, &element)),
+                (false, BucketLevel::TopLevel) => {
+                    let range = element.key_and_value_range_in_page();
+                    if range.start != unhashed.end {
+                        visitor.hash_bytes_of_entries(page.bytes().get(unhashed.clone()).unwrap_or_default());
+                        unhashed.start = range.start;
+                    }
+                    unhashed.end = range.end;
+                    visitor.visit_entry(EntryRef::new(page, &element));
+                }
                 (false, BucketLevel::Nested) => {}
                 (true, _) => {
                     if level == BucketLevel::TopLevel {
@@ -528,6 +569,7 @@ impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
                 }
             }
         });
+        visitor.hash_bytes_of_entries(page.bytes().get(unhashed).unwrap_or_default());
         if let Some(last_key) = last_key {
             self.last_key.remember_last_key(last_key);
         }
@@ -543,7 +585,7 @@ impl<V: DatabaseVisitor> LoadedPageChecker<'_, V> {
         if page.header.page_kind() != PageKind::Leaf {
             return;
         }
-        let last_key = std::mem::take(&mut self.last_key);
+        let last_key = mem::take(&mut self.last_key);
         let buckets = self.visit_leaf_entries_and_get_buckets(&page, AllowedKeyRange::default(), level);
         self.last_key = last_key;
         for bucket in buckets {

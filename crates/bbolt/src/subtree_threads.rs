@@ -1,8 +1,9 @@
 //! Checks subtrees with several worker threads, while the main thread merges their results in key order. A subtree is a
 //! branch page and the leaf pages below it.
 //!
-//! A worker thread returns only valid subtrees. If it finds a defect, the main thread reads the subtree again and
-//! reports the defect. So the reported defects do not depend on the timing of the threads.
+//! A worker thread runs the same checks as the main thread, but returns only valid subtrees. If it finds a defect, the
+//! main thread reads the subtree again and reports the defect. So the reported defects do not depend on the timing of
+//! the threads.
 //!
 //! Even in a damaged file, a page is read at most twice: once by one of the worker threads, and once by the main
 //! thread.
@@ -11,14 +12,11 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use crate::ReadAt;
+use crate::Defect;
 use crate::database::EntryRef;
-use crate::key_order::{AllowedKeyRange, CheckedBranchChild, LastReadKey, check_leaf_and_get_last_key};
-use crate::page::{Page, PageKind};
-use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together};
+use crate::key_order::LastReadKey;
 use crate::page_set::PageSet;
-use crate::tree_shape::find_table_and_child_count_defects;
-use crate::visitor::EntryAccumulator;
+use crate::visitor::{DatabaseVisitor, EntryAccumulator};
 
 /// The maximum size of a page that a worker thread reads, including its overflow pages, in bytes. Each worker thread
 /// has one branch page and one leaf page in memory.
@@ -54,6 +52,16 @@ pub(crate) struct ValidSubtreeSummary<A> {
 
 type QueuedTask<A> = (SubtreeCheckTask<A>, SyncSender<SubtreeCheckResult<A>>);
 
+/// The tasks that wait for a worker thread. All worker threads share the queue.
+pub(crate) struct SubtreeTaskQueue<A>(Mutex<Receiver<QueuedTask<A>>>);
+
+impl<A> SubtreeTaskQueue<A> {
+    /// Waits for the next task. Returns it with the channel for its result, or `None` if the check has ended.
+    pub(crate) fn receive_task(&self) -> Option<QueuedTask<A>> {
+        self.0.lock().ok()?.recv().ok()
+    }
+}
+
 /// The threads that check subtrees. The threads end when this value is dropped.
 pub(crate) struct SubtreeCheckThreads<A> {
     tasks: Sender<QueuedTask<A>>,
@@ -62,36 +70,21 @@ pub(crate) struct SubtreeCheckThreads<A> {
 }
 
 impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
-    /// Starts up to `max_threads` threads that read pages from `source`. Returns `None` if no thread can be started.
-    pub(crate) fn try_start_subtree_check_threads<'s, R: ReadAt>(
+    /// Starts up to `max_threads` threads that call `run_tasks`. Returns `None` if no thread can be started.
+    pub(crate) fn try_start_subtree_check_threads<'s>(
         scope: &'s thread::Scope<'s, '_>,
-        source: &'s R,
-        page_size: u64,
-        high_water_mark: u64,
         max_threads: usize,
+        run_tasks: &'s (impl Fn(&SubtreeTaskQueue<A>) + Sync),
     ) -> Option<Self>
     where
         A: 's,
     {
-        let (tasks, requests) = channel::<QueuedTask<A>>();
-        let requests = Arc::new(Mutex::new(requests));
-        let read_pages = Arc::new(Mutex::new(PageSet::default()));
+        let (tasks, queue) = channel();
+        let queue = Arc::new(SubtreeTaskQueue(Mutex::new(queue)));
         let mut started = 0;
         for _ in 0..max_threads {
-            let (requests, read_pages) = (Arc::clone(&requests), Arc::clone(&read_pages));
-            let work = move || {
-                let mut reader = SubtreeChecker {
-                    pages: PageReader::new(source, page_size, high_water_mark),
-                    read_pages: &read_pages,
-                    page_size,
-                };
-                while let Some((task, answer)) = receive_check_task(&requests) {
-                    // Sending the result fails only if the check of the database was cancelled. So the error is
-                    // ignored.
-                    let _ = answer.send(reader.check_branch_and_leaves(task));
-                }
-            };
-            started += usize::from(thread::Builder::new().spawn_scoped(scope, work).is_ok());
+            let queue = Arc::clone(&queue);
+            started += usize::from(thread::Builder::new().spawn_scoped(scope, move || run_tasks(&queue)).is_ok());
         }
         (started > 0).then_some(Self { tasks, threads: started, failed_checks: 0 })
     }
@@ -116,92 +109,56 @@ impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
     }
 }
 
-fn receive_check_task<A>(task_queue: &Mutex<Receiver<QueuedTask<A>>>) -> Option<QueuedTask<A>> {
-    task_queue.lock().ok()?.recv().ok()
+/// The pages that worker threads have read.
+pub(crate) struct ClaimedPages<'s> {
+    pub(crate) of_all_threads: &'s Mutex<PageSet>,
+    /// The pages of the current task of one thread, see [`ValidSubtreeSummary::pages`].
+    pub(crate) of_task: Vec<(u64, u64)>,
 }
 
-/// Checks subtrees on one worker thread.
-struct SubtreeChecker<'d, R> {
-    pages: PageReader<'d, R>,
-    /// The ids of all pages that the worker threads have read.
-    read_pages: &'d Mutex<PageSet>,
-    page_size: u64,
-}
-
-impl<R: ReadAt> SubtreeChecker<'_, R> {
-    fn check_branch_and_leaves<A: EntryAccumulator>(&mut self, task: SubtreeCheckTask<A>) -> SubtreeCheckResult<A> {
-        let SubtreeCheckTask { page_id, first_key, max, mut accumulator } = task;
-        let page_count = self.try_claim_page_with_overflow(page_id, 1, PageKind::Branch)?;
-        let branch_bytes = self.pages.read_page(page_id, page_count).ok()?.bytes().to_vec();
-        let branch = Page::new(page_id, self.pages.page_offset(page_id), &branch_bytes).ok()?;
-        if find_table_and_child_count_defects(&branch).next().is_some() {
+impl ClaimedPages<'_> {
+    /// Marks page `page_id` and its overflow pages as read. Returns `None` and marks nothing if the page is unreadable
+    /// or too large, or if a worker thread has already read one of the pages.
+    pub(crate) fn try_claim_page(&mut self, page_id: u64, page_count: u64, page_size: u64) -> Option<()> {
+        let mut claimed = self.of_all_threads.lock().ok()?;
+        if !(1..=MAX_BYTES / page_size).contains(&page_count) || claimed.has_any_in_range(page_id, page_count) {
             return None;
         }
-        let (mut pages, mut last_key) = (vec![(page_id, page_count)], LastReadKey::default());
-        let allowed_keys = AllowedKeyRange { first_key: first_key.as_deref(), max: max.as_deref() };
-        for child in allowed_keys.iterate_children_and_check_keys(branch) {
-            if last_key.find_child_key_defect(&branch, &child).is_some() {
-                return None;
-            }
-            let CheckedBranchChild { index, page_id, allowed_keys, .. } = child;
-            let pages_to_read_together = count_pages_to_read_together(&branch, index, self.page_size);
-            let page_count = self.try_claim_page_with_overflow(page_id, pages_to_read_together, PageKind::Leaf)?;
-            let leaf = self.pages.read_page(page_id, page_count).ok()?;
-            last_key.remember_last_key(try_accumulate_leaf_entries(&leaf, allowed_keys, &mut accumulator)?);
-            match pages.last_mut() {
-                Some((first, count)) if first.saturating_add(*count) == page_id => *count += page_count,
-                _ => pages.push((page_id, page_count)),
-            }
+        claimed.insert_range(page_id, page_count);
+        match self.of_task.last_mut() {
+            Some((first, count)) if first.saturating_add(*count) == page_id => *count += page_count,
+            _ => self.of_task.push((page_id, page_count)),
         }
-        Some(ValidSubtreeSummary { pages, last_key, accumulator })
-    }
-
-    /// Reads the header of page `page_id`, and marks the page and its overflow pages as read. Returns the number of
-    /// marked pages. Returns `None` and marks nothing in four cases: the header has a defect, the page is too large,
-    /// its kind is not `expected_kind`, or a worker thread has already read one of the pages.
-    fn try_claim_page_with_overflow(
-        &mut self,
-        page_id: u64,
-        pages_to_read_together: u64,
-        expected_kind: PageKind,
-    ) -> Option<u64> {
-        let (HeaderAndPageCount { header, page_count }, defects) =
-            self.pages.read_header_and_find_defects(page_id, pages_to_read_together).ok()?;
-        let is_too_large = page_count.saturating_mul(self.page_size) > MAX_BYTES;
-        let mut read_pages = self.read_pages.lock().ok()?;
-        if !defects.is_empty()
-            || header.page_kind() != expected_kind
-            || is_too_large
-            || read_pages.has_any_in_range(page_id, page_count)
-        {
-            return None;
-        }
-        read_pages.insert_range(page_id, page_count);
-        Some(page_count)
+        Some(())
     }
 }
 
-/// Checks a leaf page and adds its entries to `accumulator`. Returns the last key of the page. Returns `None` if the
-/// page is damaged, is empty, contains a nested bucket, or has an entry that the accumulator rejects.
-fn try_accumulate_leaf_entries<'p, A: EntryAccumulator>(
-    leaf: &Page<'p>,
-    allowed_keys: AllowedKeyRange<'_>,
-    accumulator: &mut A,
-) -> Option<&'p [u8]> {
-    let (mut is_valid, mut run) = (true, 0..0);
-    let last_key = check_leaf_and_get_last_key(leaf, allowed_keys, |element| {
-        is_valid = is_valid
-            && element.is_ok_and(|element| {
-                let range = element.key_and_value_range_in_page();
-                if range.start == run.end {
-                    run.end = range.end;
-                } else {
-                    accumulator.hash_bytes_of_entries(leaf.bytes().get(run.clone()).unwrap_or_default());
-                    run = range;
-                }
-                !element.is_bucket() && accumulator.add_entry(EntryRef::new(leaf, &element)).is_ok()
-            });
-    });
-    accumulator.hash_bytes_of_entries(leaf.bytes().get(run).unwrap_or_default());
-    last_key.filter(|_| is_valid)
+/// The visitor of a worker thread. It adds all entries to an accumulator, and discards the accumulator after a defect,
+/// a nested bucket, or a rejected entry.
+pub(crate) struct AccumulatingVisitor<A>(pub(crate) Option<A>);
+
+impl<A: EntryAccumulator> DatabaseVisitor for AccumulatingVisitor<A> {
+    type Accumulator = ();
+
+    fn enter_top_level_bucket(&mut self, _name: &[u8]) {}
+
+    fn visit_entry(&mut self, element: EntryRef<'_>) {
+        if self.0.as_mut().is_some_and(|accumulator| accumulator.add_entry(element).is_err()) {
+            self.0 = None;
+        }
+    }
+
+    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+        if let Some(accumulator) = &mut self.0 {
+            accumulator.hash_bytes_of_entries(keys_and_values);
+        }
+    }
+
+    fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {
+        self.0 = None;
+    }
+
+    fn visit_defect(&mut self, _defect: Defect) {
+        self.0 = None;
+    }
 }

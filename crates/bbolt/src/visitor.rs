@@ -16,6 +16,10 @@ pub trait DatabaseVisitor {
     /// Called for each entry of the current bucket, even if the key of the entry is out of order.
     fn visit_entry(&mut self, element: EntryRef<'_>);
 
+    /// Called with the bytes of one or more entries of the current bucket, like
+    /// [`EntryAccumulator::hash_bytes_of_entries`]. `visit_entry` is called for these entries too.
+    fn hash_bytes_of_entries(&mut self, _keys_and_values: &[u8]) {}
+
     /// Called for each nested bucket, which is a bucket inside the current bucket. etcd creates no nested buckets.
     /// Their pages are checked, but `visit_entry` is not called for their entries.
     fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {}

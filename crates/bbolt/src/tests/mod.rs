@@ -66,6 +66,8 @@ pub(super) struct CollectingVisitor {
     pub(super) bytes: u64,
     /// The number of accumulators that were merged.
     pub(super) parts: u64,
+    /// All bytes that were passed for hashing.
+    hashed: Vec<u8>,
     name: Vec<u8>,
 }
 
@@ -112,6 +114,10 @@ impl DatabaseVisitor for CollectingVisitor {
         entries.push((element.key.to_vec(), element.value.to_vec()));
     }
 
+    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+        self.hashed.extend_from_slice(keys_and_values);
+    }
+
     fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {
         self.nested.push(element.key.to_vec());
     }
@@ -127,6 +133,7 @@ impl DatabaseVisitor for CollectingVisitor {
     fn add_accumulated_entries(&mut self, part: CollectedEntries) -> Result<(), BatchRejectedError> {
         self.parts += 1;
         self.bytes += part.bytes.len() as u64;
+        self.hashed.extend_from_slice(&part.bytes);
         assert_eq!(
             part.bytes,
             part.entries.iter().flat_map(|(key, value)| [key.as_slice(), value].concat()).collect::<Vec<_>>()
@@ -156,6 +163,7 @@ pub(super) fn check_with_and_without_threads(
         (&with_threads.buckets, &with_threads.nested, &with_threads.defects),
         (&seen.buckets, &seen.nested, &seen.defects)
     );
+    assert_eq!((&with_threads.hashed, with_threads.hashed.len() as u64), (&seen.hashed, seen.bytes));
     seen.parts = with_threads.parts;
     Ok((seen, page_usage))
 }
