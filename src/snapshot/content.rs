@@ -169,7 +169,7 @@ struct EntryChecker {
     found_buckets: Vec<&'static [u8]>,
     /// Buckets whose name seems to be damaged: the name that etcd uses, and the name in the database.
     misnamed_buckets: Vec<(&'static [u8], Vec<u8>)>,
-    last_revision: Option<Revision>,
+    key_bucket: KeyBucketChecker,
     counter: LiveKeyCounter,
     defects: Vec<Defect>,
     omitted_defects: u64,
@@ -182,7 +182,7 @@ impl EntryChecker {
             bucket_name: b"",
             found_buckets: Vec::new(),
             misnamed_buckets: Vec::new(),
-            last_revision: None,
+            key_bucket: KeyBucketChecker::default(),
             counter,
             defects: Vec::new(),
             omitted_defects: 0,
@@ -207,6 +207,9 @@ impl EntryChecker {
             let message = format!("{} more defects are not listed", self.omitted_defects);
             self.defects.push(Defect::new("more-defects", message));
         }
+        self.contents.last_revision = self.key_bucket.last.map_or(0, |last| last.main);
+        self.contents.revisions = self.key_bucket.revisions;
+        self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
         self.contents.total_key = self.counter.live_key_count();
         self.contents.keys_with_missing_lease = self.counter.keys_with_missing_lease_count();
         self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
@@ -218,7 +221,10 @@ impl EntryChecker {
         let contents = &mut self.contents;
         let bad = |code: &'static str| move |message: String| (code, message);
         match self.bucket_name {
-            buckets::KEY => return self.check_and_count_key_bucket_entry(key, value),
+            buckets::KEY => {
+                let operation = self.key_bucket.check_and_count_entry(element, self.counter.hasher())?;
+                self.counter.apply_operation(operation);
+            }
             buckets::META => contents.meta.parse_and_set_field(key, value).map_err(bad("meta-malformed"))?,
             buckets::LEASE => {
                 let lease = Lease::parse(key, value).map_err(bad("lease-malformed"))?;
@@ -259,26 +265,6 @@ impl EntryChecker {
             }
             _ => {}
         }
-        Ok(())
-    }
-
-    fn check_and_count_key_bucket_entry(
-        &mut self,
-        database_key: &[u8],
-        value: &[u8],
-    ) -> std::result::Result<(), DefectCodeAndMessage> {
-        let at = RevisionKey::parse_database_key(database_key).map_err(|error| ("revision-malformed", error))?;
-        self.contents.revisions += 1;
-        self.contents.last_revision = at.revision.main;
-        if self.last_revision.is_some_and(|last| last == at.revision) {
-            let Revision { main, sub } = at.revision;
-            return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
-        }
-        self.last_revision = Some(at.revision);
-        let version = KeyNameAndLease::parse_and_check(at, value)?;
-        self.contents.wrong_mod_revisions += u64::from(version.has_wrong_mod_revision);
-        let operation = self.counter.hasher().hash_key_and_check_lease(version.key, version.lease, at.tombstone);
-        self.counter.apply_operation(operation);
         Ok(())
     }
 }
@@ -325,22 +311,30 @@ impl DatabaseVisitor for EntryChecker {
     }
 
     fn new_accumulator_if_bucket_allows_threads(&self) -> Option<KeyEntryAccumulator> {
-        (self.bucket_name == buckets::KEY).then(|| KeyEntryAccumulator::new(self.counter.hasher().clone()))
+        (self.bucket_name == buckets::KEY).then(|| KeyEntryAccumulator {
+            hasher: self.counter.hasher().clone(),
+            key_bucket: KeyBucketChecker::default(),
+            crc: 0,
+            len: 0,
+            operations: Vec::new(),
+        })
     }
 
     fn add_accumulated_entries(
         &mut self,
         accumulator: KeyEntryAccumulator,
     ) -> std::result::Result<(), BatchRejectedError> {
-        let (Some(first), Some(last)) = (accumulator.first, accumulator.last) else { return Ok(()) };
-        if self.last_revision == Some(first) {
+        let KeyBucketChecker { first: Some(first), last, revisions, wrong_mod_revisions } = accumulator.key_bucket
+        else {
+            return Ok(());
+        };
+        if self.key_bucket.last == Some(first) {
             return Err(BatchRejectedError);
         }
-        self.last_revision = Some(last);
+        self.key_bucket.last = last;
+        self.key_bucket.revisions += revisions;
+        self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
         self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
-        self.contents.last_revision = last.main;
-        self.contents.revisions += accumulator.revisions;
-        self.contents.wrong_mod_revisions += accumulator.wrong_mod_revisions;
         accumulator.operations.into_iter().for_each(|operation| self.counter.apply_operation(operation));
         Ok(())
     }
@@ -351,34 +345,19 @@ impl DatabaseVisitor for EntryChecker {
 #[derive(Debug)]
 struct KeyEntryAccumulator {
     hasher: KeyHasherAndLeaseChecker,
+    key_bucket: KeyBucketChecker,
     crc: u32,
     len: usize,
-    revisions: u64,
-    wrong_mod_revisions: u64,
-    first: Option<Revision>,
-    last: Option<Revision>,
     operations: Vec<HashedKeyOperation>,
-}
-
-impl KeyEntryAccumulator {
-    fn new(hasher: KeyHasherAndLeaseChecker) -> Self {
-        let (first, last) = (None, None);
-        Self { hasher, crc: 0, len: 0, revisions: 0, wrong_mod_revisions: 0, first, last, operations: Vec::new() }
-    }
 }
 
 impl EntryAccumulator for KeyEntryAccumulator {
     fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), BatchRejectedError> {
-        let at = RevisionKey::parse_database_key(element.key).map_err(|_| BatchRejectedError)?;
-        if self.last == Some(at.revision) || self.operations.len() >= MAX_OPERATIONS {
+        if self.operations.len() >= MAX_OPERATIONS {
             return Err(BatchRejectedError);
         }
-        let version = KeyNameAndLease::parse_and_check(at, element.value).map_err(|_| BatchRejectedError)?;
-        self.first = self.first.or(Some(at.revision));
-        self.last = Some(at.revision);
-        self.revisions += 1;
-        self.wrong_mod_revisions += u64::from(version.has_wrong_mod_revision);
-        self.operations.push(self.hasher.hash_key_and_check_lease(version.key, version.lease, at.tombstone));
+        let operation = self.key_bucket.check_and_count_entry(&element, &self.hasher);
+        self.operations.push(operation.map_err(|_| BatchRejectedError)?);
         Ok(())
     }
 
@@ -388,33 +367,44 @@ impl EntryAccumulator for KeyEntryAccumulator {
     }
 }
 
-/// The key name and the lease id from a valid entry of bucket `key`.
-struct KeyNameAndLease<'a> {
-    key: &'a [u8],
-    lease: i64,
-    /// True if the field `mod_revision` differs from the revision under which the version is stored.
-    has_wrong_mod_revision: bool,
+/// Checks and counts consecutive entries of bucket `key`.
+#[derive(Debug, Default)]
+struct KeyBucketChecker {
+    first: Option<Revision>,
+    last: Option<Revision>,
+    revisions: u64,
+    wrong_mod_revisions: u64,
 }
 
-impl<'a> KeyNameAndLease<'a> {
-    /// Parses and checks the value of an entry. `revision_key` is the database key of the entry.
-    fn parse_and_check(revision_key: RevisionKey, value: &'a [u8]) -> std::result::Result<Self, DefectCodeAndMessage> {
+impl KeyBucketChecker {
+    /// Checks and counts the next entry. Returns its put or deletion for the [`LiveKeyCounter`].
+    fn check_and_count_entry(
+        &mut self,
+        element: &EntryRef<'_>,
+        hasher: &KeyHasherAndLeaseChecker,
+    ) -> std::result::Result<HashedKeyOperation, DefectCodeAndMessage> {
+        let RevisionKey { revision, tombstone } =
+            RevisionKey::parse_database_key(element.key).map_err(|error| ("revision-malformed", error))?;
+        let Revision { main, sub } = revision;
+        self.revisions += 1;
+        self.first.get_or_insert(revision);
+        if self.last.replace(revision) == Some(revision) {
+            return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
+        }
         let KeyValue { key, mod_revision, lease, .. } =
-            KeyValue::parse_message(value).map_err(|error| ("value-malformed", error))?;
+            KeyValue::parse_message(element.value).map_err(|error| ("value-malformed", error))?;
         // A `mod_revision` that is greater than the revision in the database key makes etcd panic, because a watcher
         // continues after the last `mod_revision` that it received (mvcc `watcher_group.go: chooseAll`). Deletions are
         // not affected, because etcd takes their revision from the database key.
-        if !revision_key.tombstone && mod_revision > revision_key.revision.main {
-            let Revision { main, sub } = revision_key.revision;
+        if !tombstone && mod_revision > main {
             let message =
                 format!("mod_revision {mod_revision} is ahead of revision {main}_{sub}, under which it is stored");
             return Err(("revision-ahead", message));
         }
         // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
         // that `--bump-revision` adds.
-        let has_wrong_mod_revision =
-            !revision_key.tombstone && mod_revision != revision_key.revision.main && !value.is_empty();
-        Ok(Self { key, lease, has_wrong_mod_revision })
+        self.wrong_mod_revisions += u64::from(!tombstone && mod_revision != main && !element.value.is_empty());
+        Ok(hasher.hash_key_and_check_lease(key, lease, tombstone))
     }
 }
 
