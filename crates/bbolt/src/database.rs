@@ -234,20 +234,7 @@ impl<R: ReadAt> Database<R> {
     /// # Errors
     /// The errors of [`Database::buckets`].
     pub fn nested_buckets(&self, parent: &Bucket) -> Result<Vec<Bucket>, Defect> {
-        let (mut buckets, mut failed, mut remaining) = (Vec::new(), None, MAX_COLLECTED);
-        self.visit_elements(parent, ElementsToVisit::FromKey(&[]), &mut |page, element| {
-            if !element.is_bucket() {
-                return ControlFlow::Continue(());
-            }
-            match subtract_from_memory_limit(&mut remaining, element)
-                .and_then(|()| Bucket::parse_bucket_element(page, element))
-            {
-                Ok(bucket) => buckets.push(bucket),
-                Err(defect) => failed = Some(defect),
-            }
-            if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })?;
-        failed.map_or(Ok(buckets), Err)
+        self.collect_elements(parent, true, Bucket::parse_bucket_element)
     }
 
     /// Returns the bucket `name` inside `parent`, or `None` if the bucket does not exist.
@@ -273,19 +260,7 @@ impl<R: ReadAt> Database<R> {
     /// # Errors
     /// The first defect that was found, or a defect if the entries take more than 64 MiB.
     pub fn entries(&self, small_bucket: &Bucket) -> Result<Vec<BucketEntry>, Defect> {
-        let (mut entries, mut failed, mut remaining) = (Vec::new(), None, MAX_COLLECTED);
-        self.visit_elements(small_bucket, ElementsToVisit::FromKey(&[]), &mut |_, element| {
-            if element.is_bucket() {
-                return ControlFlow::Continue(());
-            }
-            if let Err(defect) = subtract_from_memory_limit(&mut remaining, element) {
-                failed = Some(defect);
-                return ControlFlow::Break(());
-            }
-            entries.push((element.key.to_vec(), element.value.to_vec()));
-            ControlFlow::Continue(())
-        })?;
-        failed.map_or(Ok(entries), Err)
+        self.collect_elements(small_bucket, false, |_, element| Ok((element.key.to_vec(), element.value.to_vec())))
     }
 
     /// Calls `visit` for every entry of `bucket` in key order, until `visit` returns `Break`. Nested buckets are
@@ -352,6 +327,27 @@ impl<R: ReadAt> Database<R> {
     /// Creates a traversal for one tree of this database.
     pub(crate) fn new_tree_traversal(&self) -> TreeTraversal<'_, R> {
         TreeTraversal::new(&self.source, self.page_size(), self.meta.high_water_mark)
+    }
+
+    /// Converts and returns either all nested buckets or all entries of `bucket`. Returns a defect if they have more
+    /// than [`MAX_COLLECTED`] bytes.
+    fn collect_elements<T>(
+        &self,
+        bucket: &Bucket,
+        collects_buckets: bool,
+        convert: impl Fn(&Page<'_>, &LeafElement<'_>) -> Result<T, Defect>,
+    ) -> Result<Vec<T>, Defect> {
+        let (mut collected, mut failed, mut remaining) = (Vec::new(), None, MAX_COLLECTED);
+        self.visit_elements(bucket, ElementsToVisit::FromKey(&[]), &mut |page, element| {
+            if element.is_bucket() == collects_buckets {
+                match subtract_from_memory_limit(&mut remaining, element).and_then(|()| convert(page, element)) {
+                    Ok(converted) => collected.push(converted),
+                    Err(defect) => failed = Some(defect),
+                }
+            }
+            if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        failed.map_or(Ok(collected), Err)
     }
 
     fn visit_elements(
