@@ -12,7 +12,6 @@ mod directory;
 mod failure;
 mod http;
 mod object;
-mod read_ahead;
 mod settings;
 mod upload;
 mod url;

@@ -1,20 +1,32 @@
 //! Reads any part of an object by range requests.
 
-use std::io;
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bbolt::ReadAt;
 use bytes::Bytes;
 
 use super::client::{CancelOnDropRequest, ObjectClient};
-use super::failure::{convert_to_io_error_with_advice, error_while};
-use super::read_ahead::ReadAhead;
+use super::failure::{aborted_request_error, convert_to_io_error_with_advice, error_while};
 use super::url::ObjectUrl;
 use crate::error::Result;
 
 /// Number of bytes at the start and at the end of an object that are kept in memory. The format of a snapshot file and
 /// the list of its blocks are read from there.
 const EDGE_LEN: u64 = 256 << 10;
+
+/// Length of the parts that are read with one request.
+const PART_LEN: u64 = 4 << 20;
+
+/// Number of parts that are requested before they are needed.
+const PARTS_AHEAD: u64 = 6;
+
+/// Number of parts before the current part that stay in memory, because several threads read at slightly different
+/// positions.
+const PARTS_KEPT: u64 = 4;
 
 /// An object in an object store that can be read at any offset. Several threads can read it at the same time.
 ///
@@ -31,7 +43,15 @@ pub struct ObjectSource {
     /// Last [`EDGE_LEN`] bytes of the object.
     end: Bytes,
     will_be_fully_read: AtomicBool,
-    read_ahead: ReadAhead,
+    /// Parts that are requested ahead, or were read a short time ago, by number. They need up to 44 MiB of memory.
+    parts: Mutex<BTreeMap<u64, Arc<Mutex<ReadAheadPart>>>>,
+}
+
+/// Part of an object, which was requested before it is needed. A thread that waits for the part holds its lock.
+enum ReadAheadPart {
+    Requested(CancelOnDropRequest<Bytes>),
+    Complete(Bytes),
+    Failed,
 }
 
 impl ObjectSource {
@@ -54,7 +74,7 @@ impl ObjectSource {
             end: start.clone(),
             start,
             will_be_fully_read: AtomicBool::new(false),
-            read_ahead: ReadAhead::default(),
+            parts: Mutex::default(),
         };
         let end_len = EDGE_LEN.min(source.len.saturating_sub(source.start.len() as u64));
         if end_len > 0 {
@@ -74,6 +94,38 @@ impl ObjectSource {
         let (edge, edge_offset) = if offset >= end_offset { (&self.end, end_offset) } else { (&self.start, 0) };
         let start = usize::try_from(offset - edge_offset).ok()?;
         edge.get(start..start.checked_add(len)?)
+    }
+
+    /// Fills `buf` with the bytes that begin at `offset`, and requests the next parts of the object.
+    fn read_exact_and_request_next_parts(&self, mut buf: &mut [u8], mut offset: u64) -> object_store::Result<()> {
+        while !buf.is_empty() {
+            let part = self.get_part_and_request_next_parts(offset / PART_LEN)?;
+            let start = usize::try_from(offset % PART_LEN).unwrap_or(usize::MAX);
+            let found = part.get(start..).filter(|found| !found.is_empty());
+            let found = found.ok_or_else(|| aborted_request_error("the store sent too few bytes"))?;
+            offset += buf.write(found).unwrap_or_default() as u64;
+        }
+        Ok(())
+    }
+
+    fn get_part_and_request_next_parts(&self, number: u64) -> object_store::Result<Bytes> {
+        let part = {
+            let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+            *parts = parts.split_off(&number.saturating_sub(PARTS_KEPT));
+            for number in number..=(number + PARTS_AHEAD).min(self.len.saturating_sub(1) / PART_LEN) {
+                let request = || self.start_reading(number * PART_LEN..self.len.min((number + 1) * PART_LEN));
+                parts.entry(number).or_insert_with(|| Arc::new(Mutex::new(ReadAheadPart::Requested(request()))));
+            }
+            parts.get(&number).cloned().ok_or_else(|| aborted_request_error("it is after the end of the object"))?
+        };
+        let mut state = part.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes = match mem::replace(&mut *state, ReadAheadPart::Failed) {
+            ReadAheadPart::Requested(request) => request.wait_for_result()?,
+            ReadAheadPart::Complete(bytes) => bytes,
+            ReadAheadPart::Failed => return Err(aborted_request_error("another thread could not read this part")),
+        };
+        *state = ReadAheadPart::Complete(bytes.clone());
+        Ok(bytes)
     }
 }
 
@@ -95,8 +147,7 @@ impl ReadAt for ObjectSource {
         }
         let add_advice = |error| convert_to_io_error_with_advice(&error, &self.url);
         if self.will_be_fully_read.load(Ordering::Relaxed) {
-            let request_range = &|range| self.start_reading(range);
-            return self.read_ahead.read_exact(buf, offset, self.len, request_range).map_err(add_advice);
+            return self.read_exact_and_request_next_parts(buf, offset).map_err(add_advice);
         }
         let bytes = self.start_reading(offset..end).wait_for_result().map_err(add_advice)?;
         if bytes.len() != buf.len() {
