@@ -263,10 +263,7 @@ impl BlockDecompressor {
     fn decompress_block(&mut self, codec: Codec, expected_len: usize, output: &mut Vec<u8>) -> Option<()> {
         output.resize(expected_len, 0);
         let len = match codec {
-            Codec::None => {
-                output.clone_from(&self.compressed);
-                output.len()
-            }
+            Codec::None => return None,
             Codec::Gzip => {
                 // The compressed data gets an empty final deflate block, because libdeflate only accepts complete
                 // streams.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::io;
+use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bbolt::ReadAt;
@@ -115,20 +115,16 @@ impl ReadAt for RandomAccessArchive {
         if has_hash_trailer(snapshot_len) { snapshot_len - HASH_LEN } else { snapshot_len }
     }
 
-    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+    fn read_exact_at(&self, mut buf: &mut [u8], mut offset: u64) -> io::Result<()> {
         if offset.checked_add(buf.len() as u64).is_none_or(|end| end > self.len()) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let (mut rest, mut offset) = (buf, offset);
-        while !rest.is_empty() {
+        while !buf.is_empty() {
             let (block_number, block_start) = self.index.locate_snapshot_block(offset);
             let block = self.read_block_through_cache(block_number)?;
             let start = usize::try_from(offset - block_start).map_err(io::Error::other)?;
             let found = block.get(start..).filter(|found| !found.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
-            let (now, later) = rest.split_at_mut(found.len().min(rest.len()));
-            now.copy_from_slice(found.get(..now.len()).unwrap_or_default());
-            offset += now.len() as u64;
-            rest = later;
+            offset += buf.write(found)? as u64;
         }
         Ok(())
     }
