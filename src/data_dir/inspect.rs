@@ -200,8 +200,8 @@ impl MemberInspection {
             );
             self.defects.push(Defect::new("wal-behind-database", message));
         }
-        let SnapFileMembers { mut members, raft_index, defects } = read_newest_valid_snap_file_members(snap_dir, &wal)?;
-        self.defects.extend(defects);
+        let (raft_index, members) = self.read_snap_file_index_and_members(snap_dir, &wal)?;
+        let mut members: MembersById = members.into_iter().map(|member| (member.id, member.into())).collect();
         // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
         // commit index is at least the last index that was applied to the database, because only committed entries are
         // applied.
@@ -211,6 +211,30 @@ impl MemberInspection {
         }
         self.log_members = members.into_values().collect();
         Ok(())
+    }
+
+    /// Returns the raft index and the members of the newest valid `.snap` file, or 0 and no members. A `.snap` file is
+    /// valid only if the WAL has a valid snapshot record for it. Adds the defects of all files that are read.
+    fn read_snap_file_index_and_members(
+        &mut self,
+        snap_dir: &Path,
+        wal: &WalSummary,
+    ) -> Result<(u64, Vec<StoredMember>)> {
+        for snapshot in wal.valid_snapshot_records().rev() {
+            let name = snap::snap_file_name(snapshot.term, snapshot.index);
+            let path = snap_dir.join(&name);
+            let Some((file, _)) = open_if_regular_file(&path)? else { continue };
+            let mut bytes = Vec::new();
+            file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
+            match snap::parse_snap_file(&bytes) {
+                Ok(contents) => {
+                    self.defects.extend(contents.defects);
+                    return Ok((snapshot.index, contents.members));
+                }
+                Err(defect) => self.defects.push(Defect::new(defect.code, format!("{name}: {}", defect.message))),
+            }
+        }
+        Ok((0, Vec::new()))
     }
 }
 
@@ -227,38 +251,6 @@ fn is_in_unused_meta_page(database: &Database<FileSource>, defect: &Defect) -> b
 }
 
 type MembersById = BTreeMap<u64, RecordedMember>;
-
-/// Members in the newest valid `.snap` file, and the defects of all `.snap` files that were read.
-#[derive(Default)]
-struct SnapFileMembers {
-    members: MembersById,
-    /// Raft index of the `.snap` file, 0 if there is no valid file.
-    raft_index: u64,
-    defects: Vec<Defect>,
-}
-
-/// Reads the members from the newest valid `.snap` file. A `.snap` file is valid only if the WAL has a valid snapshot
-/// record for it.
-fn read_newest_valid_snap_file_members(snap_dir: &Path, wal: &WalSummary) -> Result<SnapFileMembers> {
-    let mut found = SnapFileMembers::default();
-    for snapshot in wal.valid_snapshot_records().collect::<Vec<_>>().into_iter().rev() {
-        let name = snap::snap_file_name(snapshot.term, snapshot.index);
-        let path = snap_dir.join(&name);
-        let Some((file, _)) = open_if_regular_file(&path)? else { continue };
-        let mut bytes = Vec::new();
-        file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
-        match snap::parse_snap_file(&bytes) {
-            Ok(contents) => {
-                found.defects.extend(contents.defects);
-                found.members = contents.members.into_iter().map(|member| (member.id, member.into())).collect();
-                found.raft_index = snapshot.index;
-                break;
-            }
-            Err(defect) => found.defects.push(Defect::new(defect.code, format!("{name}: {}", defect.message))),
-        }
-    }
-    Ok(found)
-}
 
 /// The member in a membership change of the raft log. etcd stores it as JSON (`membership.ConfigChangeContext`). For
 /// the promotion of a learner, the JSON contains no name and no peer URLs.
