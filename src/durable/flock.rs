@@ -1,6 +1,7 @@
 //! Finds the process that has locked a file.
 
 use std::fs::{self, File};
+use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 
@@ -10,12 +11,14 @@ use std::os::unix::fs::MetadataExt;
 /// The function reads `/proc/locks`. It does not lock `file`, because that could delay an etcd server that is starting.
 pub(crate) fn find_exclusive_flock_holder_pid(file: &File) -> Option<u32> {
     let file_id = read_file_id_for_proc_locks(file)?;
+    // If a lock is released between two reads, the kernel can skip the line of another lock. With an empty buffer, the
+    // first read would return only one line.
+    let mut locks = String::with_capacity(64 << 10);
+    File::open("/proc/locks").ok()?.read_to_string(&mut locks).ok()?;
     // Example of a line in `/proc/locks`: `3: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF`
-    fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
-        match line.split_ascii_whitespace().collect::<Vec<_>>().as_slice() {
-            [_, "FLOCK", _, "WRITE", pid, locked_file_id, ..] if *locked_file_id == file_id => pid.parse().ok(),
-            _ => None,
-        }
+    locks.lines().find_map(|line| match line.split_ascii_whitespace().collect::<Vec<_>>().as_slice() {
+        [_, "FLOCK", _, "WRITE", pid, locked_file_id, ..] if *locked_file_id == file_id => pid.parse().ok(),
+        _ => None,
     })
 }
 
