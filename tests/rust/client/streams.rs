@@ -64,7 +64,7 @@ fn archives_a_complete_stream() {
     run(async {
         let endpoint = start_fake_server(ServerScript::healthy(complete_stream(&database))).await;
         let destination = Destination::new();
-        let progress = ProgressRecorder::new(usize::MAX);
+        let progress = Arc::new(ProgressRecorder::default());
         let report = backup(&destination.path(), &backup_options(&[&endpoint]), progress.clone()).await.unwrap();
 
         assert_eq!(destination.file_names(), ["etcd.tar.gz"]);
@@ -154,7 +154,7 @@ fn empty_messages_do_not_reset_the_stall_timeout() {
             steps.push(StreamStep::Send { blob: Vec::new(), remaining });
         }
         match back_up_stream(steps, Some(stall_timeout)).await.unwrap_err() {
-            Error::Stalled { .. } => Ok(()),
+            Error::Stalled { received, .. } if received == 2 * CHUNK as u64 => Ok(()),
             other => Err(other),
         }
     }));
@@ -243,7 +243,7 @@ fn reports_the_error_of_the_server() {
 
 #[test]
 fn reports_a_broken_connection() {
-    let progress = ProgressRecorder::new(usize::MAX);
+    let progress = Arc::new(ProgressRecorder::default());
     let mut steps = complete_stream(&database_bytes());
     steps.truncate(3);
     steps.push(StreamStep::BreakAfterReceipt(Arc::clone(&progress)));
@@ -272,7 +272,8 @@ fn a_cancelled_backup_leaves_no_file() {
     run(async {
         let endpoint = start_fake_server(ServerScript::healthy(endless_stream())).await;
         let destination = Destination::new();
-        let outcome = backup(&destination.path(), &backup_options(&[&endpoint]), ProgressRecorder::new(6)).await;
+        let progress = ProgressRecorder { cancel_at_bytes: Some(3 * CHUNK as u64), ..ProgressRecorder::default() };
+        let outcome = backup(&destination.path(), &backup_options(&[&endpoint]), Arc::new(progress)).await;
 
         assert!(matches!(outcome, Err(Error::Interrupted)), "{outcome:?}");
         destination.wait_until_closed_and_check_empty().await;
@@ -285,7 +286,7 @@ fn a_dropped_future_leaves_no_file() {
         let endpoint = start_fake_server(ServerScript::healthy(endless_stream())).await;
         let destination = Destination::new();
         let (path, options) = (destination.path(), backup_options(&[&endpoint]));
-        let progress = ProgressRecorder::new(usize::MAX);
+        let progress = Arc::new(ProgressRecorder::default());
         let wait_for_snapshot = async {
             progress.wait_until_received(3 * CHUNK as u64).await;
             assert!(destination.has_open_files());

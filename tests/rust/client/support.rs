@@ -113,17 +113,15 @@ pub(crate) async fn back_up(destination: &Destination, endpoints: &[&str]) -> Re
     backup(&destination.path(), &backup_options(endpoints), Arc::new(NoProgress)).await
 }
 
-/// Records all progress reports, and cancels the work after a given number of them.
+/// Records all progress reports.
+#[derive(Default)]
 pub(crate) struct ProgressRecorder {
     pub(crate) calls: watch::Sender<Vec<(ProgressStage, u64, Option<u64>)>>,
-    stop_after: usize,
+    /// The work is cancelled when it reports this number of bytes.
+    pub(crate) cancel_at_bytes: Option<u64>,
 }
 
 impl ProgressRecorder {
-    pub(crate) fn new(stop_after: usize) -> Arc<Self> {
-        Arc::new(Self { calls: watch::Sender::default(), stop_after })
-    }
-
     /// Waits until the work has reported that it received exactly this number of bytes.
     pub(crate) async fn wait_until_received(&self, bytes: u64) {
         let mut calls = self.calls.subscribe();
@@ -134,7 +132,7 @@ impl ProgressRecorder {
 impl Progress for ProgressRecorder {
     fn should_continue_after_report(&self, stage: ProgressStage, done: u64, total: Option<u64>) -> bool {
         self.calls.send_modify(|calls| calls.push((stage, done, total)));
-        self.calls.borrow().len() < self.stop_after
+        self.cancel_at_bytes != Some(done)
     }
 }
 
