@@ -11,12 +11,18 @@ use std::thread::{Builder, Scope, ScopedJoinHandle};
 /// Maximum number of buffers that wait for the thread.
 const MAX_QUEUED_BUFFERS: usize = 2;
 
+/// A thread that writes the buffers in its queue. It ends after an error, or when the queue is dropped.
+struct BufferWritingThread<'scope> {
+    queue: SyncSender<Vec<u8>>,
+    thread: ScopedJoinHandle<'scope, io::Result<()>>,
+}
+
 /// Passes all writes to a thread. The error of a write is returned by a later call, at the latest by `flush`.
 pub(super) struct BackgroundWriter<'scope, 'env> {
     file: &'env File,
     scope: &'scope Scope<'scope, 'env>,
-    /// The queue of the thread, and the thread. `None` if all bytes are written.
-    running: Option<(SyncSender<Vec<u8>>, ScopedJoinHandle<'scope, io::Result<()>>)>,
+    /// `None` if all bytes are written.
+    running: Option<BufferWritingThread<'scope>>,
 }
 
 impl<'scope, 'env> BackgroundWriter<'scope, 'env> {
@@ -31,9 +37,9 @@ impl Write for BackgroundWriter<'_, '_> {
             let ((queue, buffers), mut file) = (sync_channel::<Vec<u8>>(MAX_QUEUED_BUFFERS), self.file);
             let write_buffers = move || buffers.iter().try_for_each(|buffer| file.write_all(&buffer));
             let thread = Builder::new().name("dcos-etcd-write".to_owned()).spawn_scoped(self.scope, write_buffers)?;
-            self.running = Some((queue, thread));
+            self.running = Some(BufferWritingThread { queue, thread });
         }
-        if self.running.as_ref().is_some_and(|(queue, _)| queue.send(bytes.to_vec()).is_err()) {
+        if self.running.as_ref().is_some_and(|running| running.queue.send(bytes.to_vec()).is_err()) {
             // The thread has ended with an error, which `flush` returns.
             self.flush()?;
         }
@@ -41,7 +47,7 @@ impl Write for BackgroundWriter<'_, '_> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let Some((queue, thread)) = self.running.take() else { return Ok(()) };
+        let Some(BufferWritingThread { queue, thread }) = self.running.take() else { return Ok(()) };
         drop(queue);
         thread.join().unwrap_or_else(|panic| resume_unwind(panic))
     }
