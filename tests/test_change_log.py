@@ -21,6 +21,7 @@ from command_line import run
 from conftest import LINES, find_etcd
 from dcos_etcd.testing import Cluster
 from gateway import Gateway, connect, delete_op, hash_kv, open_connection, put_op
+from small_disk import mount_tmpfs
 from waiting import TIMEOUT, wait_until
 
 Hashes = dict[int, tuple[int, int]]
@@ -178,6 +179,33 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
     (repository / "member" / "wal").mkdir(parents=True)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="which --discard-old would delete"):
         dcos_etcd.restore(repository, revision=old_end, data_dir=repository, existing="discard")
+
+
+def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1) as cluster, record(repository, cluster.endpoints) as recorder:
+        gateway = connect(cluster)
+        revisions = [gateway.put(b"/%d" % number, bytes(1_000_000)) for number in range(10)]
+        recorder.stop()
+    first, last = revisions[0], revisions[-1]
+
+    report = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "all")
+    simulated = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "simulated", dry_run=True)
+    older = dcos_etcd.restore(repository, revision=first, data_dir=scratch / "older")
+    part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefixes=["/1"])
+
+    assert (report.path, report.sha256) == (repository, dcos_etcd.verify(repository).sha256)
+    assert (simulated.revision, simulated.cluster_id) == (last, report.cluster_id)
+    assert len({report.cluster_id, older.cluster_id, part.cluster_id}) == 3
+    for name, key_count in {"all": 10, "older": 1, "part": 1}.items():
+        database = dcos_etcd.verify(scratch / name / "member/snap/db", skip_hash_check=True)
+        assert database.status.total_key == key_count
+    # The backup and the two WAL segments fit, but not the changes.
+    with mount_tmpfs(scratch / "small", "132m") as small:
+        with pytest.raises(dcos_etcd.NoDiskSpaceError):
+            dcos_etcd.restore(repository, revision=last, data_dir=small / "data")
+        assert list(small.iterdir()) == []
+        assert dcos_etcd.restore(repository, revision=first, data_dir=small / "data").revision == first
 
 
 def test_records_changes_while_backups_fail(scratch: Path) -> None:
