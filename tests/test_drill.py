@@ -25,7 +25,7 @@ from dcos_etcd.drilling import (
     drill_backup_and_store_result,
 )
 from dcos_etcd.models import BackupList, RecordedRevisionRange, StoredBackup
-from dcos_etcd.testing import Cluster, Member, make_snapshot
+from dcos_etcd.testing import Cluster, CommandFailedError, Member, make_snapshot
 from gateway import connect
 from oracle import bbolt
 
@@ -124,6 +124,58 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
     assert "3.99.0" in str(failures["storage version of a later etcd"])
 
 
+def test_compares_the_hash_after_the_revision_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    snapshot, start = tmp_path / "snapshot.db", Cluster.start
+    make_snapshot(snapshot, {"/a": "1", "/b": ["2", "3"]})
+
+    def damage_start_and_write(cluster: Cluster) -> None:
+        DAMAGES["changed old value"](cluster.members[0])
+        start(cluster)
+        connect(cluster).put(b"/c", b"a new revision, as after the end of a lease")
+
+    monkeypatch.setattr(Cluster, "start", damage_start_and_write)
+
+    assert "has the hash" in str(drill_backup_and_store_result(snapshot, members=1).failure)
+
+
+def test_warns_if_the_hash_is_not_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    normal, compacted = tmp_path / "normal.db", tmp_path / "compacted.db"
+    with Cluster(1) as cluster:
+        revision = connect(cluster).put(b"key", b"value")
+        dcos_etcd.backup(normal, **cluster.access)
+        cluster.etcdctl("compact", "--physical", str(revision))
+        dcos_etcd.backup(compacted, **cluster.access)
+
+    drilled = run("drill", compacted, "--members=1")
+    assert drilled.returncode == 0
+    assert "warning: the hash of the key space was not compared, because the data was compacted" in drilled.stderr
+
+    def fail(*_: object, **__: object) -> None:
+        raise CommandFailedError("etcdctl", 1, "", "deadline exceeded")
+
+    monkeypatch.setattr(Cluster, "etcdctl_json", fail)
+    result = drill_backup_and_store_result(normal, members=1)
+    assert result.failure is None
+    assert "because m1 returned no hash: etcdctl exited with 1: deadline exceeded" in str(result)
+
+
+@pytest.mark.parametrize("can_be_listed", [True, False])
+def test_warns_if_the_result_of_one_archive_is_not_stored(tmp_path: Path, *, can_be_listed: bool) -> None:
+    archive = tmp_path / "snapshots" / "20200101T000000Z-r2-4f2a9c.tar.zst"
+    archive.parent.mkdir()
+    archive.write_bytes(b"damaged")
+    archive.with_name("20200101T000000Z-r2-4f2a9c.json").write_text('{"archive_size": 0}')
+    if can_be_listed:
+        (tmp_path / "drills").symlink_to("/proc/sys")  # not even root can create a file there
+    else:
+        (tmp_path / "drills").touch()
+
+    drilled = run("drill", archive)
+
+    assert drilled.returncode == 1
+    assert "warning: the result was not stored in the repository" in drilled.stderr
+
+
 def test_deletes_directories_of_killed_tests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     old, running, other = (tmp_path / name for name in ("dcos-etcd-drill-old", "dcos-etcd-drill-running", "other"))
@@ -145,7 +197,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
             revisions = [gateway.put(b"key", b"%d" % number) for number in range(5)]
 
     result = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=2, at="random"))
-    assert (result.backup, result.failure) == (None, None)
+    assert (result.backup, result.failure, result.warnings) == (None, None, ())
     assert result.revision in revisions
     assert repository.check(max_drill_age=3600).healthy
 

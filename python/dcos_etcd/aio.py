@@ -139,8 +139,8 @@ class _AwaitingDrillTaskRunner(drilling.DrillTaskRunner):
     async def start_cluster(self, cluster: AbstractAsyncContextManager[object]) -> None:
         await cluster.__aenter__()
 
-    async def run_blocking_function(self, function: Callable[[], None]) -> None:
-        await asyncio.to_thread(function)
+    async def run_blocking_function(self, function: Callable[[], R]) -> R:
+        return await asyncio.to_thread(function)
 
 
 @wraps(drilling.drill_backup_and_store_result)

@@ -200,7 +200,8 @@ def _build_printable_drill_result(drill: DrillResult) -> PrintableReport:
         ("duration", f"{drill.seconds:.1f} s"),
         ("verdict", f"can't be restored: {drill.failure}" if drill.failure else "can be restored"),
     ]
-    return PrintableReport("Test restore", (make_field_list(pairs, highlight="critical" if drill.failure else "good"),))
+    fields = make_field_list(pairs, highlight="critical" if drill.failure else "good")
+    return PrintableReport("Test restore", (fields,), drill.warnings)
 
 
 @build_printable_report.register

@@ -9,8 +9,8 @@ import secrets
 import shutil
 import tempfile
 import time
-from contextlib import ExitStack, closing, nullcontext, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
-    from dcos_etcd.models import Diagnosis
     from dcos_etcd.testing import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["random"] | None
@@ -60,8 +59,10 @@ _DIRECTORY_PREFIX = "dcos-etcd-drill-"
 _MAX_TEST_SECONDS = 24 * 3600
 """The age in seconds after which the directory of a test restore counts as left over from a killed test."""
 
-_HASH_TIMEOUT = 60.0
+_HASH_TIMEOUT = 60
 """Seconds in which a member must compute the hash of its key space."""
+
+_RESULT_NOT_STORED = "the result was not stored in the repository, so 'list' and 'check' do not show it: {}"
 
 
 class _RestoredClusterError(EtcdError):
@@ -79,9 +80,9 @@ class DrillTaskRunner:
         """Block the thread until all members are ready."""
         cluster.start()
 
-    async def run_blocking_function(self, function: Callable[[], None]) -> None:
+    async def run_blocking_function(self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
-        function()
+        return function()
 
 
 @dataclass(frozen=True)
@@ -174,10 +175,11 @@ async def run_drill_with_runner(
     )
 
     check_integer("members", members, minimum=1)
-    repository, source = await _choose_repository_and_source(runner, path, at, revision)
+    warnings: list[str] = []
+    repository, source = await _choose_repository_and_source(runner, path, at, revision, warnings)
     started, failure = time.monotonic(), None
     try:
-        revision = await _restore_and_test_cluster(runner, source, members, identity, progress)
+        revision = await _restore_and_test_cluster(runner, source, members, identity, progress, warnings)
     except (
         CorruptSnapshotError,
         MissingHashError,
@@ -206,16 +208,22 @@ async def run_drill_with_runner(
     result: dict[str, Any] = {"backup": backup, "revision": revision, "seconds": seconds, "members": members}
     if repository is not None:
         core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
-        # The user may only have the right to read the single archive whose path was given.
-        with suppress(OSError) if repository != path else nullcontext():
-            return await runner.run_task(
+        try:
+            stored = await runner.run_task(
                 StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult))
             )
-    return DrillResult(finished_at=datetime.now(timezone.utc).replace(microsecond=0), failure=failure, **result)
+            return replace(stored, warnings=tuple(warnings))
+        except OSError as error:
+            if repository == path:
+                raise
+            # The user may only have the right to read the single archive whose path was given.
+            warnings.append(_RESULT_NOT_STORED.format(error))
+    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
+    return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(warnings), **result)
 
 
 async def _choose_repository_and_source(
-    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None
+    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None, warnings: list[str]
 ) -> tuple[StrPath | None, _DrillSource]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
     if at == "random" and revision is not None:
@@ -225,9 +233,12 @@ async def _choose_repository_and_source(
         return path, choose_drill_source(path, listed, at, revision)
     if at == "random":
         raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
-    if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
-        repository, name = found
-        return repository, _DrillSource(path, name, at)
+    try:
+        if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
+            repository, name = found
+            return repository, _DrillSource(path, name, at)
+    except OSError as error:  # for example, the user may only read this archive
+        warnings.append(_RESULT_NOT_STORED.format(error))
     return None, _DrillSource(path, Path(path).name, at, revision)
 
 
@@ -243,10 +254,7 @@ async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: 
     if not directory.endswith("/snapshots"):
         return None
     repository = directory.removesuffix("snapshots")
-    try:
-        listed = await runner.run_task(_create_task_to_list_backups(repository))
-    except OSError:  # for example, the user may only read this archive
-        return None
+    listed = await runner.run_task(_create_task_to_list_backups(repository))
     return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
@@ -343,8 +351,9 @@ async def _restore_and_test_cluster(
     member_count: int,
     identity: StrPath | None,
     progress: ProgressArgument,
+    warnings: list[str],
 ) -> int:
-    """Restore the data, start the members, and test them. Return the restored revision.
+    """Restore the data, start the members, and test them. Add to `warnings`, and return the restored revision.
 
     Raises:
         RestoredDataError: The restore has found defects in its result.
@@ -369,13 +378,10 @@ async def _restore_and_test_cluster(
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             await runner.run_task(restore(**arguments))
         await runner.start_cluster(cluster)
-        # The hashes are requested first, because the revision changes as soon as a lease expires.
-        diagnose = get_task_creator(api.diagnose)
-        diagnosis = await runner.run_task(diagnose(cluster.endpoints, command_timeout=_HASH_TIMEOUT))
         with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
                 await _check_members_have_snapshot_keys(runner, cluster, snapshot)
-                await _check_members_have_snapshot_hash(runner, diagnosis, snapshot, cluster.binaries.version)
+                await _check_members_have_snapshot_hash(runner, cluster, snapshot, warnings)
                 await _write_and_read_key(runner, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
@@ -404,23 +410,37 @@ async def _check_members_have_snapshot_keys(
 
 
 async def _check_members_have_snapshot_hash(
-    runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
+    runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot, warnings: list[str]
 ) -> None:
     """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
-    # A hash at the compacted revision is skipped, because it depends on the etcd version and on when etcd compacted.
-    hashes = [
-        (member.name, member.hash_kv)
-        for member in diagnosis.endpoints
-        if member.hash_kv and member.hash_kv.compact_revision < member.hash_kv.revision == snapshot.revision
-    ]
-    if not hashes:
+    from dcos_etcd.testing import CommandFailedError  # noqa: PLC0415
+
+    skipped = "the hash of the key space was not compared"
+    if snapshot.compact_revision >= snapshot.revision:
+        # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
+        warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
-    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=etcd_version)
+    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
     expected = await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, HashKv)))
-    for name, found in hashes:
-        if found.compact_revision == expected.compact_revision and found.hash != expected.hash:
+    # The request names the revision, because the newest revision changes as soon as a lease expires.
+    command = ("endpoint", "hashkv", f"--rev={snapshot.revision}", f"--command-timeout={_HASH_TIMEOUT}s")
+    for member in cluster.members:
+        request_hash = partial(cluster.etcdctl_json, *command, endpoints=[member.client_url])
+        try:
+            [answer] = await runner.run_blocking_function(request_hash)
+        except CommandFailedError as error:
+            warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
+            continue
+        # etcdctl omits fields whose value is 0.
+        found_hash, compact_revision = (answer["HashKV"].get(name, 0) for name in ("hash", "compact_revision"))
+        if compact_revision != expected.compact_revision:
+            warnings.append(
+                f"{skipped}, because {member.name} is compacted at revision {compact_revision}, and the backup at "
+                f"{expected.compact_revision}"
+            )
+        elif found_hash != expected.hash:
             raise _RestoredClusterError(
-                f"the key space of {name} has the hash {found.hash}, but that of the backup has {expected.hash}"
+                f"the key space of {member.name} has the hash {found_hash}, but that of the backup has {expected.hash}"
             )
 
 

@@ -16,7 +16,7 @@ from dcos_etcd.cli._flags import (
     parse_time_or_age,
     parse_unsigned_integer,
 )
-from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr
+from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr, print_warnings_unless_quiet
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_unless_quiet
 from dcos_etcd.drilling import drill_backup_and_store_result
@@ -189,6 +189,7 @@ def run_drill(flags: argparse.Namespace) -> int:
         identity=flags.identity,
         progress=flags.progress,
     )
+    print_warnings_unless_quiet(result.warnings)
     _print_result(result, flags)
     if not result.failure:
         return DONE

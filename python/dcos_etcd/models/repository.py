@@ -44,6 +44,7 @@ class DrillResult(ReportDisplay):
         seconds: The duration of the test.
         members: The number of etcd servers in the test.
         failure: The reason why the data can't be restored, or `None` if the test was successful.
+        warnings: The steps that were skipped, each with the reason. They are not stored in the repository.
     """
 
     backup: str | None
@@ -52,6 +53,7 @@ class DrillResult(ReportDisplay):
     seconds: float
     members: int
     failure: str | None
+    warnings: tuple[str, ...] = ()
 
     @property
     def tested_data(self) -> str:
