@@ -52,7 +52,7 @@ spec:
                 readOnlyRootFilesystem: true
             - name: verify
               image: localhost/dcos-etcd:0.1.0
-              args: [verify, /backups/]
+              args: [verify, /backups/, --mark-bad]
               volumeMounts: &backups
                 - {name: backups, mountPath: /backups}
               securityContext: *restricted

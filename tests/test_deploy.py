@@ -71,6 +71,22 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
     assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
 
 
+@pytest.mark.parametrize("damaged_share", [0, 0.5], ids=["start", "middle"])
+def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
+    tmp_path: Path, etcd_state: Cluster, damaged_share: float
+) -> None:
+    backup, verify, _prune, check = read_commands("backup-etcd.service", tmp_path)
+    assert run(*backup, env=environment(ETCDCTL_ENDPOINTS=etcd_state.endpoints[0])).returncode == 0
+    [archive] = tmp_path.glob("snapshots/*.tar.zst")
+    content = bytearray(archive.read_bytes())
+    content[int(damaged_share * len(content))] ^= 0xFF
+    archive.write_bytes(content)
+
+    assert run(*verify).returncode == 1
+    assert "[backup-not-restorable]" in run(*check).stdout
+    assert re.search(r"_alarms\{.*\} [1-9]", (tmp_path / "etcd.prom").read_text())
+
+
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
     [arguments] = read_commands("archive-etcd.service", tmp_path)
 

@@ -26,7 +26,7 @@ from dcos_etcd._arguments import (
     is_directory_path,
 )
 from dcos_etcd._formats import to_json_value
-from dcos_etcd._tasks import StartableTask, get_task_creator, run_task
+from dcos_etcd._tasks import StartableTask, get_task_creator, run_core_task_without_progress, run_task
 from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import (
     CompactedError,
@@ -44,7 +44,7 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
@@ -142,14 +142,30 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
             data.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    coroutine = run_drill_with_runner(
-        DrillTaskRunner(), path, members=members, at=at, revision=revision, identity=identity, progress=progress
+    return _run_blocking_coroutine(
+        run_drill_with_runner(
+            DrillTaskRunner(), path, members=members, at=at, revision=revision, identity=identity, progress=progress
+        )
     )
+
+
+def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
+    """Store a failed test restore for a damaged archive. Return `False` if the file is not a backup in a repository."""
+    found = _run_blocking_coroutine(_find_repository_and_name_of_backup(DrillTaskRunner(), archive))
+    if found is None:
+        return False
+    repository, name = found
+    core_task = _core.add_drill_result(repository, backup=name, revision=None, seconds=0, members=0, failure=failure)
+    run_core_task_without_progress(DrillResult, core_task)
+    return True
+
+
+def _run_blocking_coroutine(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine that uses `DrillTaskRunner`. It is never suspended, so it needs no event loop."""
     try:
-        # The runner blocks instead of suspending the coroutine, so the coroutine runs to its end.
         coroutine.send(None)
     except StopIteration as end:
-        result: DrillResult = end.value
+        result: R = end.value
         return result
     raise AssertionError("the coroutine was suspended")
 

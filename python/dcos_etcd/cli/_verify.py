@@ -16,7 +16,7 @@ from dcos_etcd.cli._output import (
 )
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
 from dcos_etcd.display import format_status_cells
-from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
 
 if TYPE_CHECKING:
     import argparse
@@ -28,6 +28,9 @@ def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
         "--skip-hash-check",
         action="store_true",
         help="do not check the SHA-256 of a db file; needed for a copy from a data directory",
+    )
+    parser.add_argument(
+        "--mark-bad", action="store_true", help="mark a damaged backup in its repository, so that 'check' reports it"
     )
     add_identity_flag(parser)
     add_write_out_and_quiet_flags(parser, "table", "json")
@@ -52,7 +55,12 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
             for defect in error.defects:
                 print(escape_control_characters(f"{defect.code}: {defect}"))
         print_to_stderr("error", f"{error.path} is damaged: {format_count(len(error.defects), 'defect')} found")
+        _mark_backup_as_bad_if_requested(error, flags)
         return FAILED
+    except (MissingHashError, NotASnapshotError) as error:
+        status = print_error_and_get_exit_status(error)
+        _mark_backup_as_bad_if_requested(error, flags)
+        return status
     except (EtcdError, OSError) as error:
         return print_error_and_get_exit_status(error)
     print_warnings_unless_quiet(report.warnings)
@@ -61,6 +69,15 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
     else:
         print_report_unless_quiet(report._build_printable_report())
     return DONE
+
+
+def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
+    if not flags.mark_bad:
+        return
+    from dcos_etcd.drilling import mark_backup_as_bad  # noqa: PLC0415 - rarely needed, and `verify` starts faster
+
+    if not mark_backup_as_bad(error.path, error.message):
+        print_to_stderr("warning", f"{error.path} was not marked as bad, because it is not a backup in a repository")
 
 
 def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
