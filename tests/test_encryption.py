@@ -98,6 +98,20 @@ def test_repositories_contain_encrypted_backups(cluster: Cluster, tmp_path: Path
     assert repository.drill(members=1, identity=pair.path).failure is None
 
 
+def test_commands_read_the_identity_from_a_pipe(cluster: Cluster, tmp_path: Path) -> None:
+    pair, repository = KeyPair(tmp_path / "key.txt"), dcos_etcd.Repository(tmp_path / "backups")
+    repository.backup(recipients=pair.public_key, **cluster.access)
+
+    for command, *arguments in (
+        ("get", "key"),
+        ("put-back", "--prefix=", "--yes", *cluster_flags(cluster.access)),
+        ("diff", repository.path),
+        ("drill", "--members=1"),
+    ):
+        done = run(command, repository.path, *arguments, "--identity=/dev/stdin", input=pair.private_key)
+        assert done.returncode == 0, done.stderr
+
+
 def test_commands_name_the_missing_key_in_one_line(cluster: Cluster, tmp_path: Path) -> None:
     pair, other = KeyPair(tmp_path / "key.txt"), KeyPair(tmp_path / "other.txt")
     recipients = tmp_path / "recipients.txt"

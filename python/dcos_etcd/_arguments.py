@@ -6,6 +6,7 @@ import math
 import operator
 import os
 from collections.abc import Iterable
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
     from typing import TypeGuard
 
     from dcos_etcd.models import Progress, Tls
@@ -26,6 +27,7 @@ DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
 DIAL_TIMEOUT = 2.0
 COMMAND_TIMEOUT = 5.0
 STALL_TIMEOUT = 30.0
+MAX_KEY_FILE_LEN = 16 << 20
 
 Key: TypeAlias = bytes | bytearray | memoryview | str
 _KEY_TYPES = (bytes, bytearray, memoryview, str)
@@ -62,6 +64,25 @@ def convert_snapshot_path(path_or_url: StrPath) -> str:
 
 def convert_identity_path(identity: StrPath | None) -> str | None:
     return None if identity is None else os.fspath(identity)
+
+
+@contextmanager
+def make_identity_rereadable(identity: StrPath | None) -> Generator[StrPath | None]:
+    """Yield a path from which the private keys can be read several times, also if `identity` is a pipe.
+
+    The keys of a pipe are copied to an unnamed file in memory, which only this user can read.
+    """
+    # Unlike the methods of `Path`, these functions raise no error that would print a key that was passed as the path.
+    if identity is None or not os.path.exists(identity) or os.path.isfile(identity):  # noqa: PTH110, PTH113
+        yield identity
+        return
+    import tempfile  # noqa: PLC0415 - rarely needed, and the command line starts faster
+
+    with Path(identity).open("rb") as pipe, tempfile.TemporaryFile(dir="/dev/shm") as copy:
+        # The core rejects a copy that is too long.
+        copy.write(pipe.read(MAX_KEY_FILE_LEN + 1))
+        copy.flush()
+        yield f"/proc/self/fd/{copy.fileno()}"
 
 
 def get_local_path(path_or_url: StrPath) -> Path | None:

@@ -22,6 +22,7 @@ from dcos_etcd._arguments import (
     build_cluster_access,
     check_integer,
     encode_key,
+    make_identity_rereadable,
 )
 from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError, SnapshotWarning
@@ -141,17 +142,19 @@ def compare(
             equal=not counts.total_different and not state,
         )
 
-    core_task = _core.compare_key_spaces(
-        _convert_compared_side_for_core(a, "at_a", at_a, identity, build_access),
-        _convert_compared_side_for_core(b, "at_b", at_b, identity, build_access),
-        prefix=encode_key("prefix", prefix),
-        revision_a=resolve_revision_argument("revision_a", revision_a, a),
-        revision_b=resolve_revision_argument("revision_b", revision_b, b),
-        with_values=values,
-        with_metadata=not only_keys,
-        ignore_rewritten=ignore_rewritten,
-        max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
-    )
+    # The core reads the private keys once for each side, when it creates the task.
+    with make_identity_rereadable(identity) as rereadable_identity:
+        core_task = _core.compare_key_spaces(
+            _convert_compared_side_for_core(a, "at_a", at_a, rereadable_identity, build_access),
+            _convert_compared_side_for_core(b, "at_b", at_b, rereadable_identity, build_access),
+            prefix=encode_key("prefix", prefix),
+            revision_a=resolve_revision_argument("revision_a", revision_a, a),
+            revision_b=resolve_revision_argument("revision_b", revision_b, b),
+            with_values=values,
+            with_metadata=not only_keys,
+            ignore_rewritten=ignore_rewritten,
+            max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
+        )
     return StartableTask(
         core_task=core_task,
         build_result=build_comparison_and_issue_warnings,

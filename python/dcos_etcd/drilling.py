@@ -24,6 +24,7 @@ from dcos_etcd._arguments import (
     convert_to_unix_seconds,
     get_local_path,
     is_directory_path,
+    make_identity_rereadable,
 )
 from dcos_etcd._formats import to_json_value
 from dcos_etcd._tasks import StartableTask, get_task_creator, run_core_task_without_progress, run_task
@@ -184,42 +185,14 @@ async def run_drill_with_runner(
 
     `runner` runs all slow tasks. It blocks the thread, or awaits them in an event loop.
     """
-    from dcos_etcd.testing import (  # noqa: PLC0415 - only this function starts servers
-        BinariesNotFoundError,
-        NotReadyError,
-        ServerExitedError,
-    )
-
     check_integer("members", members, minimum=1)
     warnings: list[str] = []
     repository, source = await _choose_repository_and_source(runner, path, at, revision, warnings)
-    started, failure = time.monotonic(), None
-    try:
-        revision = await _restore_and_test_cluster(runner, source, members, identity, progress, warnings)
-    except (
-        CorruptSnapshotError,
-        MissingHashError,
-        NotASnapshotError,
-        RestoredDataError,
-        ServerExitedError,
-        _RestoredClusterError,
-    ) as error:
-        if source == _DrillSource(path):  # the repository is empty
-            raise
-        if isinstance(error, ServerExitedError):
-            await _fail_unless_empty_cluster_starts(runner, source.name, members)
-        failure = _summarize_error_with_log(error)
-        revision = source.revision
-        if source.backup is None and revision is None:
-            revision = await runner.run_task(_create_task_to_find_tested_revision(source, identity))
-    except (BinariesNotFoundError, NotReadyError) as error:
-        [reason, *_] = str(error).splitlines()
-        outcome = (
-            "was restored and verified offline, but no server was started"
-            if isinstance(error, BinariesNotFoundError)
-            else "was not tested with etcd"
+    with make_identity_rereadable(identity) as rereadable_identity:
+        started = time.monotonic()
+        revision, failure = await _find_revision_and_failure(
+            runner, source, members, rereadable_identity, progress, warnings
         )
-        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
     backup, seconds = source.backup, round(time.monotonic() - started, 3)
     result: dict[str, Any] = {"backup": backup, "revision": revision, "seconds": seconds, "members": members}
     if repository is not None:
@@ -236,6 +209,45 @@ async def run_drill_with_runner(
             warnings.append(_RESULT_NOT_STORED.format(error))
     finished_at = datetime.now(timezone.utc).replace(microsecond=0)
     return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(warnings), **result)
+
+
+async def _find_revision_and_failure(
+    runner: DrillTaskRunner,
+    source: _DrillSource,
+    members: int,
+    identity: StrPath | None,
+    progress: ProgressArgument,
+    warnings: list[str],
+) -> tuple[int | None, str | None]:
+    """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
+    from dcos_etcd.testing import BinariesNotFoundError, NotReadyError, ServerExitedError  # noqa: PLC0415
+
+    try:
+        return await _restore_and_test_cluster(runner, source, members, identity, progress, warnings), None
+    except (
+        CorruptSnapshotError,
+        MissingHashError,
+        NotASnapshotError,
+        RestoredDataError,
+        ServerExitedError,
+        _RestoredClusterError,
+    ) as error:
+        if source == _DrillSource(source.path):  # the repository is empty
+            raise
+        if isinstance(error, ServerExitedError):
+            await _fail_unless_empty_cluster_starts(runner, source.name, members)
+        revision = source.revision
+        if source.backup is None and revision is None:
+            revision = await runner.run_task(_create_task_to_find_tested_revision(source, identity))
+        return revision, _summarize_error_with_log(error)
+    except (BinariesNotFoundError, NotReadyError) as error:
+        [reason, *_] = str(error).splitlines()
+        outcome = (
+            "was restored and verified offline, but no server was started"
+            if isinstance(error, BinariesNotFoundError)
+            else "was not tested with etcd"
+        )
+        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
 
 
 async def _choose_repository_and_source(

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import api, dcos
-from dcos_etcd._arguments import get_local_path, is_directory_path
+from dcos_etcd._arguments import MAX_KEY_FILE_LEN, get_local_path, is_directory_path
 from dcos_etcd._formats import dump_json
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     import argparse
 
 _ARCHIVE_EXTENSIONS = (".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar")
-_MAX_RECIPIENTS_FILE_LEN = 16 << 20
 
 
 def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
@@ -90,8 +89,8 @@ def read_recipients(flags: argparse.Namespace) -> list[str]:
 def read_recipients_file(path: str) -> list[str]:
     """Return the public keys in a file with one key in each line. Empty lines and comments (`#`) are skipped."""
     with Path(path).open(encoding="utf-8") as file:
-        text = file.read(_MAX_RECIPIENTS_FILE_LEN + 1)
-    if len(text) > _MAX_RECIPIENTS_FILE_LEN:
+        text = file.read(MAX_KEY_FILE_LEN + 1)
+    if len(text) > MAX_KEY_FILE_LEN:
         raise UsageError(f"argument --recipients-file: {path} is larger than 16 MiB")
     lines = [line.strip() for line in text.splitlines()]
     recipients = [line for line in lines if line and not line.startswith("#")]
