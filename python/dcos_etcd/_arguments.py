@@ -98,7 +98,6 @@ def is_directory_path(path: StrPath) -> bool:
 
 def build_cluster_access(
     endpoints: str | Iterable[str],
-    *,
     tls: Tls | None,
     user: tuple[str, str] | None,
     dial_timeout: float | timedelta,

@@ -18,12 +18,15 @@ from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from dcos_etcd._notes import add_note
+from dcos_etcd._progress import open_progress_callback
+from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from typing import ParamSpec
 
     from dcos_etcd import _core
-    from dcos_etcd.models import Progress
+    from dcos_etcd._arguments import ProgressArgument
 
     P = ParamSpec("P")
 
@@ -31,7 +34,7 @@ R = TypeVar("R")
 EventHandler = Callable[[str, tuple[Any, ...]], None]
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class StartableTask(Generic[R]):
     """A task of the Rust core that was not started yet.
 
@@ -46,7 +49,7 @@ class StartableTask(Generic[R]):
 
     core_task: _core.StartableTask
     build_result: Callable[[Any], R]
-    progress: bool | Callable[[Progress], object] | None = None
+    progress: ProgressArgument = None
     handlers: Mapping[str, Callable[..., object] | None] = field(
         default_factory=dict[str, "Callable[..., object] | None"]
     )
@@ -55,8 +58,6 @@ class StartableTask(Generic[R]):
     @contextmanager
     def open_core_event_handler(self) -> Generator[EventHandler]:
         """Yield the function that handles all events of `core_task`. At the end, the progress bar is removed."""
-        from dcos_etcd._progress import open_progress_callback  # noqa: PLC0415 - the command line starts faster
-
         with open_progress_callback(self.progress) as callback:
             handlers: dict[str, Callable[..., object] | None] = {"progress": callback, **self.handlers}
 
@@ -89,11 +90,16 @@ def run_task(task: StartableTask[R]) -> R:
             raise
 
 
+def make_model_task(
+    model: type[R], core_task: _core.StartableTask, progress: ProgressArgument = None
+) -> StartableTask[R]:
+    """Return a task whose result is converted to a model."""
+    return StartableTask(core_task, partial(build_model, model), progress)
+
+
 def run_core_task_without_progress(result_type: type[R], core_task: _core.StartableTask) -> R:
     """Run a task without progress, block the calling thread, and convert the result to the given type."""
-    from dcos_etcd.models._convert import build_model  # noqa: PLC0415 - the command line starts faster
-
-    return run_task(StartableTask(core_task=core_task, build_result=partial(build_model, result_type)))
+    return run_task(make_model_task(result_type, core_task))
 
 
 def make_blocking(function: Callable[P, StartableTask[R]]) -> Callable[P, R]:
@@ -116,20 +122,11 @@ def get_task_creator(blocking_function: Callable[P, R]) -> Callable[P, Startable
     return function
 
 
-def issue_warnings(messages: Iterable[str], category: type[Warning]) -> None:
+def issue_snapshot_warnings(messages: Iterable[str]) -> None:
     """Issue warnings that point to the line that called this package."""
-    for message in messages:
-        warnings.warn(message, category, stacklevel=_find_stack_level_outside_package())
-
-
-def _find_stack_level_outside_package() -> int:
-    """Count the stack frames up to the first one outside of this package."""
-    level, frame = 1, sys._getframe(1)
-    while frame.f_back is not None and _is_code_of_this_package(frame.f_globals):
-        level, frame = level + 1, frame.f_back
-    return level
-
-
-def _is_code_of_this_package(module_globals: Mapping[str, Any]) -> bool:
+    level, frame = 1, sys._getframe()
     # `__name__` may be missing from the globals of code that is run with `exec`.
-    return str(module_globals.get("__name__", "")).startswith("dcos_etcd.")
+    while frame.f_back is not None and str(frame.f_globals.get("__name__", "")).startswith("dcos_etcd."):
+        level, frame = level + 1, frame.f_back
+    for message in messages:
+        warnings.warn(message, SnapshotWarning, stacklevel=level)

@@ -49,8 +49,8 @@ from dcos_etcd._arguments import (
     convert_to_unix_seconds,
     encode_keys,
 )
-from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking
-from dcos_etcd.exceptions import InvalidArgumentError, SnapshotWarning
+from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
+from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
 
@@ -112,24 +112,18 @@ def backup(
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
     """
-    target = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
+    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.back_up_cluster(
         convert_snapshot_path(path),
-        access=target,
+        access=access,
         stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
         as_database=as_database,
         recipients=convert_to_string_list(recipients),
         allow_other_cluster=allow_other_cluster,
     )
-    return StartableTask(
-        core_task=core_task,
-        build_result=partial(build_model, BackupReport),
-        progress=progress,
-        completion_note=f"the archive {convert_snapshot_path(path)} is complete",
-    )
+    note = f"the archive {convert_snapshot_path(path)} is complete"
+    return StartableTask(core_task, partial(build_model, BackupReport), progress, completion_note=note)
 
 
 @make_blocking
@@ -156,7 +150,7 @@ def verify(
     core_task = _core.verify_snapshot(
         convert_snapshot_path(path), identity=convert_identity_path(identity), skip_hash_check=skip_hash_check
     )
-    return StartableTask(core_task=core_task, build_result=partial(build_model, VerifyReport), progress=progress)
+    return make_model_task(VerifyReport, core_task, progress)
 
 
 @make_blocking
@@ -175,16 +169,13 @@ def status(
     """
 
     def build_status_and_issue_warnings(core_result: dict[str, Any]) -> SnapshotStatus:
-        issue_warnings(core_result["warnings"], SnapshotWarning)
+        issue_snapshot_warnings(core_result["warnings"])
         return build_model(SnapshotStatus, core_result)
 
-    return StartableTask(
-        core_task=_core.check_database_and_get_status(
-            convert_snapshot_path(path), identity=convert_identity_path(identity)
-        ),
-        build_result=build_status_and_issue_warnings,
-        progress=progress,
+    core_task = _core.check_database_and_get_status(
+        convert_snapshot_path(path), identity=convert_identity_path(identity)
     )
+    return StartableTask(core_task, build_status_and_issue_warnings, progress)
 
 
 @make_blocking
@@ -300,16 +291,9 @@ def restore(
     hooks = (
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
-    note = f"the restore is complete: the new data directory is {os.fspath(data_dir)}"
-    return StartableTask(
-        core_task=_core.restore_snapshot(
-            convert_snapshot_path(path), options, calls_hooks_around_move=move_hooks is not None
-        ),
-        build_result=partial(build_model, RestoreReport),
-        progress=progress,
-        handlers=hooks,
-        completion_note=None if dry_run else note,
-    )
+    core_task = _core.restore_snapshot(convert_snapshot_path(path), options, calls_hooks_around_move=bool(hooks))
+    note = None if dry_run else f"the restore is complete: the new data directory is {os.fspath(data_dir)}"
+    return StartableTask(core_task, partial(build_model, RestoreReport), progress, handlers=hooks, completion_note=note)
 
 
 @make_blocking
@@ -329,11 +313,9 @@ def diagnose(
 
     An unreachable member does not raise an exception. It is one of the findings in the result.
     """
-    target = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
-    core_task = _core.diagnose_cluster(access=target, expected_members=convert_to_string_list(expected_members))
-    return StartableTask(core_task=core_task, build_result=partial(build_model, Diagnosis))
+    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    core_task = _core.diagnose_cluster(access=access, expected_members=convert_to_string_list(expected_members))
+    return make_model_task(Diagnosis, core_task)
 
 
 @make_blocking
@@ -349,12 +331,8 @@ def member_list(
 
     `dcos_etcd.api` describes the arguments.
     """
-    target = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
-    return StartableTask(
-        core_task=_core.request_member_list(access=target), build_result=partial(build_model, MemberList)
-    )
+    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    return make_model_task(MemberList, _core.request_member_list(access=access))
 
 
 def _format_initial_cluster(initial_cluster: InitialCluster) -> str:

@@ -24,8 +24,8 @@ from dcos_etcd._arguments import (
     encode_key,
     make_identity_rereadable,
 )
-from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking
-from dcos_etcd.exceptions import InvalidArgumentError, SnapshotWarning
+from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
@@ -124,7 +124,7 @@ def compare(
             handle_difference(build_model(KeyDifference, difference))
 
     def build_comparison_and_issue_warnings(core_result: dict[str, Any]) -> Comparison:
-        issue_warnings(core_result["warnings"], SnapshotWarning)
+        issue_snapshot_warnings(core_result["warnings"])
         counts = build_model(ComparedKeyCounts, core_result["counts"])
         parts: list[str] = []
         state: list[ClusterStateDifference] = []
@@ -155,12 +155,8 @@ def compare(
             ignore_rewritten=ignore_rewritten,
             max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
         )
-    return StartableTask(
-        core_task=core_task,
-        build_result=build_comparison_and_issue_warnings,
-        progress=progress,
-        handlers={"found": convert_and_report_differences},
-    )
+    handlers = {"found": convert_and_report_differences}
+    return StartableTask(core_task, build_comparison_and_issue_warnings, progress, handlers=handlers)
 
 
 def _convert_compared_side_for_core(

@@ -27,7 +27,7 @@ from dcos_etcd._arguments import (
     make_identity_rereadable,
 )
 from dcos_etcd._formats import to_json_value
-from dcos_etcd._tasks import StartableTask, get_task_creator, run_core_task_without_progress, run_task
+from dcos_etcd._tasks import StartableTask, get_task_creator, make_model_task, run_core_task_without_progress, run_task
 from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import (
     CompactedError,
@@ -41,7 +41,6 @@ from dcos_etcd.exceptions import (
     RestoredDataError,
 )
 from dcos_etcd.models import BackupList, DrillResult, HashKv
-from dcos_etcd.models._convert import build_model
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
@@ -198,9 +197,7 @@ async def run_drill_with_runner(
     if repository is not None:
         core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
         try:
-            stored = await runner.run_task(
-                StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult))
-            )
+            stored = await runner.run_task(make_model_task(DrillResult, core_task))
             return replace(stored, warnings=tuple(warnings))
         except OSError as error:
             if repository == path:
@@ -272,7 +269,7 @@ async def _choose_repository_and_source(
 
 def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
     core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
-    return StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
+    return make_model_task(BackupList, core_task)
 
 
 async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: StrPath) -> tuple[str, str] | None:
@@ -449,7 +446,7 @@ async def _check_members_have_snapshot_hash(
         warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
     core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
-    expected = await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, HashKv)))
+    expected = await runner.run_task(make_model_task(HashKv, core_task))
     # The request names the revision, because the newest revision changes as soon as a lease expires.
     command = ("endpoint", "hashkv", f"--rev={snapshot.revision}", f"--command-timeout={_HASH_TIMEOUT}s")
     for member in cluster.members:

@@ -13,19 +13,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import (
-    COMMAND_TIMEOUT,
-    DEFAULT_ENDPOINTS,
-    DIAL_TIMEOUT,
-    ClusterAccess,
-    build_cluster_access,
-    encode_key,
-)
+from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, build_cluster_access, encode_key
 from dcos_etcd._formats import format_size
 from dcos_etcd._printable import PrintableReport, make_field_list
-from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.display import format_unanswered_requests_warning
-from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
@@ -83,18 +75,13 @@ def put_back(
     Raises:
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
-    access = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
-    core_task = _create_put_back_task(
-        snapshot,
-        access,
-        prefix,
-        revision,
-        at,
+    core_task = _core.plan_and_optionally_put_back(
+        convert_snapshot_for_core(snapshot, at, identity),
+        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
+        prefix=encode_key("prefix", prefix),
+        revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
         skip_hash_check=skip_hash_check,
-        identity=identity,
         apply_plan=True,
     )
 
@@ -103,10 +90,7 @@ def put_back(
         return _build_plan_and_issue_snapshot_warnings(applied_plan)._build_put_back_report(report)
 
     return StartableTask(
-        core_task=core_task,
-        build_result=build_report_and_issue_snapshot_warnings,
-        progress=progress,
-        completion_note=_COMPLETION_NOTE,
+        core_task, build_report_and_issue_snapshot_warnings, progress, completion_note=_COMPLETION_NOTE
     )
 
 
@@ -131,50 +115,21 @@ def plan_put_back(
 
     The plan contains the keys and the revisions at which the cluster last changed them, but no values.
     """
-    access = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
-    core_task = _create_put_back_task(
-        snapshot,
-        access,
-        prefix,
-        revision,
-        at,
-        delete_extra=delete_extra,
-        skip_hash_check=skip_hash_check,
-        identity=identity,
-        apply_plan=False,
-    )
-    return StartableTask(core_task=core_task, build_result=_build_plan_and_issue_snapshot_warnings, progress=progress)
-
-
-def _create_put_back_task(
-    snapshot: StrPath | SnapshotAtRevision,
-    access: ClusterAccess,
-    prefix: Key,
-    revision: int | None,
-    at: datetime | None,
-    *,
-    delete_extra: bool,
-    skip_hash_check: bool,
-    identity: StrPath | None,
-    apply_plan: bool,
-) -> _core.StartableTask:
-    """Create the task that plans the changes of a cluster. With `apply_plan`, the task also writes the changes."""
-    return _core.plan_and_optionally_put_back(
+    core_task = _core.plan_and_optionally_put_back(
         convert_snapshot_for_core(snapshot, at, identity),
-        access=access,
+        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
         prefix=encode_key("prefix", prefix),
         revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
         skip_hash_check=skip_hash_check,
-        apply_plan=apply_plan,
+        apply_plan=False,
     )
+    return StartableTask(core_task, _build_plan_and_issue_snapshot_warnings, progress)
 
 
 def _build_plan_and_issue_snapshot_warnings(core_plan: _core.PutBackPlan) -> PutBackPlan:
     plan = PutBackPlan(core_plan)
-    issue_warnings(plan._properties["warnings"], SnapshotWarning)
+    issue_snapshot_warnings(plan._properties["warnings"])
     return plan
 
 
@@ -281,8 +236,5 @@ class PutBackPlan(ReportDisplay):
             InvalidArgumentError: The endpoints now belong to another cluster.
         """
         return StartableTask(
-            core_task=self._core.apply(),
-            build_result=self._build_put_back_report,
-            progress=progress,
-            completion_note=_COMPLETION_NOTE,
+            self._core.apply(), self._build_put_back_report, progress, completion_note=_COMPLETION_NOTE
         )

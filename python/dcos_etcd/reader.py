@@ -26,8 +26,8 @@ from dcos_etcd._arguments import (
 )
 from dcos_etcd._formats import escape_as_text_or_base64
 from dcos_etcd._printable import PrintableReport, make_field_list
-from dcos_etcd._tasks import StartableTask, issue_warnings, make_blocking, run_core_task_without_progress
-from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError, SnapshotWarning
+from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
+from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
@@ -94,19 +94,16 @@ def open(  # noqa: A001 - like `gzip.open`
 
     def build_snapshot_and_issue_warnings(core: _core.SnapshotReader) -> Snapshot:
         snapshot = Snapshot(core, os.fsdecode(snapshot_path))
-        issue_warnings(snapshot.warnings, SnapshotWarning)
+        issue_snapshot_warnings(snapshot.warnings)
         return snapshot
 
-    return StartableTask(
-        core_task=_core.open_snapshot(
-            snapshot_path,
-            at_unix_seconds=convert_to_unix_seconds("at", at),
-            revision=None if revision is None else check_revision(revision),
-            identity=convert_identity_path(identity),
-        ),
-        build_result=build_snapshot_and_issue_warnings,
-        progress=progress,
+    core_task = _core.open_snapshot(
+        snapshot_path,
+        at_unix_seconds=convert_to_unix_seconds("at", at),
+        revision=None if revision is None else check_revision(revision),
+        identity=convert_identity_path(identity),
     )
+    return StartableTask(core_task, build_snapshot_and_issue_warnings, progress)
 
 
 class SnapshotAtRevision(Mapping[bytes, Entry]):

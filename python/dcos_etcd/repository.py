@@ -12,7 +12,7 @@ from __future__ import annotations
 import inspect
 import os
 from datetime import datetime, timedelta, timezone
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from dcos_etcd import _core, api, reader
@@ -28,7 +28,7 @@ from dcos_etcd._arguments import (
     convert_to_string_list,
 )
 from dcos_etcd._formats import format_age
-from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking
+from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, make_model_task
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
@@ -100,10 +100,7 @@ def make_repository_method(
 @make_blocking
 def list_backups(path: StrPath) -> StartableTask[BackupList]:
     """List all complete backups. Interrupted backups and unknown files are ignored."""
-    return StartableTask(
-        core_task=_core.list_backups_drills_and_changes(convert_snapshot_path(path)),
-        build_result=partial(build_model, BackupList),
-    )
+    return make_model_task(BackupList, _core.list_backups_drills_and_changes(convert_snapshot_path(path)))
 
 
 @make_blocking
@@ -126,10 +123,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         listed, now = build_model(BackupList, core_result), datetime.now(timezone.utc)
         return _build_repository_check(listed, now, *max_ages, recording_status_file=f"{path}{_RECORDING_STATUS_FILE}")
 
-    return StartableTask(
-        core_task=_core.list_backups_drills_and_changes(convert_snapshot_path(path)),
-        build_result=check_listed_backups,
-    )
+    return StartableTask(_core.list_backups_drills_and_changes(convert_snapshot_path(path)), check_listed_backups)
 
 
 def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[RepositoryAlarm]:
@@ -251,10 +245,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     }
     rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
     rules["within_seconds"] = int(convert_timeout_to_seconds("keep_within", keep_within)) if keep_within else 0
-    return StartableTask(
-        core_task=_core.prune_backups(convert_snapshot_path(path), rules, dry_run=dry_run),
-        build_result=partial(build_model, PruneReport),
-    )
+    return make_model_task(PruneReport, _core.prune_backups(convert_snapshot_path(path), rules, dry_run=dry_run))
 
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
@@ -290,28 +281,21 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     If a server or the repository fails, the call continues when it works again. Only errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
 
+    Arguments that are not listed here are the same as in `dcos_etcd.backup`.
+
     Args:
         endpoints: The members. If one fails, the next one is used.
-        tls: The certificates.
-        user: Name and password. The user needs the role root.
-        dial_timeout: The time limit for a connection, in seconds.
-        command_timeout: The time limit for a request, in seconds.
-        stall_timeout: As in `dcos_etcd.backup`.
-        max_rate: As in `dcos_etcd.backup`.
         recipients: As in `dcos_etcd.backup`. The changes are encrypted too.
-        allow_other_cluster: As in `dcos_etcd.backup`.
         max_delay: The time for which changes are collected until they are written to the repository, in seconds.
         backup_every: The time between two backups, in seconds or as `timedelta`.
         on_start: A function that is called once, without arguments. All changes after this call are recorded.
         on_notice: A function that is called with each message for a log, for example after a server has failed.
         progress: See `dcos_etcd.api`.
     """
-    target = build_cluster_access(
-        endpoints, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
-    )
+    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.record_changes_and_back_up(
         convert_snapshot_path(path),
-        access=target,
+        access=access,
         stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
         recipients=convert_to_string_list(recipients),
@@ -319,13 +303,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         max_delay=convert_timeout_to_seconds("max_delay", max_delay),
         backup_interval=convert_timeout_to_seconds("backup_every", backup_every),
     )
-    return StartableTask(
-        core_task=core_task,
-        build_result=lambda _: None,
-        progress=progress,
-        handlers={"started": on_start, "notice": on_notice},
-        completion_note=CHANGES_SAVED_NOTE,
-    )
+    handlers = {"started": on_start, "notice": on_notice}
+    return StartableTask(core_task, lambda _: None, progress, handlers=handlers, completion_note=CHANGES_SAVED_NOTE)
 
 
 def make_background_recorder(

@@ -7,7 +7,7 @@ from functools import wraps
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._tasks import StartableTask, run_task
+from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.cli._output import DONE, get_error_message_and_hint, print_to_stderr
 
 if TYPE_CHECKING:
@@ -61,8 +61,7 @@ def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
     try:
         # Paths in the message can contain bytes that are not valid UTF-8.
         message = None if failure is None else failure.encode(errors="replace").decode()
-        core_task = _core.report_result(url, failure=message)
-        reason = run_task(StartableTask(core_task=core_task, build_result=lambda reason: reason))
+        reason = run_core_task_without_progress(object, _core.report_result(url, failure=message))
     except BaseException as error:  # noqa: BLE001 - see above
         # Only the type of the exception is printed, because its message could contain the secret URL.
         reason = type(error).__name__
