@@ -130,7 +130,7 @@ plan_put_back: Final = _make_coroutine_function(putting_back.plan_put_back)
 apply: Final = _make_coroutine_function(putting_back.PutBackPlan.apply)
 
 
-class _AwaitingDrillTaskRunner(drilling.DrillTaskRunner):
+class _AwaitingDrill(drilling.Drill):
     """Awaits the tasks of a test restore, so the event loop continues to run."""
 
     async def run_task(self, task: StartableTask[R]) -> R:
@@ -153,15 +153,7 @@ async def _drill(
     identity: StrPath | None = None,
     progress: ProgressArgument = None,
 ) -> DrillResult:
-    return await drilling.run_drill_with_runner(
-        _AwaitingDrillTaskRunner(),
-        path,
-        members=members,
-        at=at,
-        revision=revision,
-        identity=identity,
-        progress=progress,
-    )
+    return await drilling.run_drill(_AwaitingDrill(path, members, at, revision, identity, progress))
 
 
 class Repository(repository.RepositoryPath):

@@ -10,7 +10,7 @@ import shutil
 import tempfile
 import time
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -69,8 +69,20 @@ class _RestoredClusterError(EtcdError):
     """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
 
 
-class DrillTaskRunner:
-    """Runs the tasks of a test restore, and blocks the calling thread. The subclass in `dcos_etcd.aio` awaits them."""
+@dataclass
+class Drill:
+    """One test restore: the arguments of `drill_backup_and_store_result`, and the warnings so far.
+
+    Its methods run all slow tasks, and block the calling thread. The subclass in `dcos_etcd.aio` awaits the tasks.
+    """
+
+    path: StrPath
+    members: int = 3
+    at: TimeOrRandom = None
+    revision: int | None = None
+    identity: StrPath | None = None
+    progress: ProgressArgument = None
+    warnings: list[str] = field(default_factory=list[str])
 
     async def run_task(self, task: StartableTask[R]) -> R:
         """Block the thread until the task has ended, and return its result."""
@@ -142,16 +154,12 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
             data.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    return _run_blocking_coroutine(
-        run_drill_with_runner(
-            DrillTaskRunner(), path, members=members, at=at, revision=revision, identity=identity, progress=progress
-        )
-    )
+    return _run_blocking_coroutine(run_drill(Drill(path, members, at, revision, identity, progress)))
 
 
 def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
     """Store a failed test restore for a damaged archive. Return `False` if the file is not a backup in a repository."""
-    found = _run_blocking_coroutine(_find_repository_and_name_of_backup(DrillTaskRunner(), archive))
+    found = _run_blocking_coroutine(_find_repository_and_name_of_backup(Drill(archive)))
     if found is None:
         return False
     repository, name = found
@@ -161,7 +169,7 @@ def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
 
 
 def _run_blocking_coroutine(coroutine: Coroutine[Any, Any, R]) -> R:
-    """Run a coroutine that uses `DrillTaskRunner`. It is never suspended, so it needs no event loop."""
+    """Run a coroutine whose `Drill` blocks. It is never suspended, so it needs no event loop."""
     try:
         coroutine.send(None)
     except StopIteration as end:
@@ -170,57 +178,40 @@ def _run_blocking_coroutine(coroutine: Coroutine[Any, Any, R]) -> R:
     raise AssertionError("the coroutine was suspended")
 
 
-async def run_drill_with_runner(
-    runner: DrillTaskRunner,
-    path: StrPath,
-    *,
-    members: int,
-    at: TimeOrRandom,
-    revision: int | None,
-    identity: StrPath | None,
-    progress: ProgressArgument,
-) -> DrillResult:
-    """Test a backup and store the result, as `drill_backup_and_store_result` describes it.
-
-    `runner` runs all slow tasks. It blocks the thread, or awaits them in an event loop.
-    """
-    check_integer("members", members, minimum=1)
-    warnings: list[str] = []
-    repository, source = await _choose_repository_and_source(runner, path, at, revision, warnings)
-    with make_identity_rereadable(identity) as rereadable_identity:
-        started = time.monotonic()
-        revision, failure = await _find_revision_and_failure(
-            runner, source, members, rereadable_identity, progress, warnings
-        )
-    backup, seconds = source.backup, round(time.monotonic() - started, 3)
-    result: dict[str, Any] = {"backup": backup, "revision": revision, "seconds": seconds, "members": members}
+async def run_drill(drill: Drill) -> DrillResult:
+    """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
+    check_integer("members", drill.members, minimum=1)
+    repository, source = await _choose_repository_and_source(drill)
+    with make_identity_rereadable(drill.identity) as identity:
+        drill.identity, started = identity, time.monotonic()
+        revision, failure = await _find_revision_and_failure(drill, source)
+    seconds = round(time.monotonic() - started, 3)
+    result: dict[str, Any] = {
+        "backup": source.backup,
+        "revision": revision,
+        "seconds": seconds,
+        "members": drill.members,
+    }
     if repository is not None:
         core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
         try:
-            stored = await runner.run_task(make_model_task(DrillResult, core_task))
-            return replace(stored, warnings=tuple(warnings))
+            stored = await drill.run_task(make_model_task(DrillResult, core_task))
+            return replace(stored, warnings=tuple(drill.warnings))
         except OSError as error:
-            if repository == path:
+            if repository == drill.path:
                 raise
             # The user may only have the right to read the single archive whose path was given.
-            warnings.append(_RESULT_NOT_STORED.format(error))
+            drill.warnings.append(_RESULT_NOT_STORED.format(error))
     finished_at = datetime.now(timezone.utc).replace(microsecond=0)
-    return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(warnings), **result)
+    return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(drill.warnings), **result)
 
 
-async def _find_revision_and_failure(
-    runner: DrillTaskRunner,
-    source: _DrillSource,
-    members: int,
-    identity: StrPath | None,
-    progress: ProgressArgument,
-    warnings: list[str],
-) -> tuple[int | None, str | None]:
+async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tuple[int | None, str | None]:
     """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
     from dcos_etcd.testing import BinariesNotFoundError, NotReadyError, ServerExitedError  # noqa: PLC0415
 
     try:
-        return await _restore_and_test_cluster(runner, source, members, identity, progress, warnings), None
+        return await _restore_and_test_cluster(drill, source), None
     except (
         CorruptSnapshotError,
         MissingHashError,
@@ -229,13 +220,13 @@ async def _find_revision_and_failure(
         ServerExitedError,
         _RestoredClusterError,
     ) as error:
-        if source == _DrillSource(source.path):  # the repository is empty
+        if source == _DrillSource(drill.path):  # the repository is empty
             raise
         if isinstance(error, ServerExitedError):
-            await _fail_unless_empty_cluster_starts(runner, source.name, members)
+            await _fail_unless_empty_cluster_starts(drill, source.name)
         revision = source.revision
         if source.backup is None and revision is None:
-            revision = await runner.run_task(_create_task_to_find_tested_revision(source, identity))
+            revision = await _find_tested_revision(drill, source)
         return revision, _summarize_error_with_log(error)
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
@@ -247,39 +238,37 @@ async def _find_revision_and_failure(
         raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
 
 
-async def _choose_repository_and_source(
-    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None, warnings: list[str]
-) -> tuple[StrPath | None, _DrillSource]:
+async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _DrillSource]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
+    path, at, revision = drill.path, drill.at, drill.revision
     if at == "random" and revision is not None:
         raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
     if is_directory_path(path):
-        listed = await runner.run_task(_create_task_to_list_backups(path))
-        return path, choose_drill_source(path, listed, at, revision)
+        return path, choose_drill_source(path, await _list_backups(drill, path), at, revision)
     if at == "random":
         raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
     try:
-        if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
+        if revision is None and (found := await _find_repository_and_name_of_backup(drill)):
             repository, name = found
             return repository, _DrillSource(path, name, at)
     except OSError as error:  # for example, the user may only read this archive
-        warnings.append(_RESULT_NOT_STORED.format(error))
+        drill.warnings.append(_RESULT_NOT_STORED.format(error))
     return None, _DrillSource(path, Path(path).name, at, revision)
 
 
-def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
+async def _list_backups(drill: Drill, repository: StrPath) -> BackupList:
     core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
-    return make_model_task(BackupList, core_task)
+    return await drill.run_task(make_model_task(BackupList, core_task))
 
 
-async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: StrPath) -> tuple[str, str] | None:
-    """Return the repository that lists an archive, and the name of the backup. Return `None` for other files."""
-    local_path = get_local_path(archive)
-    directory, _, file_name = os.fspath(local_path.absolute() if local_path else archive).rpartition("/")
+async def _find_repository_and_name_of_backup(drill: Drill) -> tuple[str, str] | None:
+    """Return the repository that lists `drill.path`, and the name of the backup. Return `None` for other files."""
+    local_path = get_local_path(drill.path)
+    directory, _, file_name = os.fspath(local_path.absolute() if local_path else drill.path).rpartition("/")
     if not directory.endswith("/snapshots"):
         return None
     repository = directory.removesuffix("snapshots")
-    listed = await runner.run_task(_create_task_to_list_backups(repository))
+    listed = await _list_backups(drill, repository)
     return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
@@ -322,14 +311,14 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     return _DrillSource(path, at=ended_at + timedelta(seconds=1), revision=random.choice(revisions))  # noqa: S311
 
 
-def _create_task_to_find_tested_revision(source: _DrillSource, identity: StrPath | None) -> StartableTask[int]:
-    """Create a task that finds the last revision before the time of a moment."""
+async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
+    """Find the last revision before the time of a moment."""
     core_task = _core.find_approximate_revision_at(
         convert_snapshot_path(source.path),
         unix_seconds=convert_to_unix_seconds("at", source.at) or 0,
-        identity=convert_identity_path(identity),
+        identity=convert_identity_path(drill.identity),
     )
-    return StartableTask(core_task=core_task, build_result=int)
+    return await drill.run_task(StartableTask(core_task, int))
 
 
 def _summarize_error_with_log(error: Exception) -> str:
@@ -348,13 +337,13 @@ def _summarize_error_with_log(error: Exception) -> str:
     return f"{first_line}: {reason}"
 
 
-async def _fail_unless_empty_cluster_starts(runner: DrillTaskRunner, name: str, member_count: int) -> None:
+async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
 
     try:
-        with closing(Cluster(member_count)) as cluster:
-            await runner.start_cluster(cluster)
+        with closing(Cluster(drill.members)) as cluster:
+            await drill.start_cluster(cluster)
     except NotReadyError as error:
         reason = _summarize_error_with_log(error)
         message = f"{name} was not tested, and no result was stored: even without data, {reason}"
@@ -370,15 +359,8 @@ def delete_directories_of_killed_drills() -> None:
                 shutil.rmtree(directory)
 
 
-async def _restore_and_test_cluster(
-    runner: DrillTaskRunner,
-    source: _DrillSource,
-    member_count: int,
-    identity: StrPath | None,
-    progress: ProgressArgument,
-    warnings: list[str],
-) -> int:
-    """Restore the data, start the members, and test them. Add to `warnings`, and return the restored revision.
+async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
+    """Restore the data, start the members, and test them. Return the restored revision.
 
     Raises:
         RestoredDataError: The restore has found defects in its result.
@@ -386,31 +368,31 @@ async def _restore_and_test_cluster(
     """
     from dcos_etcd.testing import BinariesNotFoundError, Cluster  # noqa: PLC0415
 
-    moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": identity}
+    moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
-    restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=progress, **moment)
-    await runner.run_blocking_function(delete_directories_of_killed_drills)
+    restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
+    await drill.run_blocking_function(delete_directories_of_killed_drills)
     with tempfile.TemporaryDirectory(prefix=_DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
-            cluster = stack.enter_context(closing(Cluster(member_count, directory=directory, extra_args=flags)))
+            cluster = stack.enter_context(closing(Cluster(drill.members, directory=directory, extra_args=flags)))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
-            await runner.run_task(restore(data_dir=Path(directory, "m1")))
+            await drill.run_task(restore(data_dir=Path(directory, "m1")))
             raise
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
-            await runner.run_task(restore(**arguments))
-        await runner.start_cluster(cluster)
-        with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
+            await drill.run_task(restore(**arguments))
+        await drill.start_cluster(cluster)
+        with await drill.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
-                await _check_members_have_snapshot_keys(runner, cluster, snapshot)
-                await _check_members_have_snapshot_hash(runner, cluster, snapshot, warnings)
-                await _write_and_read_key(runner, cluster)
+                await _check_members_have_snapshot_keys(drill, cluster, snapshot)
+                await _check_members_have_snapshot_hash(drill, cluster, snapshot)
+                await _write_and_read_key(drill, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
-                await runner.run_blocking_function(cluster.wait)
+                await drill.run_blocking_function(cluster.wait)
                 cause = error.__cause__ or error
                 if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
                     raise _RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
@@ -418,48 +400,44 @@ async def _restore_and_test_cluster(
             return snapshot.revision
 
 
-async def _check_members_have_snapshot_keys(
-    runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot
-) -> None:
+async def _check_members_have_snapshot_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
     """Raise `_RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
         # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
         comparison = get_task_creator(compare)(
             snapshot, [member.client_url], revision_b=snapshot.revision, only_keys=True, limit=0
         )
-        compared = await runner.run_task(comparison)
+        compared = await drill.run_task(comparison)
         if not compared.equal:
             raise _RestoredClusterError(
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
             )
 
 
-async def _check_members_have_snapshot_hash(
-    runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot, warnings: list[str]
-) -> None:
+async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
     """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
     from dcos_etcd.testing import CommandFailedError  # noqa: PLC0415
 
     skipped = "the hash of the key space was not compared"
     if snapshot.compact_revision >= snapshot.revision:
         # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
-        warnings.append(f"{skipped}, because the data was compacted at its last revision")
+        drill.warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
     core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
-    expected = await runner.run_task(make_model_task(HashKv, core_task))
+    expected = await drill.run_task(make_model_task(HashKv, core_task))
     # The request names the revision, because the newest revision changes as soon as a lease expires.
     command = ("endpoint", "hashkv", f"--rev={snapshot.revision}", f"--command-timeout={_HASH_TIMEOUT}s")
     for member in cluster.members:
         request_hash = partial(cluster.etcdctl_json, *command, endpoints=[member.client_url])
         try:
-            [answer] = await runner.run_blocking_function(request_hash)
+            [answer] = await drill.run_blocking_function(request_hash)
         except CommandFailedError as error:
-            warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
+            drill.warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
             continue
         # etcdctl omits fields whose value is 0.
         found_hash, compact_revision = (answer["HashKV"].get(name, 0) for name in ("hash", "compact_revision"))
         if compact_revision != expected.compact_revision:
-            warnings.append(
+            drill.warnings.append(
                 f"{skipped}, because {member.name} is compacted at revision {compact_revision}, and the backup at "
                 f"{expected.compact_revision}"
             )
@@ -469,16 +447,16 @@ async def _check_members_have_snapshot_hash(
             )
 
 
-async def _write_and_read_key(runner: DrillTaskRunner, cluster: Cluster) -> None:
+async def _write_and_read_key(drill: Drill, cluster: Cluster) -> None:
     """Write a new key, and read it from each member. A cluster can return its old keys, but reject all writes."""
     from dcos_etcd.testing import make_snapshot  # noqa: PLC0415
 
     key, written = f"dcos-etcd-drill-{secrets.token_hex(8)}", cluster.directory / "written.db"
     make_snapshot(written, {key: "written by a test restore"})
-    await runner.run_task(get_task_creator(put_back)(written, cluster.endpoints, prefix=key))
+    await drill.run_task(get_task_creator(put_back)(written, cluster.endpoints, prefix=key))
     for member in cluster.members:
         comparison = get_task_creator(compare)(
             written, [member.client_url], prefix=key, only_keys=True, ignore_rewritten=True
         )
-        if not (await runner.run_task(comparison)).equal:
+        if not (await drill.run_task(comparison)).equal:
             raise _RestoredClusterError(f"{member.name} has lost a new key")
