@@ -25,112 +25,21 @@ from __future__ import annotations
 TYPE_CHECKING = False
 
 if TYPE_CHECKING:
-    from dcos_etcd import aio
-    from dcos_etcd._core import __version__
-    from dcos_etcd.api import backup, diagnose, member_list, restore, status, verify
-    from dcos_etcd.comparing import compare
+    from types import ModuleType
+
+    from dcos_etcd import aio as aio
+    from dcos_etcd._core import __version__ as __version__
+    from dcos_etcd.api import *
+    from dcos_etcd.comparing import *
     from dcos_etcd.exceptions import *
     from dcos_etcd.models import *
-    from dcos_etcd.putting_back import PutBackPlan, plan_put_back, put_back
-    from dcos_etcd.reader import Snapshot, SnapshotAtRevision, open  # noqa: A004 - like `gzip.open`
-    from dcos_etcd.repository import Repository
+    from dcos_etcd.putting_back import *
+    from dcos_etcd.reader import *
+    from dcos_etcd.repository import *
 
-__all__ = [
-    "AccessDeniedError",
-    "Alarm",
-    "ArchiveExistsError",
-    "BackupList",
-    "BackupManifest",
-    "BackupReport",
-    "ClusterStateDifference",
-    "CompactedError",
-    "ComparedKeyCounts",
-    "Comparison",
-    "CorruptSnapshotError",
-    "DataDefect",
-    "DataDirInUseError",
-    "DataDirInspection",
-    "DataDirMoveHooks",
-    "DatabaseChangedError",
-    "DcosError",
-    "Diagnosis",
-    "DrillResult",
-    "EndpointFacts",
-    "EndpointHealth",
-    "Entry",
-    "EtcdError",
-    "Finding",
-    "FutureRevisionError",
-    "HashKv",
-    "InitialClusterError",
-    "InvalidArgumentError",
-    "KeyDifference",
-    "KeyNotFoundError",
-    "KeyWithValueSize",
-    "KeyWithVersionCount",
-    "Lease",
-    "Member",
-    "MemberList",
-    "MemberListHeader",
-    "MissingDependencyError",
-    "MissingHashError",
-    "NoDiskSpaceError",
-    "NoEndpointAvailableError",
-    "NotASnapshotError",
-    "Permission",
-    "PlannedKeyChange",
-    "PrefixStats",
-    "Progress",
-    "PruneDecision",
-    "PruneReport",
-    "PutBackConflict",
-    "PutBackPlan",
-    "PutBackPlanCounts",
-    "PutBackReport",
-    "PutBackStoppedError",
-    "RecordedRevisionRange",
-    "Repository",
-    "RepositoryAlarm",
-    "RepositoryCheck",
-    "RequestRefusedError",
-    "RestoreDestinationNotEmptyError",
-    "RestoreReport",
-    "RestoredDataError",
-    "RevisionRangeStats",
-    "RewrittenDatabase",
-    "Role",
-    "SkippedEndpoint",
-    "Snapshot",
-    "SnapshotAtRevision",
-    "SnapshotClosedError",
-    "SnapshotError",
-    "SnapshotStats",
-    "SnapshotStatus",
-    "SnapshotTransferError",
-    "SnapshotWarning",
-    "StalledError",
-    "StoredBackup",
-    "Tls",
-    "UnansweredWrites",
-    "UnsupportedStorageVersionError",
-    "User",
-    "VerifyReport",
-    "__version__",
-    "aio",
-    "backup",
-    "compare",
-    "diagnose",
-    "member_list",
-    "open",
-    "plan_put_back",
-    "put_back",
-    "restore",
-    "status",
-    "verify",
-]
+    __all__: list[str]
 
-# Maps public functions and classes to their modules. Exceptions and models are not listed, because they are always in
-# the modules `exceptions` and `models`.
+# Maps public names to their modules. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
 _MODULE_OF_NAME = {
     "__version__": "_core",
     **dict.fromkeys(("backup", "diagnose", "member_list", "restore", "status", "verify"), "api"),
@@ -139,23 +48,30 @@ _MODULE_OF_NAME = {
     "Repository": "repository",
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }
-# Submodules that are imported when a program uses them for the first time, for example as `dcos_etcd.aio`.
-_LAZY_SUBMODULES = ("aio",)
+_MODULES_OF_CLASSES = ("exceptions", "models")
+
+
+def _import_submodule(name: str) -> ModuleType:
+    from importlib import import_module  # noqa: PLC0415 - keeps `import dcos_etcd` fast
+
+    return import_module(f"{__name__}.{name}")
 
 
 def __getattr__(name: str) -> object:
-    if name not in __all__:
+    if name == "__all__":
+        return __dir__()
+    if name == "aio":
+        return _import_submodule(name)
+    module = _MODULE_OF_NAME.get(name)
+    # `from dcos_etcd import api` calls this function too, and must not import the modules of the classes.
+    if module is None and name[:1].isupper():
+        module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
+    if module is None:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from importlib import import_module  # noqa: PLC0415 - keeps `import dcos_etcd` fast
-
-    if name in _LAZY_SUBMODULES:
-        return import_module(f"{__name__}.{name}")
-    is_exception = name == "DataDefect" or name.endswith(("Error", "Warning"))
-    module = _MODULE_OF_NAME.get(name, "exceptions" if is_exception else "models")
-    value = getattr(import_module(f"{__name__}.{module}"), name)
-    globals()[name] = value
+    value = globals()[name] = getattr(_import_submodule(module), name)
     return value
 
 
 def __dir__() -> list[str]:
-    return list(__all__)
+    classes = (name for module in _MODULES_OF_CLASSES for name in _import_submodule(module).__all__)
+    return sorted({"aio", *_MODULE_OF_NAME, *classes})
