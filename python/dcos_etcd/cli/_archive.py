@@ -7,7 +7,7 @@ import os
 
 from dcos_etcd._notes import get_notes
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._backup import add_backup_flags, read_recipients
+from dcos_etcd.cli._backup import add_backup_flags, read_backup_options
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, IS_QUIET, PROGRAM, UsageError, print_to_stderr
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
@@ -15,20 +15,10 @@ from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
 def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="REPO", help="directory or URL for the changes and the backups")
-    parser.add_argument(
-        "--max-delay",
-        metavar="DURATION",
-        type=_flags.parse_duration_to_seconds,
-        default=1.5,
-        help="collect changes for this time, and then save them (default 1.5s)",
+    _flags.add_duration_flag(
+        parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
     )
-    parser.add_argument(
-        "--backup-every",
-        metavar="DURATION",
-        type=_flags.parse_duration_to_seconds,
-        default=6 * 3600.0,
-        help="time between two backups (default 6h)",
-    )
+    _flags.add_duration_flag(parser, "--backup-every", "time between two backups (default 6h)", default=6 * 3600.0)
     add_backup_flags(parser)
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
@@ -51,10 +41,7 @@ def run_archive(flags: argparse.Namespace) -> int:
     try:
         Repository(flags.path).record_changes(
             **connection,
-            stall_timeout=flags.stall_timeout,
-            max_rate=flags.max_rate,
-            recipients=read_recipients(flags),
-            allow_other_cluster=flags.allow_other_cluster,
+            **read_backup_options(flags),
             max_delay=flags.max_delay,
             backup_every=flags.backup_every,
             on_notice=_print_notice_unless_quiet,

@@ -9,10 +9,10 @@ import tempfile
 from contextlib import redirect_stdout
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api, dcos
-from dcos_etcd._arguments import MAX_KEY_FILE_LEN, get_local_path, is_directory_path
+from dcos_etcd._arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
 from dcos_etcd._formats import dump_json
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
@@ -30,6 +30,8 @@ from dcos_etcd.cli._report import print_report_unless_quiet
 
 if TYPE_CHECKING:
     import argparse
+
+    from dcos_etcd.models import BackupReport
 
 _ARCHIVE_EXTENSIONS = (".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar")
 
@@ -51,12 +53,8 @@ def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
 
 def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags for the download, the encryption and the repository of a backup."""
-    parser.add_argument(
-        "--stall-timeout",
-        metavar="DURATION",
-        type=_flags.parse_duration_to_seconds,
-        default=30.0,
-        help="fail if the server sends no data for this long (default 30s)",
+    _flags.add_duration_flag(
+        parser, "--stall-timeout", "fail if the server sends no data for this long (default 30s)", default=STALL_TIMEOUT
     )
     parser.add_argument(
         "--max-rate",
@@ -80,10 +78,15 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def read_recipients(flags: argparse.Namespace) -> list[str]:
-    """Return the public keys of `--recipient` and `--recipients-file`."""
+def read_backup_options(flags: argparse.Namespace) -> dict[str, Any]:
+    """Convert the flags of `add_backup_flags` to keyword arguments."""
     in_file = [] if flags.recipients_file is None else read_recipients_file(flags.recipients_file)
-    return [*flags.recipients, *in_file]
+    return {
+        "stall_timeout": flags.stall_timeout,
+        "max_rate": flags.max_rate,
+        "recipients": [*flags.recipients, *in_file],
+        "allow_other_cluster": flags.allow_other_cluster,
+    }
 
 
 def read_recipients_file(path: str) -> list[str]:
@@ -101,46 +104,36 @@ def read_recipients_file(path: str) -> list[str]:
 
 @report_result_to_ping_url
 def run_backup(flags: argparse.Namespace) -> int:
-    flags.recipients = read_recipients(flags)
-    flags.is_written_to_stdout = flags.path == "-"
-    if not flags.is_written_to_stdout:
-        _back_up_and_print_report(flags)
+    options = read_backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
+    if flags.path != "-":
+        _print_backup_report(_back_up(flags.path, options, flags), flags)
         return DONE
     if sys.stdout.isatty():
         raise UsageError("argument PATH: standard output is a terminal", "redirect the archive to a file or a program")
     # Only a complete archive is copied to standard output. So the next program in a pipe never gets a part of a failed
     # backup.
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
-        flags.path = f"{directory}/backup.tar.gz.age" if flags.recipients else f"{directory}/backup.tar.gz"
+        path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
         with redirect_stdout(sys.stderr):
-            _back_up_and_print_report(flags)
-        with Path(flags.path).open("rb") as archive:
+            _print_backup_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
+        with Path(path).open("rb") as archive:
             shutil.copyfileobj(archive, sys.stdout.buffer)
             sys.stdout.flush()
     return DONE
 
 
-def _back_up_and_print_report(flags: argparse.Namespace) -> None:
-    """Write the backup to `flags.path`, and print the report."""
+def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
     connection = collect_connection_arguments(flags, os.environ)
-    options = {
-        "stall_timeout": flags.stall_timeout,
-        "max_rate": flags.max_rate,
-        "as_database": flags.is_etcdctl_command,
-        "recipients": flags.recipients,
-        "allow_other_cluster": flags.allow_other_cluster,
-        "progress": flags.progress,
-    }
     master = get_dcos_master_arguments(flags, list_given_connection_flags(connection))
     if master is None:
-        report = api.backup(flags.path, **options, **connection)
-    else:
-        if (local_path := get_local_path(flags.path)) and not is_directory_path(flags.path):
-            _check_new_archive_path(local_path)
-        timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
-        report = dcos.backup(flags.path, **options, **timeouts, **master)
-    if flags.is_written_to_stdout:
-        report = replace(report, path=Path("-"))
+        return api.backup(path, **options, **connection)
+    if (local_path := get_local_path(path)) and not is_directory_path(path):
+        _check_new_archive_path(local_path)
+    timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
+    return dcos.backup(path, **options, **timeouts, **master)
+
+
+def _print_backup_report(report: BackupReport, flags: argparse.Namespace) -> None:
     with add_note_on_failure(f"the archive {report.path} is complete"):
         print_warnings_unless_quiet(report.warnings)
         if flags.is_etcdctl_command and str(report.path).endswith(_ARCHIVE_EXTENSIONS):

@@ -220,6 +220,15 @@ def choose_output_format(flags: argparse.Namespace, environment: Mapping[str, st
     )
 
 
+def add_duration_flag(parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None) -> None:
+    parser.add_argument(flag, metavar="DURATION", type=parse_duration_to_seconds, default=default, help=help_text)
+
+
+def add_skip_hash_check_flag(parser: argparse.ArgumentParser) -> None:
+    help_text = "do not check the SHA-256 of a db file; needed for a copy from a data directory"
+    parser.add_argument("--skip-hash-check", action="store_true", help=help_text)
+
+
 def add_html_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--html", metavar="FILE", help="also write the report to an HTML file; replaces an existing file"

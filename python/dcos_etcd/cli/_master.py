@@ -15,13 +15,7 @@ if TYPE_CHECKING:
 def add_dcos_master_flags(
     parser: argparse.ArgumentParser, conflicting_flags_for_help: str, *, with_masters_flag: bool
 ) -> None:
-    """Add `--root` and, if `with_masters_flag` is true, `--masters`.
-
-    Args:
-        parser: The parser of the command.
-        conflicting_flags_for_help: The flags that switch the DC/OS defaults off, for the help text.
-        with_masters_flag: True if the command has `--masters`.
-    """
+    """Add `--root` and optionally `--masters`. The help says that the conflicting flags switch off the detection."""
     about = (
         "On a master, addresses, certificates and directories are detected, unless "
         f"{conflicting_flags_for_help} are given."

@@ -50,17 +50,11 @@ COMMANDS = {
 # Maps commands to the module that contains them. Each other command has a module with its own name.
 _SHARED_MODULES = {
     "status": "verify",
-    "keys": "reading",
-    "get": "reading",
-    "stats": "reading",
-    "list": "repository",
-    "prune": "repository",
-    "check": "repository",
-    "drill": "repository",
+    **dict.fromkeys(("keys", "get", "stats"), "reading"),
+    **dict.fromkeys(("list", "prune", "check", "drill"), "repository"),
 }
 
-_DESCRIPTION = """\
-Back up an etcd v3 cluster, restore it as a new cluster, and check its health."""
+_DESCRIPTION = "Back up an etcd v3 cluster, restore it as a new cluster, and check its health."
 
 _EPILOG = """\
 commands:

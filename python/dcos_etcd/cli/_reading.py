@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import sys
-from contextlib import contextmanager
 from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -14,18 +13,12 @@ from dcos_etcd import display, reader
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
 from dcos_etcd._printable import make_field_list
 from dcos_etcd._text import format_blocks_as_text
-from dcos_etcd.cli._flags import (
-    add_html_flag,
-    add_identity_flag,
-    add_revision_and_at_flags,
-    add_write_out_and_quiet_flags,
-)
+from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet, write_html_page
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Generator
 
     from dcos_etcd.models import Entry
 
@@ -38,15 +31,12 @@ _MAX_VALUE_ON_TERMINAL = 1000
 _VALUE_WIDTH = 47
 
 
-@contextmanager
-def open_snapshot_and_print_warnings(flags: argparse.Namespace) -> Generator[reader.Snapshot]:
+def _open_snapshot_and_print_warnings(flags: argparse.Namespace) -> reader.Snapshot:
     """Open the snapshot at `--revision` or `--at`. In a repository, this can be any recorded revision."""
     with catch_and_print_python_warnings():
-        snapshot = reader.open(
+        return reader.open(
             flags.path, at=flags.at, revision=flags.revision, identity=flags.identity, progress=flags.progress
         )
-    with snapshot:
-        yield snapshot
 
 
 def build_entry_json_without_value(entry: Entry, **more_fields: object) -> dict[str, Any]:
@@ -59,22 +49,18 @@ def add_arguments_of_keys_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("start", metavar="P", nargs="?", default="", help="the same as --prefix P")
     parser.add_argument("--prefix", metavar="P", default="", help="list only keys that start with P")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
-    add_revision_and_at_flags(parser)
-    add_identity_flag(parser)
+    _flags.add_revision_and_at_flags(parser)
+    _flags.add_identity_flag(parser)
     parser.add_argument("--limit", metavar="N", type=int, default=0, help="list at most N keys (default 0: all)")
-    add_write_out_and_quiet_flags(parser, "table", "simple", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "simple", "json")
 
 
 def run_keys(flags: argparse.Namespace) -> int:
     if flags.keys_only and flags.write_out == "table":
         flags.write_out = "simple"
     prefix = flags.prefix or flags.start
-    with open_snapshot_and_print_warnings(flags) as snapshot:
-        entries = snapshot.range(
-            prefix=os.fsencode(prefix),
-            limit=flags.limit,
-            keys_only=flags.write_out == "simple",
-        )
+    with _open_snapshot_and_print_warnings(flags) as snapshot:
+        entries = snapshot.range(prefix=os.fsencode(prefix), limit=flags.limit, keys_only=flags.write_out == "simple")
         first = next(entries, None)
         if first is None:
             print_to_stderr("warning", f"no keys start with {prefix}" if prefix else "the snapshot has no keys")
@@ -87,26 +73,23 @@ def run_keys(flags: argparse.Namespace) -> int:
             elif flags.write_out == "simple":
                 print(escape_as_text_or_base64(entry.key))
             else:
-                print(
-                    _ENTRY_ROW.format(
-                        entry.mod_revision, entry.version, len(entry.value), escape_as_text_or_base64(entry.key)
-                    )
-                )
+                key = escape_as_text_or_base64(entry.key)
+                print(_ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), key))
     return DONE
 
 
 def add_arguments_of_get_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     parser.add_argument("key", metavar="KEY", help="the key")
-    add_revision_and_at_flags(parser)
-    add_identity_flag(parser)
+    _flags.add_revision_and_at_flags(parser)
+    _flags.add_identity_flag(parser)
     parser.add_argument(
         "--history", action="store_true", help="print all versions of the key in the snapshot, also deletions"
     )
     parser.add_argument("--print-value-only", action="store_true", help="print only the bytes of the value")
     parser.add_argument("--prefix", action="store_true", help="print all keys that start with KEY, and their values")
     parser.add_argument("--keys-only", action="store_true", help="with --prefix, print only the keys")
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_get(flags: argparse.Namespace) -> int:
@@ -116,12 +99,11 @@ def run_get(flags: argparse.Namespace) -> int:
         return _print_entries_with_prefix(flags)
     # `os.fsencode` returns the original bytes of the argument KEY, which can be invalid UTF-8.
     key = os.fsencode(flags.key)
-    with open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open_snapshot_and_print_warnings(flags) as snapshot:
         entries = snapshot.history(key) if flags.history else [snapshot[key]]
         if not entries:
-            print_to_stderr(
-                "error", f'key "{escape_as_text_or_base64(key)}" has no versions up to revision {snapshot.revision}'
-            )
+            message = f'key "{escape_as_text_or_base64(key)}" has no versions up to revision {snapshot.revision}'
+            print_to_stderr("error", message)
             print_to_stderr(
                 "hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot"
             )
@@ -149,7 +131,7 @@ def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
     """Print each key and its value on its own line, like `etcdctl get --prefix`."""
     if flags.history:
         raise UsageError("--prefix cannot be used with --history")
-    with open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open_snapshot_and_print_warnings(flags) as snapshot:
         for entry in snapshot.range(prefix=os.fsencode(flags.key)):
             if flags.write_out == "json":
                 fields = {} if flags.keys_only else {"value": entry.value}
@@ -222,14 +204,14 @@ def add_arguments_of_stats_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--top", metavar="N", type=int, default=10, help="list the N largest and the N most rewritten keys (default 10)"
     )
-    add_revision_and_at_flags(parser)
-    add_identity_flag(parser)
-    add_html_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_revision_and_at_flags(parser)
+    _flags.add_identity_flag(parser)
+    _flags.add_html_flag(parser)
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_stats(flags: argparse.Namespace) -> int:
-    with open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open_snapshot_and_print_warnings(flags) as snapshot:
         stats = snapshot.stats(flags.depth, prefix=os.fsencode(flags.prefix), top=flags.top)
         size, in_use = snapshot.size, snapshot.size_in_use
     report = display.build_printable_stats(stats, database_size=size, database_size_in_use=in_use)

@@ -11,6 +11,7 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core, _html
+from dcos_etcd._formats import dump_json
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli._output import IS_QUIET, print_warnings_unless_quiet
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from dcos_etcd._printable import PrintableReport
+    from dcos_etcd.models._report_display import ReportDisplay
 
 
 def print_report_unless_quiet(report: PrintableReport) -> None:
@@ -28,6 +30,16 @@ def print_report_unless_quiet(report: PrintableReport) -> None:
     if sys.stdout is not None and sys.stdout.isatty() and os.environ.get("TERM") not in ("dumb", "unknown"):
         width = shutil.get_terminal_size().columns
     print(format_blocks_as_text(report.blocks, width))
+
+
+def print_report_or_json(result: ReportDisplay, output_format: str) -> None:
+    """Print the warnings of a result to stderr, and the result to stdout."""
+    report = result._build_printable_report()
+    print_warnings_unless_quiet(report.warnings)
+    if output_format == "json":
+        print(dump_json(result))
+    else:
+        print_report_unless_quiet(report)
 
 
 def write_html_page(path: str, report: PrintableReport) -> None:

@@ -8,17 +8,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._formats import dump_json
-from dcos_etcd.cli._flags import (
-    add_identity_flag,
-    add_write_out_and_quiet_flags,
-    parse_duration_to_seconds,
-    parse_time_or_age,
-    parse_unsigned_integer,
-)
-from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr, print_warnings_unless_quiet
+from dcos_etcd.cli import _flags
+from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
-from dcos_etcd.cli._report import print_report_unless_quiet
+from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.repository import Repository
 
@@ -28,7 +21,6 @@ if TYPE_CHECKING:
     from typing import Literal
 
     from dcos_etcd.models import RepositoryCheck
-    from dcos_etcd.models._report_display import ReportDisplay
 
 
 def _add_repository_argument(parser: argparse.ArgumentParser) -> None:
@@ -37,19 +29,12 @@ def _add_repository_argument(parser: argparse.ArgumentParser) -> None:
 
 def add_arguments_of_list_command(parser: argparse.ArgumentParser) -> None:
     _add_repository_argument(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_list(flags: argparse.Namespace) -> int:
-    _print_result(Repository(flags.path).list(), flags)
+    print_report_or_json(Repository(flags.path).list(), flags.write_out)
     return DONE
-
-
-def _print_result(result: ReportDisplay, flags: argparse.Namespace) -> None:
-    if flags.write_out == "json":
-        print(dump_json(result))
-    else:
-        print_report_unless_quiet(result._build_printable_report())
 
 
 def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
@@ -61,22 +46,23 @@ def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
         ("weekly", "the same for weeks, which begin on Monday"),
         ("monthly", "the same for months"),
     ):
-        parser.add_argument(f"--keep-{rule}", metavar="N", type=parse_unsigned_integer, default=0, help=f"keep {kept}")
-    parser.add_argument(
+        parser.add_argument(
+            f"--keep-{rule}", metavar="N", type=_flags.parse_unsigned_integer, default=0, help=f"keep {kept}"
+        )
+    _flags.add_duration_flag(
+        parser,
         "--keep-within",
-        metavar="DURATION",
-        type=parse_duration_to_seconds,
+        "keep all backups that are at most this much older than the newest one, such as 2d",
         default=0,
-        help="keep all backups that are at most this much older than the newest one, such as 2d",
     )
     parser.add_argument("--yes", action="store_true", help="delete; without this flag, the plan is only printed")
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_prune(flags: argparse.Namespace) -> int:
     rules = {name: value for name, value in vars(flags).items() if name.startswith("keep_")}
     report = Repository(flags.path).prune(**rules, dry_run=not flags.yes)
-    _print_result(report, flags)
+    print_report_or_json(report, flags.write_out)
     if report.dry_run and not flags.quiet and not all(decision.keep for decision in report.decisions):
         print_to_stderr("hint", "nothing was deleted; add --yes to delete these backups")
     return DONE
@@ -84,18 +70,13 @@ def run_prune(flags: argparse.Namespace) -> int:
 
 def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
     _add_repository_argument(parser)
-    duration = parse_duration_to_seconds
-    parser.add_argument(
-        "--max-age", metavar="DURATION", type=duration, help="fail if the newest saved data is older, such as 2h"
-    )
-    parser.add_argument(
-        "--max-drill-age", metavar="DURATION", type=duration, help="fail if the last successful 'drill' is older"
-    )
+    _flags.add_duration_flag(parser, "--max-age", "fail if the newest saved data is older, such as 2h")
+    _flags.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
     parser.add_argument(
         "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
     )
     add_ping_url_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 @report_result_to_ping_url
@@ -108,7 +89,7 @@ def run_check(flags: argparse.Namespace) -> int:
         with suppress(OSError):
             _write_metrics_if_requested(flags.textfile, repository.path, None)
         raise
-    _print_result(check, flags)
+    print_report_or_json(check, flags.write_out)
     if check.alarms:
         flags.failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
         print_failure_if_quiet(flags.failure)
@@ -158,7 +139,11 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, now: flo
 def add_arguments_of_drill_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="repository, whose newest backup is tested, or a snapshot")
     parser.add_argument(
-        "--members", metavar="N", type=parse_unsigned_integer, default=3, help="number of etcd servers (default 3)"
+        "--members",
+        metavar="N",
+        type=_flags.parse_unsigned_integer,
+        default=3,
+        help="number of etcd servers (default 3)",
     )
     parser.add_argument(
         "--at",
@@ -168,15 +153,15 @@ def add_arguments_of_drill_command(parser: argparse.ArgumentParser) -> None:
         "for two hours ago; 'random' chooses a random recorded revision",
     )
     parser.add_argument(
-        "--revision", metavar="R", type=parse_unsigned_integer, help="test the data as it was at revision R"
+        "--revision", metavar="R", type=_flags.parse_unsigned_integer, help="test the data as it was at revision R"
     )
-    add_identity_flag(parser)
+    _flags.add_identity_flag(parser)
     add_ping_url_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def _parse_time_or_random(text: str) -> datetime | Literal["random"]:
-    return "random" if text == "random" else parse_time_or_age(text)
+    return "random" if text == "random" else _flags.parse_time_or_age(text)
 
 
 @report_result_to_ping_url
@@ -189,8 +174,7 @@ def run_drill(flags: argparse.Namespace) -> int:
         identity=flags.identity,
         progress=flags.progress,
     )
-    print_warnings_unless_quiet(result.warnings)
-    _print_result(result, flags)
+    print_report_or_json(result, flags.write_out)
     if not result.failure:
         return DONE
     flags.failure = f"{result.tested_data} can't be restored: {result.failure}"

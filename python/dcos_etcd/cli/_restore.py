@@ -14,12 +14,7 @@ from dcos_etcd import api, dcos
 from dcos_etcd._arguments import get_local_path
 from dcos_etcd._formats import dump_json, to_json_value
 from dcos_etcd._printable import FieldList
-from dcos_etcd.cli._flags import (
-    add_at_flag,
-    add_identity_flag,
-    add_write_out_and_quiet_flags,
-    parse_unsigned_integer,
-)
+from dcos_etcd.cli import _flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, UsageError, add_note_on_failure, print_warnings_unless_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet
@@ -41,7 +36,7 @@ _DATA_FLAGS = (
 def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("path", metavar="PATH", help="snapshot to read, or a repository to restore its newest backup")
-    add_at_flag(parser, "restore the data of a repository as it was")
+    _flags.add_at_flag(parser, "restore the data of a repository as it was")
     add(
         "--data-dir",
         metavar="DIR",
@@ -67,14 +62,14 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add(
         "--bump-revision",
         metavar="N",
-        type=parse_unsigned_integer,
+        type=_flags.parse_unsigned_integer,
         help="increase the revision by N, so that watching clients notice the restore; needs --mark-compacted",
     )
     add("--mark-compacted", action="store_true", help="mark old revisions as compacted; needs --bump-revision")
     add(
         "--revision",
         metavar="R",
-        type=parse_unsigned_integer,
+        type=_flags.parse_unsigned_integer,
         help="restore the keys at revision R, without later writes",
     )
     add(
@@ -98,12 +93,8 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add("--compact", action="store_true", help="write a smaller database file, without free pages")
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
     add("--drop-leases", action="store_true", help="do not restore leases; their keys are kept and never expire")
-    add(
-        "--skip-hash-check",
-        action="store_true",
-        help="do not check the SHA-256 of a db file; needed for a copy from a data directory",
-    )
-    add_identity_flag(parser)
+    _flags.add_skip_hash_check_flag(parser)
+    _flags.add_identity_flag(parser)
     add(
         "--replace", action="store_true", help="replace an existing data directory; the old one is kept as DIR.old-DATE"
     )
@@ -115,7 +106,7 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
         help="owner of the restored files, as names or ids",
     )
     add("--dry-run", action="store_true", help="print the plan and write nothing")
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
     add_dcos_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
 
 

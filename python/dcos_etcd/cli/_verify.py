@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import api
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
-from dcos_etcd.cli._flags import add_identity_flag, add_write_out_and_quiet_flags
+from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
@@ -14,7 +14,7 @@ from dcos_etcd.cli._output import (
     print_to_stderr,
     print_warnings_unless_quiet,
 )
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
+from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json, print_report_unless_quiet
 from dcos_etcd.display import format_status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
 
@@ -24,16 +24,12 @@ if TYPE_CHECKING:
 
 def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("paths", metavar="PATH", nargs="+", help="snapshots to read")
-    parser.add_argument(
-        "--skip-hash-check",
-        action="store_true",
-        help="do not check the SHA-256 of a db file; needed for a copy from a data directory",
-    )
+    _flags.add_skip_hash_check_flag(parser)
     parser.add_argument(
         "--mark-bad", action="store_true", help="mark a damaged backup in its repository, so that 'check' reports it"
     )
-    add_identity_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_identity_flag(parser)
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_verify(flags: argparse.Namespace) -> int:
@@ -82,15 +78,15 @@ def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Names
 
 def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    add_identity_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "simple", "json")
+    _flags.add_identity_flag(parser)
+    _flags.add_write_out_and_quiet_flags(parser, "table", "simple", "json")
 
 
 def run_status(flags: argparse.Namespace) -> int:
     with catch_and_print_python_warnings():
         status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
-    if flags.write_out == "table":
-        print_report_unless_quiet(status._build_printable_report())
+    if flags.write_out == "simple":
+        print(", ".join(format_status_cells(status)))
     else:
-        print(dump_json(status) if flags.write_out == "json" else ", ".join(format_status_cells(status)))
+        print_report_or_json(status, flags.write_out)
     return DONE
