@@ -67,10 +67,7 @@ def member_list(
     hosts = [master.address]
     # If the list of masters is unknown, only the etcd on this machine is asked for its members.
     with contextlib.suppress(DcosError):
-        hosts += [
-            host
-            for host in _masters.find_masters(master, None, allow_disagreeing_sources=True).addresses
-            if host != master.address
-        ]
+        masters = _masters.find_masters(master, None, allow_disagreeing_sources=True)
+        hosts += [host for host in masters.addresses if host != master.address]
     listed = api.member_list([master.build_client_url(host) for host in hosts], tls=master.tls, **timeouts)
     return {"header": listed.header._to_etcd_json(), "members": [member._to_etcd_json() for member in listed.members]}

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import api, display
@@ -176,13 +176,13 @@ def _diagnose_masters(
         # repeated without expected masters. If another argument is invalid, the second diagnosis raises the error
         # again.
         diagnosis = diagnose_with_expected_members(())
-        finding = _make_finding(
-            "masters-not-members",
-            "critical",
-            "none of the listed masters is a member of this cluster",
-            error.message.replace("--expect", "--masters"),
-            "Do not remove any member before the list is right. If the members of this cluster are the masters, run:\n"
-            + _advice.build_command_to_diagnose_masters(_list_member_addresses(diagnosis)),
+        finding = Finding(
+            id="masters-not-members",
+            severity="critical",
+            message="none of the listed masters is a member of this cluster",
+            evidence=error.message.replace("--expect", "--masters"),
+            advice="Do not remove any member before the list is right. If the members of this cluster are the "
+            "masters, run:\n" + _advice.build_command_to_diagnose_masters(_list_member_addresses(diagnosis)),
         )
         return diagnosis, [finding]
 
@@ -200,60 +200,47 @@ def _find_masters_and_problems(
     try:
         master_list = _masters.find_masters(master, given_masters, allow_disagreeing_sources=True)
     except DcosError as error:
-        finding = _make_finding(
-            "masters-unknown",
-            "critical",
-            "the list of masters is unknown",
-            error.message,
-            "Run this diagnosis with the addresses of all masters:\n  dcos-etcdctl diagnostic --masters IP,...",
+        finding = Finding(
+            id="masters-unknown",
+            severity="critical",
+            message="the list of masters is unknown",
+            evidence=error.message,
+            advice="Run this diagnosis with the addresses of all masters:\n  dcos-etcdctl diagnostic --masters IP,...",
         )
         return _masters.MasterList(addresses=(), source="no source"), [finding]
     findings = [
-        _make_finding(
-            "masters-unclear",
-            "warning",
-            "the list of masters may be wrong",
-            warning,
-            "Check whether these are all masters. Run this diagnosis with the right list:\n"
+        Finding(
+            id="masters-unclear",
+            severity="warning",
+            message="the list of masters may be wrong",
+            evidence=warning,
+            advice="Check whether these are all masters. Run this diagnosis with the right list:\n"
             + _advice.build_command_to_diagnose_masters(master_list.addresses),
         )
         for warning in master_list.warnings
     ]
     if master.address not in master_list.addresses:
         findings.append(
-            _make_finding(
-                "not-a-master",
-                "critical",
-                f"this machine, {master.address}, is not in the list of masters",
-                f"{master_list.source}: {', '.join(master_list.addresses)}",
-                "If this machine is a master, find out why detect_ip and the list of masters differ. Otherwise, run "
-                "this diagnosis on a master:\n  dcos-etcdctl diagnostic",
+            Finding(
+                id="not-a-master",
+                severity="critical",
+                message=f"this machine, {master.address}, is not in the list of masters",
+                evidence=f"{master_list.source}: {', '.join(master_list.addresses)}",
+                advice="If this machine is a master, find out why detect_ip and the list of masters differ. "
+                "Otherwise, run this diagnosis on a master:\n  dcos-etcdctl diagnostic",
             )
         )
     return master_list, findings
 
 
-def _make_finding(
-    finding_id: str,
-    severity: Literal["critical", "warning", "info"],
-    message: str,
-    evidence: str,
-    advice: str,
-    endpoint: str | None = None,
-) -> Finding:
-    return Finding(
-        id=finding_id, severity=severity, endpoint=endpoint, message=message, evidence=evidence, advice=advice
-    )
-
-
 def _make_unreadable_certificate_finding(error: OSError) -> Finding:
-    return _make_finding(
-        "certificate-unreadable",
-        "critical",
-        "etcd cannot be queried, because a certificate of this master cannot be read",
-        f"{error.filename}: {error.strerror}",
-        f"{_advice.DIAGNOSE_AS_ROOT_STEPS}\nIf the file is missing, check whether the DC/OS bootstrap has run on this "
-        "master.",
+    return Finding(
+        id="certificate-unreadable",
+        severity="critical",
+        message="etcd cannot be queried, because a certificate of this master cannot be read",
+        evidence=f"{error.filename}: {error.strerror}",
+        advice=f"{_advice.DIAGNOSE_AS_ROOT_STEPS}\nIf the file is missing, check whether the DC/OS bootstrap has run "
+        "on this master.",
     )
 
 
@@ -298,23 +285,25 @@ def _find_masters_outside_main_cluster(
     [(main_cluster, number), (_, runner_up), *_] = counted
     if number == runner_up:
         return [
-            _make_finding(
-                "masters-split",
-                "critical",
-                "the masters run different clusters, and none of these has a majority of the masters",
-                "; ".join(f"{host}: cluster {cluster.cluster_id}" for host, cluster in clusters_by_host.items()),
-                _advice.build_steps_to_restore_chosen_data(master, diagnosis.endpoints),
+            Finding(
+                id="masters-split",
+                severity="critical",
+                message="the masters run different clusters, and none of these has a majority of the masters",
+                evidence="; ".join(
+                    f"{host}: cluster {cluster.cluster_id}" for host, cluster in clusters_by_host.items()
+                ),
+                advice=_advice.build_steps_to_restore_chosen_data(master, diagnosis.endpoints),
             )
         ]
     return [
-        _make_finding(
-            "master-not-restored",
-            "critical",
-            f"master {host} belongs to a different cluster than most masters",
-            f"{host} is in cluster {cluster.cluster_id}{cluster.source}; {number} masters are in cluster "
+        Finding(
+            id="master-not-restored",
+            severity="critical",
+            message=f"master {host} belongs to a different cluster than most masters",
+            evidence=f"{host} is in cluster {cluster.cluster_id}{cluster.source}; {number} masters are in cluster "
             f"{main_cluster}",
-            _advice.RESTORE_ONE_MASTER_STEPS,
-            master.build_client_url(host),
+            advice=_advice.RESTORE_ONE_MASTER_STEPS,
+            endpoint=master.build_client_url(host),
         )
         for host, cluster in clusters_by_host.items()
         if cluster.cluster_id != main_cluster
@@ -326,13 +315,7 @@ def _diagnose_silent_local_etcd(
 ) -> tuple[DataDirInspection | None, list[Finding]]:
     """Find out why etcd on this master does not answer, from its systemd unit, its ports and its files.
 
-    Args:
-        master: The settings of this master.
-        masters: Addresses of all masters; empty if the list is unknown.
-        other_masters_have_quorum: If true, this master can get its data from the other masters.
-
-    Returns:
-        The inspection of the data directory, or `None` if it can't be read, and the findings.
+    `masters` is empty if the list is unknown. The returned inspection is `None` if the data directory can't be read.
     """
     state = _service.read_systemd_unit_state(master)
     signs = _service.find_signs_of_running_etcd(master)
@@ -343,12 +326,12 @@ def _diagnose_silent_local_etcd(
             master, inspection, is_running=bool(signs), other_masters_have_quorum=other_masters_have_quorum
         )
     except OSError as error:
-        problem = _make_finding(
-            "data-dir-unreadable",
-            "warning",
-            "the data directory of etcd on this master cannot be read",
-            f"{error.filename}: {error.strerror}",
-            _advice.DIAGNOSE_AS_ROOT_STEPS,
+        problem = Finding(
+            id="data-dir-unreadable",
+            severity="warning",
+            message="the data directory of etcd on this master cannot be read",
+            evidence=f"{error.filename}: {error.strerror}",
+            advice=_advice.DIAGNOSE_AS_ROOT_STEPS,
         )
     causes = [problem] if problem else []
     if not _has_critical_finding(causes) and (missing_files := _find_missing_files_that_prevent_start(master, masters)):
@@ -364,13 +347,14 @@ def _diagnose_silent_local_etcd(
         advice = (
             f"Start it. If it stops again, see its log (journalctl -u {_local_master.UNIT}):\n  {_advice.START_COMMAND}"
         )
-    silent = _make_finding(
-        "local-etcd-silent",
-        "critical",
-        f"etcd on this master, {master.address}, does not answer",
-        "; ".join(signs) or f"the unit {_local_master.UNIT} is {state or 'unknown'}, and nothing listens on its ports",
-        advice,
-        master.build_client_url(master.address),
+    silent = Finding(
+        id="local-etcd-silent",
+        severity="critical",
+        message=f"etcd on this master, {master.address}, does not answer",
+        evidence="; ".join(signs)
+        or f"the unit {_local_master.UNIT} is {state or 'unknown'}, and nothing listens on its ports",
+        advice=advice,
+        endpoint=master.build_client_url(master.address),
     )
     return inspection, [silent, *causes]
 
@@ -387,13 +371,13 @@ def _find_data_dir_problem(
     Existing data of a running etcd is not checked, because it looks damaged while it is written.
     """
     if not inspection.exists:
-        return _make_finding(
-            "data-dir-missing",
-            "critical",
-            "this master has no etcd data",
-            f"{inspection.data_dir}: no such directory",
-            "Start etcd. DC/OS then adds this master to the cluster, and it gets the data of the other masters. If "
-            f"no master has data, restore a backup on all masters instead.\n  {_advice.START_COMMAND}",
+        return Finding(
+            id="data-dir-missing",
+            severity="critical",
+            message="this master has no etcd data",
+            evidence=f"{inspection.data_dir}: no such directory",
+            advice="Start etcd. DC/OS then adds this master to the cluster, and it gets the data of the other "
+            f"masters. If no master has data, restore a backup on all masters instead.\n  {_advice.START_COMMAND}",
         )
     if is_running or inspection.in_use:
         return None
@@ -405,21 +389,22 @@ def _find_data_dir_problem(
             else "Do not start etcd with this data. Repair the other masters first: run this diagnosis on each of "
             "them. If most masters have damaged data, restore a backup on all masters."
         )
-        return _make_finding(
-            "data-dir-damaged",
-            "critical",
-            "the etcd data on this master is damaged",
-            "; ".join(f"{defect.code}: {defect}" for defect in inspection.defects[:3]),
-            advice,
+        return Finding(
+            id="data-dir-damaged",
+            severity="critical",
+            message="the etcd data on this master is damaged",
+            evidence="; ".join(f"{defect.code}: {defect}" for defect in inspection.defects[:3]),
+            advice=advice,
         )
     if inspection.repaired_at_start:
-        return _make_finding(
-            "data-dir-write-cut-off",
-            "info",
-            "the last write of etcd on this master is incomplete, for example because of a power loss",
-            "; ".join(f"{defect.code}: {defect}" for defect in inspection.repaired_at_start),
-            "Nothing to do: etcd repairs it when it starts, and keeps a copy of the cut log file as *.wal.broken. "
-            "The incomplete write was never acknowledged, unless the disk lost data that it had confirmed.",
+        return Finding(
+            id="data-dir-write-cut-off",
+            severity="info",
+            message="the last write of etcd on this master is incomplete, for example because of a power loss",
+            evidence="; ".join(f"{defect.code}: {defect}" for defect in inspection.repaired_at_start),
+            advice="Nothing to do: etcd repairs it when it starts, and keeps a copy of the cut log file as "
+            "*.wal.broken. The incomplete write was never acknowledged, unless the disk lost data that it had "
+            "confirmed.",
         )
     return None
 
@@ -442,10 +427,10 @@ def _find_missing_files_that_prevent_start(master: LocalMaster, masters_for_advi
             _advice.START_COMMAND,
         )
     )
-    return _make_finding(
-        "start-file-missing",
-        "critical",
-        "etcd cannot start, because a file for its start script is missing",
-        "; ".join(f"{path}: no such file" for path in missing),
-        f"Write the files again, and start etcd. Do not delete its data:\n  {write_files}",
+    return Finding(
+        id="start-file-missing",
+        severity="critical",
+        message="etcd cannot start, because a file for its start script is missing",
+        evidence="; ".join(f"{path}: no such file" for path in missing),
+        advice=f"Write the files again, and start etcd. Do not delete its data:\n  {write_files}",
     )

@@ -26,14 +26,7 @@ _DEFAULT_MODE = 0o644
 
 @dataclass(frozen=True, slots=True)
 class FileStateBeforeRestore:
-    """The original content, permissions and owner of a file, with which the file can be restored.
-
-    Attributes:
-        path: The path of the file.
-        content: The bytes of the file; `None` if the file did not exist.
-        mode: The permissions of the file.
-        owner: The user id and the group id of the file.
-    """
+    """The original content, permissions and owner of a file. The content is `None` if the file did not exist."""
 
     path: Path
     content: bytes | None

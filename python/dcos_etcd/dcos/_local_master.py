@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import errno
+import grp
 import ipaddress
 import json
-import os
+import pwd
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from dcos_etcd.exceptions import DcosError
 from dcos_etcd.models import Tls
@@ -17,7 +17,7 @@ from dcos_etcd.models import Tls
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    StrPath = str | os.PathLike[str]
+    from dcos_etcd._arguments import StrPath
 
 CONFIG = "opt/mesosphere/etc/expanded.config.json"
 DETECT_IP = "opt/mesosphere/bin/detect_ip"
@@ -131,14 +131,8 @@ def read_local_master(root: StrPath = "/") -> LocalMaster:
     # The script `detect_ip` runs before other files are read. If it is missing, the error says that this machine is not
     # a master.
     own = _run_detect_ip_script(base / DETECT_IP)
-    config = _read_dcos_config(base / CONFIG)
-    return LocalMaster(
-        root=base,
-        address=own,
-        enterprise=config.enterprise,
-        master_count=config.master_count,
-        mesos_dns=MESOS_DNS,
-    )
+    enterprise, master_count = _read_dcos_config(base / CONFIG)
+    return LocalMaster(root=base, address=own, enterprise=enterprise, master_count=master_count, mesos_dns=MESOS_DNS)
 
 
 def _run_detect_ip_script(script: Path) -> str:
@@ -175,15 +169,8 @@ def parse_ipv4_address(text: str, source_name: str) -> str:
     return str(parsed)
 
 
-class _DcosConfig(NamedTuple):
-    """The settings from the DC/OS configuration file. `LocalMaster` describes them."""
-
-    enterprise: bool
-    master_count: int | None
-
-
-def _read_dcos_config(config_path: Path) -> _DcosConfig:
-    """Read the DC/OS configuration file.
+def _read_dcos_config(config_path: Path) -> tuple[bool, int | None]:
+    """Return whether this is DC/OS Enterprise, and the number of masters if it is set.
 
     `num_masters` is a string in the configuration. DC/OS sets it if the operator lists the masters.
     """
@@ -199,9 +186,7 @@ def _read_dcos_config(config_path: Path) -> _DcosConfig:
     if variant not in ("open", "enterprise"):
         raise DcosError(f"{config_path}: dcos_variant is {variant!r}, which is neither open nor enterprise")
     number = str(config.get("num_masters", ""))
-    return _DcosConfig(
-        enterprise=bool(variant == "enterprise"), master_count=int(number) if number.isdecimal() else None
-    )
+    return bool(variant == "enterprise"), int(number) if number.isdecimal() else None
 
 
 def find_etcd_user_and_group_ids(master: LocalMaster) -> tuple[int, int]:
@@ -210,9 +195,6 @@ def find_etcd_user_and_group_ids(master: LocalMaster) -> tuple[int, int]:
     If `master.root` is not `/`, the ids are read from the files `etc/passwd` and `etc/group` below it.
     """
     if master.root == Path("/"):
-        import grp  # noqa: PLC0415 - only a restore needs them
-        import pwd  # noqa: PLC0415
-
         try:
             user = pwd.getpwnam(USER)
         except KeyError:
@@ -234,16 +216,3 @@ def _read_fields_of_dcos_etcd_line(passwd_or_group_file: Path) -> list[str] | No
     except FileNotFoundError:
         return None
     return next((line.split(":") for line in lines if line.startswith(f"{USER}:")), None)
-
-
-def require_root_user(action: str) -> None:
-    """Raise an error unless this process runs as root.
-
-    Args:
-        action: The action that needs root, for the message.
-
-    Raises:
-        PermissionError: This process does not run as root.
-    """
-    if os.geteuid() != 0:
-        raise PermissionError(errno.EPERM, f"only root can {action}, because the files must belong to {USER}")

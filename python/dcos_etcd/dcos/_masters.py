@@ -34,7 +34,7 @@ import json
 import urllib.error
 import urllib.request
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -71,11 +71,8 @@ def find_masters(
 ) -> MasterList:
     """Find the addresses of all masters. The table at the top of this file shows which source is used.
 
-    Args:
-        master: The settings of this master.
-        given_masters: The value of `--masters`.
-        allow_disagreeing_sources: If the sources disagree, return a warning instead of raising an error. Functions that
-            only read use this.
+    `given_masters` is the value of `--masters`. Functions that only read set `allow_disagreeing_sources`, to get a
+    warning instead of an error.
 
     Raises:
         DcosError: The sources disagree, or no source has a list.
@@ -84,18 +81,13 @@ def find_masters(
     wanted = None if given_masters is None else _parse_given_masters(given_masters)
     mesos_dns, mesos_dns_error = _query_mesos_dns_masters(master)
     initial_nodes, initial_nodes_error = _read_initial_nodes(master)
-    sources = _MasterListSources(
-        master=master,
-        mesos_dns=mesos_dns,
-        initial_nodes=initial_nodes,
-        old_members=_read_old_member_addresses(master),
-    )
+    sources = _MasterListSources(master, mesos_dns, initial_nodes, _read_old_member_addresses(master))
     if wanted is not None:
-        warnings = tuple(
+        warnings = [
             f"--masters says {_join_addresses(wanted)}, {name} says {text}: using --masters"
             for name, text in sources.describe_sources_that_disagree(wanted).items()
-        )
-        return MasterList(addresses=wanted, source="--masters", warnings=warnings)
+        ]
+        return MasterList(addresses=wanted, source="--masters", warnings=tuple(warnings))
     if mesos_dns is not None:
         return _reconcile_with_mesos_dns(sources, mesos_dns, allow_disagreeing_sources=allow_disagreeing_sources)
     if initial_nodes is None:
@@ -107,19 +99,14 @@ def find_masters(
     found = MasterList(addresses=initial_nodes, source=source)
     if sources.describe_sources_that_disagree(initial_nodes):
         found = _handle_master_list_conflict(sources, found, allow_disagreeing_sources=allow_disagreeing_sources)
-    warnings = (
-        f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}",
-        *found.warnings,
-    )
+    warnings = [f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}"]
+    warnings += found.warnings
     if initial_nodes == (master.address,):
-        warnings = (
-            *warnings,
-            f"{source} lists only this master; if there are others, give all masters with --masters IP,...",
-        )
-    return replace(found, warnings=warnings)
+        warnings.append(f"{source} lists only this master; if there are others, give all masters with --masters IP,...")
+    return replace(found, warnings=tuple(warnings))
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class _MasterListSources:
     """The lists of masters from all sources. A list is `None` if its source is not available."""
 
@@ -222,14 +209,8 @@ def _parse_given_masters(given_masters: str | Iterable[str]) -> tuple[str, ...]:
         raise InvalidArgumentError(error.message) from None
 
 
-class _MastersOrError(NamedTuple):
-    """The masters that a source lists, or `None` and the reason why the source has no valid list."""
-
-    masters: tuple[str, ...] | None
-    error: str
-
-
-def _query_mesos_dns_masters(master: LocalMaster) -> _MastersOrError:
+def _query_mesos_dns_masters(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
+    """Return the masters, or `None` and the reason why there is no valid list."""
     # Requests to Mesos-DNS do not use the proxy from the environment, because Mesos-DNS runs on this machine.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
@@ -238,39 +219,39 @@ def _query_mesos_dns_masters(master: LocalMaster) -> _MastersOrError:
         # Mesos-DNS returns an empty address for an unknown name.
         found = [host["ip"] for host in hosts if host["ip"]]
         if not found:
-            return _MastersOrError(None, "it lists no master")
-        return _MastersOrError(_sort_unique_addresses(parse_ipv4_address(text, "Mesos-DNS") for text in found), "")
+            return None, "it lists no master"
+        return _sort_unique_addresses(parse_ipv4_address(text, "Mesos-DNS") for text in found), ""
     except urllib.error.URLError as error:
-        return _MastersOrError(None, f"{error.reason}")
+        return None, f"{error.reason}"
     except OSError as error:
-        return _MastersOrError(None, error.strerror or str(error) or type(error).__name__)
+        return None, error.strerror or str(error) or type(error).__name__
     except (http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
-        return _MastersOrError(None, "its answer is not a list of hosts")
+        return None, "its answer is not a list of hosts"
     except DcosError as error:
-        return _MastersOrError(None, error.message)
+        return None, error.message
 
 
-def _read_initial_nodes(master: LocalMaster) -> _MastersOrError:
+def _read_initial_nodes(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
+    """Return the masters, or `None` and the reason why there is no valid list."""
     path = master.initial_nodes_path
     try:
         content, _, _ = _core.read_small_file(str(path))
     except OSError as error:
-        return _MastersOrError(None, f"{path}: {error.strerror}")
+        return None, f"{path}: {error.strerror}"
     found: set[str] = set()
     for node in content.decode(errors="replace").strip().split(","):
         _, _, url = node.partition("=")
         try:
             found.add(parse_ipv4_address(urlsplit(url.strip()).hostname or url, str(path)))
         except (DcosError, ValueError):
-            return _MastersOrError(None, f"{path} contains {node!r} instead of etcd-IP=https://IP:2380")
-    return _MastersOrError(_sort_unique_addresses(found), "")
+            return None, f"{path} contains {node!r} instead of etcd-IP=https://IP:2380"
+    return _sort_unique_addresses(found), ""
 
 
 def _read_old_member_addresses(master: LocalMaster) -> tuple[str, ...] | None:
     """Return the addresses of the members in the old data directory, or `None` if it has none."""
-    try:
-        found = inspect_data_dir(master, check_pages=False)
-    except OSError:
+    found = inspect_data_dir_if_readable(master)
+    if found is None:
         return None
     hosts = {urlsplit(url).hostname or "" for member in found.members_at_start for url in member.peer_urls}
     try:
@@ -284,6 +265,13 @@ def inspect_data_dir(master: LocalMaster, *, check_pages: bool) -> DataDirInspec
     return run_core_task_without_progress(
         DataDirInspection, _core.inspect_member_dir(str(master.data_dir), wal_dir=None, check_pages=check_pages)
     )
+
+
+def inspect_data_dir_if_readable(master: LocalMaster) -> DataDirInspection | None:
+    try:
+        return inspect_data_dir(master, check_pages=False)
+    except OSError:
+        return None
 
 
 def _sort_unique_addresses(addresses: Iterable[str]) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd.dcos._local_master import build_peer_url
@@ -30,12 +31,8 @@ def query_cluster_ids_by_host(master: LocalMaster, hosts: Iterable[str], timeout
         context = _create_tls_context_for_peer_ports(master)
     except OSError:  # the caller reports the unreadable certificate
         return {}
-
-    def query_cluster_id_of_host(host: str) -> str | None:
-        return _request_cluster_id(host, context, timeout_seconds)
-
     with ThreadPoolExecutor(len(host_list)) as pool:
-        ids = pool.map(query_cluster_id_of_host, host_list)
+        ids = pool.map(partial(_request_cluster_id, context, timeout_seconds), host_list)
         return {host: found for host, found in zip(host_list, ids, strict=True) if found}
 
 
@@ -56,7 +53,7 @@ def _create_tls_context_for_peer_ports(master: LocalMaster) -> ssl.SSLContext:
     return context
 
 
-def _request_cluster_id(host: str, tls_context: ssl.SSLContext, timeout_seconds: float) -> str | None:
+def _request_cluster_id(tls_context: ssl.SSLContext, timeout_seconds: float, host: str) -> str | None:
     opener = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls_context)
     )

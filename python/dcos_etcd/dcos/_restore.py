@@ -32,6 +32,8 @@ that was not restored keeps its old cluster id, and restored members do not talk
 from __future__ import annotations
 
 import dataclasses
+import errno
+import os
 import signal
 import threading
 from functools import partial
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from dcos_etcd._arguments import StrPath
-    from dcos_etcd.models import DataDirInspection, RestoreReport
+    from dcos_etcd.models import RestoreReport
 
 _FILE_MODE = 0o644
 _COPY_ENTRIES = ("fixtures",)
@@ -86,7 +88,9 @@ def restore(
         FutureRevisionError: `revision` is newer than the archive.
         OSError: The archive could not be read, or a file could not be written.
     """
-    _local_master.require_root_user("restore on a DC/OS master")
+    if os.geteuid() != 0:
+        message = f"only root can restore on a DC/OS master, because the files must belong to {_local_master.USER}"
+        raise PermissionError(errno.EPERM, message)
     if local_path := get_local_path(path):
         local_path.stat()
     master = _local_master.read_local_master(root)
@@ -98,16 +102,15 @@ def restore(
                 f"this master, {master.address}, is not in the list of masters {', '.join(master_list.addresses)} "
                 f"(from {master_list.source}): restore those masters, or give all masters with --masters IP,..."
             )
-        hooks = _StartFileWriter(
-            master, master_list.addresses, _local_master.find_etcd_user_and_group_ids(master), lock
-        )
-        old_data = _inspect_old_data_dir_if_readable(master)
+        initial_cluster = _local_master.build_initial_cluster(master_list.addresses)
+        hooks = _StartFileWriter(master, initial_cluster, _local_master.find_etcd_user_and_group_ids(master), lock)
+        old_data = _masters.inspect_data_dir_if_readable(master)
         restore_data_dir = partial(
             api.restore,
             path,
             data_dir=master.data_dir,
             name=_local_master.build_member_name(master.address),
-            initial_cluster=hooks.initial_cluster,
+            initial_cluster=initial_cluster,
             existing="discard" if discard_old else "keep",
             copy_entries=_COPY_ENTRIES,
             owner=hooks.owner,
@@ -122,19 +125,8 @@ def restore(
             warnings = (*warnings, _build_same_cluster_id_warning(report))
         if report.snapshot_members > len(master_list.addresses):
             warnings = (*warnings, _build_member_count_warning(report, master_list))
-        steps = (
-            *report.steps,
-            f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script",
-        )
-        return dataclasses.replace(report, steps=steps, warnings=warnings)
-
-
-def _inspect_old_data_dir_if_readable(master: _local_master.LocalMaster) -> DataDirInspection | None:
-    """Inspect the old data directory. Returns `None` if it can't be read, because the restore works without it."""
-    try:
-        return _masters.inspect_data_dir(master, check_pages=False)
-    except OSError:
-        return None
+        last_step = f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script"
+        return dataclasses.replace(report, steps=(*report.steps, last_step), warnings=warnings)
 
 
 def _build_member_count_warning(report: RestoreReport, master_list: _masters.MasterList) -> str:
@@ -162,23 +154,17 @@ def _fail_if_etcd_runs(master: _local_master.LocalMaster) -> None:
         raise DataDirInUseError(f"{message}{_local_master.UNIT}); nothing was changed", path=str(master.data_dir))
 
 
+@dataclasses.dataclass
 class _StartFileWriter:
     """Writes `initial-nodes` and `initial-state` before and after the new data directory is moved into place."""
 
-    def __init__(
-        self,
-        master: _local_master.LocalMaster,
-        masters: tuple[str, ...],
-        owner: tuple[int, int],
-        lock: _lock.RestoreLock,
-    ) -> None:
-        self.master = master
-        self.owner = owner
-        self.lock = lock
-        self.initial_cluster = _local_master.build_initial_cluster(masters)
-        self._saved_files: list[_files.FileStateBeforeRestore] = []
-        self._handlers: dict[int, Any] = {}
-        self._is_new_dir_in_place = False
+    master: _local_master.LocalMaster
+    initial_cluster: str
+    owner: tuple[int, int]
+    lock: _lock.RestoreLock
+    _saved_files: tuple[_files.FileStateBeforeRestore, ...] = ()
+    _handlers: dict[int, Any] = dataclasses.field(default_factory=dict[int, Any])
+    _is_new_dir_in_place: bool = False
 
     def restore_with_file_rollback(self, restore_data_dir: Callable[[], RestoreReport]) -> RestoreReport:
         """Call `restore_data_dir`, which restores the data directory.
@@ -189,14 +175,13 @@ class _StartFileWriter:
             self._remember_old_start_files()
             if not self.master.has_wal and self.lock.has_locked_state_dir:
                 self._write_file_owned_by_etcd(self.master.initial_state_path, "existing")
-            report = restore_data_dir()
+            return restore_data_dir()
         except BaseException:
             if not self._is_new_dir_in_place:
                 self._write_back_initial_cluster_files()
             raise
         finally:
             self._restore_signal_handlers()
-        return report
 
     def on_before_move(self) -> None:
         """Check again that etcd is stopped, and write `initial-nodes` and `initial-state` for the new member."""
@@ -226,16 +211,13 @@ class _StartFileWriter:
         Without this lock, another restore could change the files. If the content was already saved, nothing happens.
         """
         if not self._saved_files and self.lock.has_locked_state_dir:
-            self._saved_files = [
-                _files.FileStateBeforeRestore.read_from_disk(path)
-                for path in (self.master.initial_nodes_path, self.master.initial_state_path)
-            ]
+            paths = (self.master.initial_nodes_path, self.master.initial_state_path)
+            self._saved_files = tuple(map(_files.FileStateBeforeRestore.read_from_disk, paths))
 
     def _write_back_initial_cluster_files(self) -> None:
-        if not self._saved_files:  # no file was changed
-            return
-        for path in (self.master.initial_nodes_path, self.master.initial_state_path):
-            _files.delete_temp_file_for(path)
+        # If no file was saved, none was changed.
+        for saved in self._saved_files:
+            _files.delete_temp_file_for(saved.path)
         for saved in self._saved_files:
             if _files.FileStateBeforeRestore.read_from_disk(saved.path) != saved:
                 saved.restore_original_file()

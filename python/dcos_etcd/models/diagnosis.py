@@ -27,7 +27,7 @@ class Finding:
 
     id: str
     severity: Literal["critical", "warning", "info"]
-    endpoint: str | None
+    endpoint: str | None = None
     message: str
     evidence: str
     advice: str
