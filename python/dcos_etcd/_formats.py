@@ -61,12 +61,8 @@ def escape_as_text_or_base64(key_or_value: bytes) -> str:
 def add_connection_variables(advice: str, endpoints_variable: str, credential_variables: str) -> str:
     """Add connection variables to each advised command that connects to a cluster.
 
-    Args:
-        advice: The advice. A line that begins with two spaces contains commands.
-        endpoints_variable: `ETCDCTL_ENDPOINTS=http://a:2379 ` with a space at the end, or an empty string. It is added
-            to commands of `etcdctl` that have no endpoints.
-        credential_variables: The variables with the certificates and the user, also with a space at the end. They are
-            added to all commands.
+    A line that begins with two spaces contains commands. The variables are empty or end with a space, as in
+    `ETCDCTL_ENDPOINTS=http://a:2379 `. The endpoints are added only to commands of `etcdctl` that have none.
     """
 
     def insert_variables(found: re.Match[str]) -> str:
@@ -103,7 +99,7 @@ def format_age(age: timedelta) -> str:
     seconds = int(age.total_seconds())
     for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
         if seconds >= length:
-            return f"{seconds // length} {unit}{'s' if seconds >= 2 * length else ''}"
+            return format_count(seconds // length, unit)
     return "now" if seconds < 1 else f"{seconds} s"
 
 

@@ -94,7 +94,6 @@ def make_table(
 
 
 def _format_none_as_dash(value: object) -> str:
-    """Convert a value to text. `None` becomes a dash, but an empty string stays empty."""
     if isinstance(value, bool):
         return str(value).lower()
     return "-" if value is None else str(value)

@@ -312,11 +312,6 @@ def _build_printable_data_dir(inspection: DataDirInspection) -> PrintableReport:
 
 
 @build_printable_report.register
-def _build_printable_member_list(member_list: MemberList) -> PrintableReport:
-    return PrintableReport("Members", (_build_member_table(member_list.members),))
-
-
-@build_printable_report.register
 def build_printable_diagnosis(diagnosis: Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
     """Show a diagnosis: the verdict with the most important problem, the other findings, and the members."""
     findings = list(diagnosis.findings)
@@ -347,7 +342,8 @@ def _build_finding_field_list(finding: Finding, heading: str) -> FieldList:
     return make_field_list([*place, ("evidence", finding.evidence), *advice], heading, finding.severity)
 
 
-def _build_member_table(members: Iterable[Member]) -> ReportTable:
+@build_printable_report.register
+def _build_printable_member_list(member_list: MemberList) -> PrintableReport:
     """Show members with the columns of `etcdctl member list`."""
     columns = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
     rows = (
@@ -359,9 +355,9 @@ def _build_member_table(members: Iterable[Member]) -> ReportTable:
             ",".join(member.client_urls),
             member.is_learner,
         )
-        for member in members
+        for member in member_list.members
     )
-    return make_table("members", columns, rows, right_aligned=["IS LEARNER"])
+    return PrintableReport("Members", (make_table("members", columns, rows, right_aligned=["IS LEARNER"]),))
 
 
 def _build_endpoint_table(diagnosis: Diagnosis) -> ReportTable:
@@ -402,7 +398,6 @@ def _describe_endpoint_state(endpoint: EndpointFacts) -> str:
 
 
 def _format_health_check_result(health: EndpointHealth | None) -> str | None:
-    """Format the time that a read request took, or `failed`."""
     if health is None:
         return None
     return f"{health.took_seconds * 1000:.1f} ms" if health.healthy else "failed"
@@ -449,18 +444,8 @@ def build_printable_stats(
             prefix_rows,
             map(compute_prefix_size_with_old_versions, prefixes),
         ),
-        _build_table_with_bars(
-            "",
-            ("BYTES", "LARGEST VALUES"),
-            [(one.value_bytes, escape_as_text_or_base64(one.key)) for one in stats.largest],
-            [one.value_bytes for one in stats.largest],
-        ),
-        _build_table_with_bars(
-            "",
-            ("VERSIONS", "MOST REWRITTEN KEYS"),
-            [(one.versions, escape_as_text_or_base64(one.key)) for one in stats.most_rewritten],
-            [one.versions for one in stats.most_rewritten],
-        ),
+        _build_key_ranking(("BYTES", "LARGEST VALUES"), stats.largest),
+        _build_key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), stats.most_rewritten),
         _build_table_with_bars(
             "by revision",
             ("VERSIONS", "VERSIONS SIZE", "DELETIONS", "WRITTEN IN REVISIONS"),
@@ -473,6 +458,17 @@ def build_printable_stats(
     )
 
 
+def _build_key_ranking(columns: tuple[str, str], keys_with_numbers: Iterable[tuple[bytes, int]]) -> ReportTable:
+    rows = [(number, escape_as_text_or_base64(key)) for key, number in keys_with_numbers]
+    return _build_table_with_bars("", columns, rows, [number for number, _ in rows])
+
+
+def _build_table_with_bars(
+    title: str, columns: tuple[str, ...], rows: Iterable[Iterable[object]], bar_lengths: Iterable[int]
+) -> ReportTable:
+    return make_table(title, columns, rows, right_aligned=columns[:-1], has_borders=False, bar_lengths=bar_lengths)
+
+
 def sort_prefixes_by_size(stats: SnapshotStats) -> list[PrefixStats]:
     """Return the statistics of each prefix, with the largest prefix first."""
     return sorted(stats.prefixes, key=lambda group: (-compute_prefix_size_with_old_versions(group), group.prefix))
@@ -481,12 +477,6 @@ def sort_prefixes_by_size(stats: SnapshotStats) -> list[PrefixStats]:
 def compute_prefix_size_with_old_versions(stats: PrefixStats) -> int:
     """Return the size of a prefix in the database: its keys, and the values of all versions."""
     return stats.key_bytes + stats.version_bytes
-
-
-def _build_table_with_bars(
-    title: str, columns: tuple[str, ...], rows: Iterable[Iterable[object]], bar_lengths: Iterable[int]
-) -> ReportTable:
-    return make_table(title, columns, rows, right_aligned=columns[:-1], has_borders=False, bar_lengths=bar_lengths)
 
 
 @build_printable_report.register

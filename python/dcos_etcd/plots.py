@@ -36,11 +36,9 @@ def plot_used_space(
         raise InvalidArgumentError(f"by: {by!r} is neither 'prefix' nor 'revision'")
     if max_prefix_bars < 1:
         raise InvalidArgumentError(f"max_prefix_bars: {max_prefix_bars} is too small; at least one bar is needed")
-    return (
-        _plot_stored_value_bytes_by_revision(stats, ax)
-        if by == "revision"
-        else _plot_used_bytes_by_prefix(stats, ax, max_prefix_bars)
-    )
+    if by == "revision":
+        return _plot_stored_value_bytes_by_revision(stats, ax)
+    return _plot_used_bytes_by_prefix(stats, ax, max_prefix_bars)
 
 
 def _plot_used_bytes_by_prefix(stats: SnapshotStats, ax: Axes | None, max_prefix_bars: int) -> Axes:
@@ -81,9 +79,7 @@ def _plot_stored_value_bytes_by_revision(stats: SnapshotStats, ax: Axes | None) 
     )
     axes.yaxis.set_major_formatter(_format_size_tick)
     axes.xaxis.set_major_formatter(_format_revision_tick)
-    from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - matplotlib is an optional dependency
-
-    axes.yaxis.set_major_locator(MaxNLocator(5, steps=_TICK_STEPS))
+    axes.locator_params(axis="y", nbins=5, steps=_TICK_STEPS)
     axes.set_xlabel("revision")
     axes.set_ylabel("size of the values in the file")
     axes.set_title(f"Written data by revision, up to revision {stats.revision}")
@@ -93,8 +89,8 @@ def _plot_stored_value_bytes_by_revision(stats: SnapshotStats, ax: Axes | None) 
 def plot_database_sizes(diagnosis: Diagnosis, ax: Axes | None) -> Axes:
     """Draw a bar for each member with the size of its database, split into used and free space."""
     endpoints = diagnosis.endpoints
-    in_use = [_get_first_known_size_or_zero(facts.db_size_in_use, facts.db_size) for facts in endpoints]
-    sizes = [_get_first_known_size_or_zero(facts.db_size) for facts in endpoints]
+    sizes = [facts.db_size or 0 for facts in endpoints]
+    in_use = [(facts.db_size or 0) if facts.db_size_in_use is None else facts.db_size_in_use for facts in endpoints]
     axes = _get_or_create_axes(ax, len(endpoints), "diagnosis.plot()")
     axes.barh(range(len(endpoints)), in_use, color=_LIVE_COLOR, label="in use")
     free = [size - used for size, used in zip(sizes, in_use, strict=True)]
@@ -107,11 +103,6 @@ def plot_database_sizes(diagnosis: Diagnosis, ax: Axes | None) -> Axes:
     axes.set_title(f"{databases}: {'healthy' if diagnosis.healthy else 'unhealthy'}")
     _add_legend_below_axes(axes)
     return axes
-
-
-def _get_first_known_size_or_zero(*sizes: int | None) -> int:
-    """Return the first size that is not `None`, or 0."""
-    return next((size for size in sizes if size is not None), 0)
 
 
 def _describe_endpoint_size_and_role(endpoint: EndpointFacts) -> str:
@@ -152,13 +143,10 @@ def _label_horizontal_bars(ax: Axes, labels: list[str], notes: list[str], bar_le
     # The horizontal axis is longer than the longest bar, so that there is space for the text next to the bar.
     ax.set_xlim(0, max([*bar_lengths, 1]) * 1.45)
     ax.xaxis.set_major_formatter(_format_size_tick)
-    from matplotlib.ticker import MaxNLocator  # noqa: PLC0415 - matplotlib is an optional dependency
-
-    ax.xaxis.set_major_locator(MaxNLocator(5, steps=_TICK_STEPS))
+    ax.locator_params(axis="x", nbins=5, steps=_TICK_STEPS)
 
 
 def _add_legend_below_axes(ax: Axes) -> None:
-    """Add a legend below the axes."""
     ax.legend(loc="upper center", bbox_to_anchor=(0.5, 0), borderaxespad=2.2, ncols=2, frameon=False)
 
 

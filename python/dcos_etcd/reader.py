@@ -35,7 +35,6 @@ from dcos_etcd.models.contents import ClusterMetadata
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
-    from types import TracebackType
     from typing import Protocol
 
     from typing_extensions import Self
@@ -398,9 +397,7 @@ class Snapshot(SnapshotAtRevision):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_exception: object) -> None:
         self.close()
 
     def close(self) -> None:

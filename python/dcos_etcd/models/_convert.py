@@ -49,7 +49,6 @@ class UrlPath(PosixPath):
 
 
 def _build_path_or_url_path(path_or_url: str | Path) -> Path:
-    """Return a `Path`, or a `UrlPath` for a URL."""
     return UrlPath(path_or_url) if "://" in str(path_or_url) else Path(path_or_url)
 
 

@@ -27,16 +27,13 @@ class Member:
     is_learner: bool = False
 
     def _to_etcd_json(self) -> dict[str, Any]:
-        document: dict[str, Any] = {"ID": int(self.id, 16)}
-        if self.name:
-            document["name"] = self.name
-        if self.peer_urls:
-            document["peerURLs"] = list(self.peer_urls)
-        if self.client_urls:
-            document["clientURLs"] = list(self.client_urls)
-        if self.is_learner:
-            document["isLearner"] = True
-        return document
+        optional = {
+            "name": self.name,
+            "peerURLs": list(self.peer_urls),
+            "clientURLs": list(self.client_urls),
+            "isLearner": self.is_learner,
+        }
+        return {"ID": int(self.id, 16)} | {name: value for name, value in optional.items() if value}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
