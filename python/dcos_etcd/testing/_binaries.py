@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    StrPath = str | os.PathLike[str]
+    from dcos_etcd._arguments import StrPath
 
 PROGRAMS = ("etcd", "etcdctl")
 """The programs that a directory must contain to be used as an etcd release."""

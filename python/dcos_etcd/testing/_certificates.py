@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dcos_etcd.models import Tls
+
 if TYPE_CHECKING:
     import os
-
-    from dcos_etcd.models import Tls
 
 
 @dataclass(frozen=True)
@@ -56,8 +56,6 @@ class Certificates:
     @property
     def tls(self) -> Tls:
         """The value for the `tls` argument of functions in `dcos_etcd`."""
-        from dcos_etcd.models import Tls  # noqa: PLC0415 - only this property needs the rest of the package
-
         return Tls(cacert=self.ca, cert=self.client_cert, key=self.client_key)
 
     def context(self) -> ssl.SSLContext:

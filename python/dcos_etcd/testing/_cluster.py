@@ -15,6 +15,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd import api
+from dcos_etcd.putting_back import put_back
 from dcos_etcd.testing._binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd.testing._certificates import Certificates
 from dcos_etcd.testing._member import START_TIMEOUT, Member, NotReadyError
@@ -22,15 +24,12 @@ from dcos_etcd.testing._processes import ReservedPort
 from dcos_etcd.testing._snapshots import get_or_create_snapshot_file
 
 if TYPE_CHECKING:
-    import os
     from collections.abc import Iterable
-    from types import TracebackType
 
     from typing_extensions import Self
 
+    from dcos_etcd._arguments import StrPath
     from dcos_etcd.testing._snapshots import Keys
-
-    StrPath = str | os.PathLike[str]
 
 POLL_INTERVAL = 0.02
 """Seconds between two checks whether members are ready."""
@@ -179,9 +178,7 @@ class Cluster:
             raise
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_exception: object) -> None:
         self.close()
 
     async def __aenter__(self) -> Self:
@@ -195,9 +192,7 @@ class Cluster:
             self.close()
             raise
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_exception: object) -> None:
         self.close()
 
     def start(self) -> None:
@@ -460,23 +455,14 @@ class Cluster:
             OSError: The cluster does not answer, or has authentication enabled.
             EtcdError: See `dcos_etcd.put_back`.
         """
-        from dcos_etcd.putting_back import put_back  # noqa: PLC0415 - loads the core
-
         # Leases are revoked before `put_back` runs. `put_back` does not write keys that already have the right value,
         # so a lease that is revoked later would delete such keys.
         for lease in self._call_json_gateway("lease/leases").get("leases", []):
             self._revoke_lease(lease["ID"])
+        timeouts: dict[str, Any] = {"dial_timeout": RESET_TIMEOUT, "command_timeout": RESET_TIMEOUT}
         with get_or_create_snapshot_file(snapshot) as path:
             for _ in range(RESET_ATTEMPTS):
-                report = put_back(
-                    path,
-                    prefix="",
-                    delete_extra=True,
-                    dial_timeout=RESET_TIMEOUT,
-                    command_timeout=RESET_TIMEOUT,
-                    **self.access,
-                )
-                if not report.conflicts:
+                if not put_back(path, prefix="", delete_extra=True, **timeouts, **self.access).conflicts:
                     return
         raise RuntimeError("another client writes to the cluster while it is reset")
 
@@ -520,11 +506,9 @@ class Cluster:
             RestoreDestinationNotEmptyError: A member already has a data directory.
             EtcdError: See `dcos_etcd.restore`.
         """
-        from dcos_etcd.api import restore  # noqa: PLC0415 - loads the core
-
         with get_or_create_snapshot_file(snapshot) as path:
             for member in self.members:
-                restore(path, **member.restore_arguments)
+                api.restore(path, **member.restore_arguments)
 
     def remove_data(self) -> None:
         """Kill all members and delete their data directories, to simulate a disaster."""

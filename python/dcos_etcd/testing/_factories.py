@@ -11,15 +11,13 @@ from dcos_etcd.testing._cluster import Cluster
 from dcos_etcd.testing._snapshots import make_snapshot
 
 if TYPE_CHECKING:
-    import os
     from collections.abc import Iterable
     from pathlib import Path
 
+    from dcos_etcd._arguments import StrPath
     from dcos_etcd.testing._binaries import EtcdBinaries
     from dcos_etcd.testing._releases import Releases
     from dcos_etcd.testing._snapshots import Keys
-
-    StrPath = str | os.PathLike[str]
 
 DEFAULT_MEMBERS = 3
 """Number of members in a cluster, if neither the test nor its mark sets one."""

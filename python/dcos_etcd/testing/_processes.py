@@ -70,5 +70,4 @@ class ReservedPort:
         self.number: int = self._socket.getsockname()[1]
 
     def release_port(self) -> None:
-        """Release the port."""
         self._socket.close()

@@ -9,6 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
+from dcos_etcd import _core
+from dcos_etcd.exceptions import InvalidArgumentError
+
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Sequence
 
@@ -45,8 +48,6 @@ def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
         TypeError: A key or a value is neither `str` nor `bytes`.
         OSError: The file could not be written.
     """
-    from dcos_etcd import _core  # noqa: PLC0415 - only snapshots need the core
-
     return _core.make_snapshot(os.fspath(path), list(_list_puts_and_deletes(keys)))
 
 
@@ -63,16 +64,10 @@ def get_or_create_snapshot_file(snapshot: str | os.PathLike[str] | Keys) -> Gene
 
 
 def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
-    from dcos_etcd.exceptions import InvalidArgumentError  # noqa: PLC0415 - only this function needs it
-
     known_keys: set[bytes] = set()
     for name, value_or_versions in keys.items():
         key = _encode_text(name, "a key")
-        versions: Sequence[Text | None] = (
-            [value_or_versions]
-            if isinstance(value_or_versions, str | bytes)
-            else _convert_to_version_list(value_or_versions, name)
-        )
+        versions = _convert_to_version_list(value_or_versions, name)
         if not key:
             raise InvalidArgumentError("a key is empty, which etcd does not allow")
         if key in known_keys:
@@ -90,6 +85,8 @@ def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
 
 
 def _convert_to_version_list(value_or_versions: object, key_name: Text) -> Sequence[Text | None]:
+    if isinstance(value_or_versions, str | bytes):
+        return [value_or_versions]
     if isinstance(value_or_versions, list | tuple):
         return cast("Sequence[Text | None]", value_or_versions)
     raise TypeError(
