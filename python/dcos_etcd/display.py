@@ -8,41 +8,13 @@ from functools import singledispatch
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
+from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
 from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable, make_field_list, make_table
-from dcos_etcd.models import (
-    BackupList,
-    BackupReport,
-    Comparison,
-    DataDirInspection,
-    Diagnosis,
-    DrillResult,
-    Lease,
-    MemberList,
-    PruneReport,
-    PutBackReport,
-    RecordedRevisionRange,
-    RepositoryCheck,
-    RestoreReport,
-    SnapshotStats,
-    SnapshotStatus,
-    VerifyReport,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from dcos_etcd.models import (
-        EndpointFacts,
-        EndpointHealth,
-        Finding,
-        KeyDifference,
-        Member,
-        PrefixStats,
-        PutBackConflict,
-        StoredBackup,
-        UnansweredWrites,
-    )
     from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
@@ -75,20 +47,20 @@ def _format_byte_count(byte_count: int | None, *notes: str) -> str | None:
 
 
 @build_printable_report.register
-def _build_printable_status(status: SnapshotStatus) -> PrintableReport:
+def _build_printable_status(status: models.SnapshotStatus) -> PrintableReport:
     columns = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "STORAGE VERSION")
     table = make_table("snapshot", columns, [format_status_cells(status)], right_aligned=columns)
     return PrintableReport("Snapshot status", (table,))
 
 
-def format_status_cells(status: SnapshotStatus) -> tuple[str, ...]:
+def format_status_cells(status: models.SnapshotStatus) -> tuple[str, ...]:
     """Format the values of a snapshot status like `etcdutl snapshot status`."""
     size = format_size(status.total_size)
     return (f"{status.hash:x}", str(status.revision), str(status.total_key), size, status.version)
 
 
 @build_printable_report.register
-def _build_printable_backup_report(report: BackupReport) -> PrintableReport:
+def _build_printable_backup_report(report: models.BackupReport) -> PrintableReport:
     manifest = report.manifest
     compression = "not compressed" if report.compression == "none" else report.compression
     pairs = [
@@ -108,7 +80,7 @@ def _build_printable_backup_report(report: BackupReport) -> PrintableReport:
 
 
 @build_printable_report.register
-def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
+def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
     """Show the backups and the recorded changes. The newest ones are the last, so they stay visible on a terminal."""
     if not backups.snapshots:
         return PrintableReport("Backups", (FieldList((), "no complete backup"),))
@@ -146,13 +118,15 @@ def _build_printable_backup_list(backups: BackupList) -> PrintableReport:
     return PrintableReport("Backups", tuple(table for table in tables if table.rows))
 
 
-def _merge_overlapping_recorded_ranges(ranges: Iterable[RecordedRevisionRange]) -> list[RecordedRevisionRange]:
+def _merge_overlapping_recorded_ranges(
+    ranges: Iterable[models.RecordedRevisionRange],
+) -> list[models.RecordedRevisionRange]:
     """Merge ranges if both their times and their revisions overlap, because no change is missing between them.
 
     After a restore, a cluster uses old revisions again, but at a later time. So the ranges before and after a restore
     are not merged.
     """
-    merged: list[RecordedRevisionRange] = []
+    merged: list[models.RecordedRevisionRange] = []
     for one in sorted(ranges, key=lambda one: (one.started_at, one.first_revision)):
         previous = merged[-1] if merged else None
         if previous and one.started_at <= previous.ended_at and one.first_revision <= previous.last_revision + 1:
@@ -167,7 +141,7 @@ def _merge_overlapping_recorded_ranges(ranges: Iterable[RecordedRevisionRange]) 
     return merged
 
 
-def _format_backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -> str:
+def _format_backup_notes(backup: models.StoredBackup, last_drill: models.DrillResult | None) -> str:
     """Return the notes about a backup, for example `encrypted, can be restored`."""
     notes = ["encrypted"] if backup.encrypted else []
     if backup.problem:
@@ -178,7 +152,7 @@ def _format_backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -
 
 
 @build_printable_report.register
-def _build_printable_repository_check(check: RepositoryCheck) -> PrintableReport:
+def _build_printable_repository_check(check: models.RepositoryCheck) -> PrintableReport:
     alarms = [FieldList((), f"alarm: {alarm.message} [{alarm.id}]", "critical") for alarm in check.alarms]
     newest, drill = check.newest, check.last_drill
     pairs = [
@@ -192,7 +166,7 @@ def _build_printable_repository_check(check: RepositoryCheck) -> PrintableReport
 
 
 @build_printable_report.register
-def _build_printable_drill_result(drill: DrillResult) -> PrintableReport:
+def _build_printable_drill_result(drill: models.DrillResult) -> PrintableReport:
     pairs = [
         *([("backup", drill.backup)] if drill.backup else []),
         ("revision", drill.revision),
@@ -205,7 +179,7 @@ def _build_printable_drill_result(drill: DrillResult) -> PrintableReport:
 
 
 @build_printable_report.register
-def _build_printable_prune_report(report: PruneReport) -> PrintableReport:
+def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport:
     rows = (
         (
             decision.backup.name,
@@ -228,7 +202,7 @@ def _build_printable_prune_report(report: PruneReport) -> PrintableReport:
 
 
 @build_printable_report.register
-def _build_printable_verify_report(report: VerifyReport) -> PrintableReport:
+def _build_printable_verify_report(report: models.VerifyReport) -> PrintableReport:
     hash_result = "matches the hash in the snapshot" if report.hash_checked else "no hash in the snapshot to compare"
     pairs: list[tuple[str, object]] = [
         ("snapshot", report.path),
@@ -253,7 +227,7 @@ def _build_printable_verify_report(report: VerifyReport) -> PrintableReport:
 
 
 @build_printable_report.register
-def _build_printable_restore_report(report: RestoreReport) -> PrintableReport:
+def _build_printable_restore_report(report: models.RestoreReport) -> PrintableReport:
     raised = "" if report.bumped_revision is None else f", raised to {report.bumped_revision}"
     pairs = [
         ("snapshot", report.path),
@@ -282,7 +256,7 @@ def _build_printable_restore_report(report: RestoreReport) -> PrintableReport:
     return PrintableReport("Restore", (make_field_list(pairs), plan), report.warnings)
 
 
-def _build_member_fields_with_same_label(label: str, members: Iterable[Member]) -> list[tuple[str, object]]:
+def _build_member_fields_with_same_label(label: str, members: Iterable[models.Member]) -> list[tuple[str, object]]:
     """Return one field for each member, sorted by name. All fields have the same label."""
     return [
         (label, f"{one.name or '-'} ({one.id}) {','.join(one.peer_urls)}")
@@ -291,7 +265,7 @@ def _build_member_fields_with_same_label(label: str, members: Iterable[Member]) 
 
 
 @build_printable_report.register
-def _build_printable_data_dir(inspection: DataDirInspection) -> PrintableReport:
+def _build_printable_data_dir(inspection: models.DataDirInspection) -> PrintableReport:
     data_dir = inspection.data_dir
     pairs = [
         ("data dir", data_dir if inspection.exists else f"{data_dir} (does not exist)"),
@@ -312,7 +286,7 @@ def _build_printable_data_dir(inspection: DataDirInspection) -> PrintableReport:
 
 
 @build_printable_report.register
-def build_printable_diagnosis(diagnosis: Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
+def build_printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
     """Show a diagnosis: the verdict with the most important problem, the other findings, and the members."""
     findings = list(diagnosis.findings)
     if diagnosis.healthy:
@@ -333,7 +307,7 @@ def build_printable_diagnosis(diagnosis: Diagnosis, *extra_blocks: ReportBlock) 
     return PrintableReport(f"Diagnosis of {', '.join(one.endpoint for one in diagnosis.endpoints)}", blocks)
 
 
-def _build_finding_field_list(finding: Finding, heading: str) -> FieldList:
+def _build_finding_field_list(finding: models.Finding, heading: str) -> FieldList:
     # Each command in the advice is printed on its own line, so that the user can copy the command.
     advice = [
         ("run", line.strip()) if line.startswith("  ") else ("advice", line) for line in finding.advice.split("\n")
@@ -343,7 +317,7 @@ def _build_finding_field_list(finding: Finding, heading: str) -> FieldList:
 
 
 @build_printable_report.register
-def _build_printable_member_list(member_list: MemberList) -> PrintableReport:
+def _build_printable_member_list(member_list: models.MemberList) -> PrintableReport:
     """Show members with the columns of `etcdctl member list`."""
     columns = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
     rows = (
@@ -360,12 +334,12 @@ def _build_printable_member_list(member_list: MemberList) -> PrintableReport:
     return PrintableReport("Members", (make_table("members", columns, rows, right_aligned=["IS LEARNER"]),))
 
 
-def _build_endpoint_table(diagnosis: Diagnosis) -> ReportTable:
+def _build_endpoint_table(diagnosis: models.Diagnosis) -> ReportTable:
     """Show the state of each endpoint. Only JSON output contains the raft indexes."""
     names = {member.id: member.name for member in diagnosis.members}
     columns = ("ENDPOINT", "STATE", "VERSION", "DB SIZE", "IN USE", "REVISION", "READ")
 
-    def get_endpoint_label(endpoint: EndpointFacts) -> str:
+    def get_endpoint_label(endpoint: models.EndpointFacts) -> str:
         return names.get(endpoint.member_id or "") or endpoint.endpoint
 
     rows = (
@@ -383,7 +357,7 @@ def _build_endpoint_table(diagnosis: Diagnosis) -> ReportTable:
     return make_table("endpoints", columns, rows, right_aligned=columns[2:])
 
 
-def _describe_endpoint_state(endpoint: EndpointFacts) -> str:
+def _describe_endpoint_state(endpoint: models.EndpointFacts) -> str:
     if endpoint.denied:
         return "access denied"
     if not endpoint.reachable:
@@ -397,7 +371,7 @@ def _describe_endpoint_state(endpoint: EndpointFacts) -> str:
     return "leader" if endpoint.leader == endpoint.member_id else "follower"
 
 
-def _format_health_check_result(health: EndpointHealth | None) -> str | None:
+def _format_health_check_result(health: models.EndpointHealth | None) -> str | None:
     if health is None:
         return None
     return f"{health.took_seconds * 1000:.1f} ms" if health.healthy else "failed"
@@ -405,7 +379,7 @@ def _format_health_check_result(health: EndpointHealth | None) -> str | None:
 
 @build_printable_report.register
 def build_printable_stats(
-    stats: SnapshotStats, *, database_size: int | None = None, database_size_in_use: int | None = None
+    stats: models.SnapshotStats, *, database_size: int | None = None, database_size_in_use: int | None = None
 ) -> PrintableReport:
     """Show the statistics of a snapshot, with the largest prefixes first.
 
@@ -469,18 +443,18 @@ def _build_table_with_bars(
     return make_table(title, columns, rows, right_aligned=columns[:-1], has_borders=False, bar_lengths=bar_lengths)
 
 
-def sort_prefixes_by_size(stats: SnapshotStats) -> list[PrefixStats]:
+def sort_prefixes_by_size(stats: models.SnapshotStats) -> list[models.PrefixStats]:
     """Return the statistics of each prefix, with the largest prefix first."""
     return sorted(stats.prefixes, key=lambda group: (-compute_prefix_size_with_old_versions(group), group.prefix))
 
 
-def compute_prefix_size_with_old_versions(stats: PrefixStats) -> int:
+def compute_prefix_size_with_old_versions(stats: models.PrefixStats) -> int:
     """Return the size of a prefix in the database: its keys, and the values of all versions."""
     return stats.key_bytes + stats.version_bytes
 
 
 @build_printable_report.register
-def build_printable_comparison(comparison: Comparison, *, with_keys: bool = True) -> PrintableReport:
+def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool = True) -> PrintableReport:
     """Show the differences and the summary of a comparison. Different keys are listed only if `with_keys` is true."""
     counts = comparison.counts
     summary = [
@@ -514,7 +488,7 @@ def build_printable_comparison(comparison: Comparison, *, with_keys: bool = True
     return PrintableReport("Comparison", (*(table for table in tables if table.rows), fields))
 
 
-def format_key_difference_cells(difference: KeyDifference) -> tuple[str, ...]:
+def format_key_difference_cells(difference: models.KeyDifference) -> tuple[str, ...]:
     """Return the kind of difference, the revisions and sizes in A and B, and the key."""
     a, b = difference.a, difference.b
     numbers = (a and a.mod_revision, b and b.mod_revision, difference.size_a, difference.size_b)
@@ -526,11 +500,11 @@ def _format_state_as_json(state: State | None) -> str | None:
     """Format a member, lease, user, role, alarm or version as JSON. The id of a lease is left out."""
     if state is None:
         return None
-    return dump_json({"ttl": state.ttl} if isinstance(state, Lease) else state)
+    return dump_json({"ttl": state.ttl} if isinstance(state, models.Lease) else state)
 
 
 @build_printable_report.register
-def _build_printable_put_back_report(report: PutBackReport) -> PrintableReport:
+def _build_printable_put_back_report(report: models.PutBackReport) -> PrintableReport:
     pairs = [
         ("created", report.created),
         ("updated", report.updated),
@@ -545,14 +519,14 @@ def _build_printable_put_back_report(report: PutBackReport) -> PrintableReport:
     return PrintableReport("Put-back result", (make_field_list(pairs),), warnings)
 
 
-def format_conflict_warning(conflict: PutBackConflict) -> str:
+def format_conflict_warning(conflict: models.PutBackConflict) -> str:
     """Describe a key that was skipped, because another client changed it."""
     planned = f"had revision {conflict.planned}" if conflict.planned else "did not exist"
     found = f"has revision {conflict.found}" if conflict.found else "does not exist"
     return f"skipped {escape_as_text_or_base64(conflict.key)}: another client changed it (it {planned} and now {found})"
 
 
-def format_unanswered_requests_warning(unanswered: UnansweredWrites) -> str:
+def format_unanswered_requests_warning(unanswered: models.UnansweredWrites) -> str:
     """Warn about write requests that got no answer and can still be executed."""
     return (
         f"a request to {unanswered.endpoint} got no answer and may still be executed. It creates {unanswered.creates} "

@@ -44,6 +44,7 @@ from __future__ import annotations
 import errno
 import os
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from dcos_etcd._notes import add_note
@@ -136,11 +137,7 @@ class EtcdError(Exception):
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
         """Pickle the exception with its own attributes, because `OSError` would store other ones."""
-        return _construct_exception_from_attributes, (type(self), dict(vars(self)))
-
-
-def _construct_exception_from_attributes(cls: type[EtcdError], attributes: dict[str, Any]) -> EtcdError:
-    return cls(**attributes)
+        return partial(type(self), **vars(self)), ()
 
 
 class ArchiveExistsError(EtcdError, FileExistsError):

@@ -8,6 +8,7 @@ import os
 import pwd
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd import api, dcos
@@ -72,23 +73,12 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
         type=_flags.parse_unsigned_integer,
         help="restore the keys at revision R, without later writes",
     )
-    add(
-        "--prefix",
-        dest="prefixes",
-        metavar="P",
-        type=os.fsencode,
-        action="append",
-        default=[],
-        help="restore only keys that start with P, with their history; can be repeated",
+    add_prefix = partial(add, metavar="P", type=os.fsencode, action="append", default=[])
+    add_prefix(
+        "--prefix", dest="prefixes", help="restore only keys that start with P, with their history; can be repeated"
     )
-    add(
-        "--exclude-prefix",
-        dest="exclude_prefixes",
-        metavar="P",
-        type=os.fsencode,
-        action="append",
-        default=[],
-        help="do not restore keys that start with P; can be repeated",
+    add_prefix(
+        "--exclude-prefix", dest="exclude_prefixes", help="do not restore keys that start with P; can be repeated"
     )
     add("--compact", action="store_true", help="write a smaller database file, without free pages")
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
