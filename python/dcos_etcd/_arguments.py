@@ -1,27 +1,20 @@
 """Checks the arguments that several functions share, and converts them for the Rust core."""
 
-from __future__ import annotations
-
 import math
 import operator
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias, TypeGuard
 
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Progress, Tls
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from typing import TypeGuard
-
-    from dcos_etcd.models import Progress, Tls
-
-    StrPath: TypeAlias = str | os.PathLike[str]
-    ProgressArgument: TypeAlias = bool | Callable[[Progress], object] | None
+StrPath: TypeAlias = str | os.PathLike[str]
+ProgressArgument: TypeAlias = bool | Callable[[Progress], object] | None
 
 DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
 DIAL_TIMEOUT = 2.0

@@ -1,21 +1,14 @@
 """Runs a task on another thread during a `with` block."""
 
-from __future__ import annotations
-
 import atexit
 import threading
+from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._notes import add_note
-from dcos_etcd._tasks import run_task
+from dcos_etcd._tasks import StartableTask, run_task
 from dcos_etcd.exceptions import EtcdError
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from dcos_etcd._tasks import StartableTask
 
 
 class _TaskThread:

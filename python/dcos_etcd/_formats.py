@@ -1,7 +1,5 @@
 """Formats single values for people and for JSON: text without control characters, keys, sizes and models."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

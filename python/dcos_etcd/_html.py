@@ -3,17 +3,11 @@
 The HTML contains no scripts and loads nothing from the network. All text is escaped.
 """
 
-from __future__ import annotations
-
 import re
 from html import escape
-from typing import TYPE_CHECKING
 
 from dcos_etcd._formats import escape_to_one_line
-from dcos_etcd._printable import FieldList
-
-if TYPE_CHECKING:
-    from dcos_etcd._printable import PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable
 
 _STYLE = """\
 .dcos-etcd{overflow-x:auto}

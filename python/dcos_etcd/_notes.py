@@ -1,7 +1,5 @@
 """Adds notes to exceptions, also in Python 3.10, whose exceptions have no method `add_note`."""
 
-from __future__ import annotations
-
 
 def add_note(error: BaseException, note: str) -> None:
     """Add a note to an exception. Python 3.11 and later print it below the message."""

@@ -3,13 +3,9 @@
 Names in a report come from a cluster or an archive, so each output format must escape all text.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from typing import Literal
 
 Highlight = Literal["plain", "good", "info", "warning", "critical"]
 

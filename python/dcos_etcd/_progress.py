@@ -3,28 +3,23 @@
 `True` shows the progress as one line of text in a terminal or a notebook. A function is called with `Progress` objects.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import shutil
 import sys
 import time
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
+from dcos_etcd._arguments import ProgressArgument
 from dcos_etcd._formats import format_size
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from dcos_etcd._arguments import ProgressArgument
-
-    Stage = Literal["receive", "read", "check", "write", "sync"]
-    CoreCallback = Callable[[Stage, int, int | None], object]
+Stage = Literal["receive", "read", "check", "write", "sync"]
+CoreCallback = Callable[[Stage, int, int | None], object]
 
 _LABELS = {"receive": "receiving", "read": "reading", "check": "checking", "write": "writing", "sync": "syncing"}
 _BAR_LENGTH = 20

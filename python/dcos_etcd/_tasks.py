@@ -7,29 +7,22 @@ The task runs on its own thread and never calls Python code. It sends events, an
 their handlers.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 
+from dcos_etcd import _core
+from dcos_etcd._arguments import ProgressArgument
 from dcos_etcd._notes import add_note
 from dcos_etcd._progress import open_progress_callback
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models._convert import build_model
 
-if TYPE_CHECKING:
-    from typing import ParamSpec
-
-    from dcos_etcd import _core
-    from dcos_etcd._arguments import ProgressArgument
-
-    P = ParamSpec("P")
-
+P = ParamSpec("P")
 R = TypeVar("R")
 EventHandler = Callable[[str, tuple[Any, ...]], None]
 
@@ -50,9 +43,7 @@ class StartableTask(Generic[R]):
     core_task: _core.StartableTask
     build_result: Callable[[Any], R]
     progress: ProgressArgument = None
-    handlers: Mapping[str, Callable[..., object] | None] = field(
-        default_factory=dict[str, "Callable[..., object] | None"]
-    )
+    handlers: Mapping[str, Callable[..., object] | None] = field(default_factory=dict[str, Any])
     completion_note: str | None = None
 
     @contextmanager

@@ -1,19 +1,12 @@
 """Formats a report as text, for terminals, files and pipes."""
 
-from __future__ import annotations
-
 import os
 import re
 import textwrap
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from dcos_etcd._formats import escape_to_one_line
-from dcos_etcd._printable import FieldList
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from dcos_etcd._printable import Highlight, ReportBlock, ReportTable
+from dcos_etcd._printable import FieldList, Highlight, ReportBlock, ReportTable
 
 _COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critical": 31}
 # The minimum width of the last column of a table. On a narrower terminal, each table row is printed as a list.

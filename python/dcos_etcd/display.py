@@ -1,21 +1,15 @@
 """Shows reports as field lists and tables, for the command line, notebooks and HTML pages."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timezone
 from functools import singledispatch
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
 from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable, make_field_list, make_table
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd.models.comparison import State
+from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `format_key_difference_cells`."""

@@ -39,18 +39,14 @@ Other errors of the file system are raised as plain `OSError`, with `errno`, `st
 The Rust core imports this module to raise the exceptions.
 """
 
-from __future__ import annotations
-
 import errno
 import os
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from dcos_etcd._notes import add_note
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "AccessDeniedError",

@@ -6,8 +6,6 @@ or unhealthy, 2 wrong usage, 130 interrupted, 141 the reader of stdout closed th
 The module of a command is imported only when the command runs, so that `--help` is fast: see `_parser.py`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """The command `dcos-etcdctl archive`: records all changes of a cluster in a repository."""
 
-from __future__ import annotations
-
 import argparse
 import os
 

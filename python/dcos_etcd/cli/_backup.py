@@ -1,7 +1,6 @@
 """The command `dcos-etcdctl backup`: saves a snapshot of a cluster to a file."""
 
-from __future__ import annotations
-
+import argparse
 import os
 import shutil
 import sys
@@ -9,7 +8,7 @@ import tempfile
 from contextlib import redirect_stdout
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import api, dcos
 from dcos_etcd._arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
@@ -27,11 +26,7 @@ from dcos_etcd.cli._output import (
 )
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_unless_quiet
-
-if TYPE_CHECKING:
-    import argparse
-
-    from dcos_etcd.models import BackupReport
+from dcos_etcd.models import BackupReport
 
 _ARCHIVE_EXTENSIONS = (".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar")
 

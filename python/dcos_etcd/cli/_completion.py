@@ -1,15 +1,11 @@
 """The command `dcos-etcdctl completion`: prints a script that makes a shell complete commands, flags and files."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+import argparse
+from typing import Any
 
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parser import COMMANDS, build_command_parser, build_parser_for_flags_before_command
 from dcos_etcd.exceptions import MissingDependencyError
-
-if TYPE_CHECKING:
-    import argparse
 
 _FILES = frozenset({"FILE", "PATH", "A", "B"})
 _DIRECTORIES = frozenset({"DIR"})

@@ -1,20 +1,16 @@
 """Collects the arguments for connections to a cluster: from flags, `ETCDCTL_*` variables or a DC/OS master."""
 
-from __future__ import annotations
-
 import argparse
 import os
+from collections.abc import Mapping
 from getpass import getpass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_to_string_list
 from dcos_etcd.cli._etcdctl import UNSUPPORTED_VARIABLES
 from dcos_etcd.cli._flags import parse_duration_to_seconds, parse_go_boolean
 from dcos_etcd.cli._output import UsageError, warn_if_world_readable
 from dcos_etcd.models import Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 # Cluster flags that can also be set by an environment variable, such as `ETCDCTL_CACERT`.
 _FLAGS_WITH_VARIABLE = ("endpoints", "cacert", "cert", "key", "user", "password", "dial_timeout", "command_timeout")

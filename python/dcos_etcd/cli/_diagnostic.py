@@ -1,12 +1,10 @@
 """The command `dcos-etcdctl diagnostic`: checks the health of a cluster."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import api, dcos
 from dcos_etcd._formats import add_connection_variables, dump_json, to_json_value
@@ -15,9 +13,7 @@ from dcos_etcd.cli._connection import collect_connection_arguments, list_given_c
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet, write_html_page
-
-if TYPE_CHECKING:
-    from dcos_etcd.models import Diagnosis, EndpointFacts
+from dcos_etcd.models import Diagnosis, EndpointFacts
 
 
 def add_arguments_of_diagnostic_command(parser: argparse.ArgumentParser) -> None:

@@ -1,11 +1,10 @@
 """The command `dcos-etcdctl diff`: compares two snapshots, or a snapshot and a running cluster."""
 
-from __future__ import annotations
-
+import argparse
 import os
 import sys
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import comparing, display
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64
@@ -15,12 +14,7 @@ from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError
 from dcos_etcd.cli._reading import build_entry_json_without_value
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
-from dcos_etcd.models import Lease
-
-if TYPE_CHECKING:
-    import argparse
-
-    from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference
+from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
 
 _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
 

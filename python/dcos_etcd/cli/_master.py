@@ -1,15 +1,11 @@
 """Flags for DC/OS masters. On a master, commands find addresses, certificates and directories by themselves."""
 
-from __future__ import annotations
-
 import argparse
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 from dcos_etcd import dcos
 from dcos_etcd.cli._output import UsageError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 def add_dcos_master_flags(

@@ -1,17 +1,12 @@
 """The flag `--ping-url`, which reports the result of a command to a monitoring service such as healthchecks.io."""
 
-from __future__ import annotations
-
 import argparse
+from collections.abc import Callable
 from functools import wraps
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.cli._output import DONE, get_error_message_and_hint, print_to_stderr
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def add_ping_url_flag(parser: argparse.ArgumentParser) -> None:

@@ -1,10 +1,8 @@
 """The command `dcos-etcdctl put-back`: writes keys of a snapshot back to a running cluster."""
 
-from __future__ import annotations
-
+import argparse
 import os
 import sys
-from typing import TYPE_CHECKING
 
 from dcos_etcd import display
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, to_json_value
@@ -13,13 +11,8 @@ from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.putting_back import plan_put_back
-
-if TYPE_CHECKING:
-    import argparse
-
-    from dcos_etcd.models import PutBackReport
-    from dcos_etcd.putting_back import PutBackPlan
+from dcos_etcd.models import PutBackReport
+from dcos_etcd.putting_back import PutBackPlan, plan_put_back
 
 
 def add_arguments_of_put_back_command(parser: argparse.ArgumentParser) -> None:

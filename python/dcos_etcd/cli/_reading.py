@@ -1,13 +1,12 @@
 """The commands `dcos-etcdctl keys`, `get` and `stats`, which read the keys in a snapshot."""
 
-from __future__ import annotations
-
+import argparse
 import os
 import re
 import sys
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import display, reader
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
@@ -16,11 +15,7 @@ from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet, write_html_page
-
-if TYPE_CHECKING:
-    import argparse
-
-    from dcos_etcd.models import Entry
+from dcos_etcd.models import Entry
 
 # The format of a table row with the revision, the version, the size and the key or value of an entry.
 _ENTRY_ROW = "{:>10} {:>9} {:>10}  {}"

@@ -1,25 +1,19 @@
 """Prints reports to stdout, and writes them as HTML pages."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
 import warnings
+from collections.abc import Generator
 from contextlib import contextmanager
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core, _html
 from dcos_etcd._formats import dump_json
+from dcos_etcd._printable import PrintableReport
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli._output import IS_QUIET, print_warnings_unless_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from dcos_etcd._printable import PrintableReport
-    from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd.models._report_display import ReportDisplay
 
 
 def print_report_unless_quiet(report: PrintableReport) -> None:

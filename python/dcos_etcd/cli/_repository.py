@@ -1,11 +1,11 @@
 """The commands `dcos-etcdctl list`, `prune`, `check` and `drill`, which manage the backups in a repository."""
 
-from __future__ import annotations
-
+import argparse
 import json
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from datetime import datetime
+from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd.cli import _flags
@@ -13,14 +13,8 @@ from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
+from dcos_etcd.models import RepositoryCheck
 from dcos_etcd.repository import Repository
-
-if TYPE_CHECKING:
-    import argparse
-    from datetime import datetime
-    from typing import Literal
-
-    from dcos_etcd.models import RepositoryCheck
 
 
 def _add_repository_argument(parser: argparse.ArgumentParser) -> None:

@@ -1,7 +1,5 @@
 """The command `dcos-etcdctl restore`: creates the data directory of a member from a snapshot."""
 
-from __future__ import annotations
-
 import argparse
 import grp
 import os
@@ -9,7 +7,6 @@ import pwd
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd import api, dcos
 from dcos_etcd._arguments import get_local_path
@@ -19,9 +16,7 @@ from dcos_etcd.cli import _flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, UsageError, add_note_on_failure, print_warnings_unless_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet
-
-if TYPE_CHECKING:
-    from dcos_etcd.models import RestoreReport
+from dcos_etcd.models import RestoreReport
 
 # Flags that select the restored member or its directories. If none of these flags is given on a DC/OS master, the
 # restore uses the member and the directories of the master.

@@ -1,8 +1,6 @@
 """The commands `dcos-etcdctl verify` and `status`, which check a whole snapshot or print its status."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+import argparse
 
 from dcos_etcd import api
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
@@ -17,9 +15,6 @@ from dcos_etcd.cli._output import (
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json, print_report_unless_quiet
 from dcos_etcd.display import format_status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
-
-if TYPE_CHECKING:
-    import argparse
 
 
 def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:

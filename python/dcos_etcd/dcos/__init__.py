@@ -10,8 +10,6 @@ The functions find addresses, directories, certificates, users and the list of m
 their reports. The argument `root` is a prefix for all paths, for tests and for a mounted file system.
 """
 
-from __future__ import annotations
-
 from dcos_etcd.dcos._backup import backup, member_list
 from dcos_etcd.dcos._diagnostic import Diagnostic, diagnostic
 from dcos_etcd.dcos._local_master import is_master

@@ -7,21 +7,14 @@ If the data directory of a master is missing, DC/OS removes its member and adds 
 (`join_cluster` in `packages/etcd/extra/etcd_discovery` of DC/OS). This only works if the other masters have a quorum.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING
 
 from dcos_etcd._formats import add_connection_variables
-from dcos_etcd.dcos._local_master import UNIT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd.dcos._local_master import LocalMaster
-    from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
+from dcos_etcd.dcos._local_master import UNIT, LocalMaster
+from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
 START_COMMAND = f"systemctl start {UNIT}"
 

@@ -13,13 +13,10 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd.exceptions import DcosError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _DEFAULT_MODE = 0o644
 

@@ -26,15 +26,13 @@ The functions that only read (`diagnostic`, `member_list`) never fail because of
 from all sources, or only the list from Mesos-DNS if its length is `num_masters`.
 """
 
-from __future__ import annotations
-
 import http.client
 import ipaddress
 import json
 import urllib.error
 import urllib.request
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -43,9 +41,6 @@ from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.dcos._local_master import LocalMaster, parse_ipv4_address
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import DataDirInspection
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 # The timeout in seconds for a request to Mesos-DNS, which runs on this machine.
 _MESOS_DNS_TIMEOUT = 10

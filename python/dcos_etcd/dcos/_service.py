@@ -3,19 +3,12 @@
 The Rust core checks the file locks of etcd.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import subprocess
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from dcos_etcd.dcos._local_master import CLIENT_PORT, PEER_PORT, UNIT
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from dcos_etcd.dcos._local_master import LocalMaster
+from dcos_etcd.dcos._local_master import CLIENT_PORT, PEER_PORT, UNIT, LocalMaster
 
 _SYSTEMCTL_TIMEOUT = 30
 

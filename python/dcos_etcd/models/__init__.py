@@ -6,8 +6,6 @@ Ids of members and clusters are lower-case hexadecimal text, as etcd prints them
 seconds. Times are `datetime` values in UTC.
 """
 
-from __future__ import annotations
-
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader

@@ -1,7 +1,5 @@
 """Converts the data of the Rust core to models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from datetime import datetime, timezone

@@ -1,7 +1,5 @@
 """Arguments of the API functions: TLS files, progress events and the hooks of a restore."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from typing import Literal, Protocol

@@ -1,7 +1,5 @@
 """Members of a cluster, and the status that each endpoint reports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

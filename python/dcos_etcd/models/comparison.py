@@ -1,7 +1,5 @@
 """The result of `compare`: the differences between two snapshots or clusters, A and B."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 

@@ -1,7 +1,5 @@
 """The plan and the result of `put_back`, which writes keys of a snapshot to a live cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

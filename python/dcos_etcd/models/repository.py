@@ -1,7 +1,5 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The result of `restore`, and the inspection of a data directory without a running server."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The results of `backup`, `verify` and `status`, and the manifest of an archive."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path

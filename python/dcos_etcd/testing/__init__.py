@@ -26,8 +26,6 @@ process that started them ends, even if it is killed. Only `Certificates.create`
 `EtcdBinaries.find` describes where the etcd programs are searched.
 """
 
-from __future__ import annotations
-
 from dcos_etcd.testing._binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
 from dcos_etcd.testing._certificates import Certificates
 from dcos_etcd.testing._cluster import Cluster

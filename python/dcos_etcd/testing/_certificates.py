@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd.models import Tls
-
-if TYPE_CHECKING:
-    import os
 
 
 @dataclass(frozen=True)

@@ -1,19 +1,14 @@
 """Starts servers that are killed when this process ends, and reserves ports for them."""
 
-from __future__ import annotations
-
 import functools
 import os
 import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd.testing._binaries import get_environment_without_etcd_variables
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _LAUNCHER = """
 import ctypes, os, signal, sys
