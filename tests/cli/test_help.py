@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from command_line import run
-from dcos_etcd.cli._parser import COMMANDS
+from dcos_etcd.cli._help import COMMANDS
 
 HELP_FILE = Path(__file__).parents[2] / "docs" / "cli_help.txt"
 
@@ -36,12 +36,20 @@ def test_help_fits_80_columns() -> None:
 def test_help_does_not_import_slow_modules() -> None:
     program = (
         "import sys; from dcos_etcd import cli; cli.main(['--help']);"
-        "late = {'dcos_etcd._core', 'dcos_etcd.models', 'typing', 'shtab', 'asyncio', 'json'};"
+        "late = {'dcos_etcd._core', 'dcos_etcd.models', 'typing', 'argparse', 're', 'collections'};"
         "sys.exit(sorted(late & set(sys.modules)))"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
 
     assert result.stderr == "[]\n"
+
+
+def test_help_reports_a_full_disk() -> None:
+    with Path("/dev/full").open("w") as full:
+        command, buffered = [sys.executable, "-m", "dcos_etcd", "--help"], {**os.environ, "PYTHONUNBUFFERED": ""}
+        result = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, env=buffered, check=False)
+
+    assert (result.returncode, result.stderr) == (1, "dcos-etcdctl: error: No space left on device\n")
 
 
 def test_error_about_a_missing_argument_shows_the_usage() -> None:
@@ -53,6 +61,7 @@ def test_error_about_a_missing_argument_shows_the_usage() -> None:
 
 def test_help_and_version_are_also_commands() -> None:
     assert run("help", "restore").stdout == run("restore", "--help").stdout
+    assert run("help").stdout == run("--help").stdout
     assert run("version").stdout == run("--version").stdout
 
 

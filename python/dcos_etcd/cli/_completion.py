@@ -3,8 +3,9 @@
 import argparse
 from typing import Any
 
+from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._output import DONE
-from dcos_etcd.cli._parser import COMMANDS, build_command_parser, build_parser_for_flags_before_command
+from dcos_etcd.cli._parser import build_command_parser, build_parser_for_flags_before_command
 from dcos_etcd.exceptions import MissingDependencyError
 
 _FILES = frozenset({"FILE", "PATH", "A", "B"})

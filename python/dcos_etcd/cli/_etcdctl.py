@@ -1,15 +1,11 @@
 """Accepts the snapshot commands of `etcdctl`, and explains unknown commands and flags."""
 
-from __future__ import annotations
-
+import argparse
 import sys
+from collections.abc import Callable, Collection
 
 from dcos_etcd.cli._output import PROGRAM
-
-TYPE_CHECKING = False  # an import of `typing` would make `--help` slower
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable, Collection
+from dcos_etcd.exceptions import CorruptSnapshotError
 
 _SNAPSHOT_COMMANDS = {"save": "backup", "status": "status", "restore": "restore"}
 _COMMANDS_LIKE_DIAGNOSTIC = ("alarm", "endpoint", "health", "member")
@@ -57,8 +53,6 @@ def run_etcdctl_snapshot_command(run_command: Callable[[argparse.Namespace], int
 
     Scripts that were written for `etcdctl snapshot` search the output for the printed line `Error: ...`.
     """
-    from dcos_etcd.exceptions import CorruptSnapshotError  # noqa: PLC0415 - `--help` does not need it
-
     try:
         return run_command(flags)
     except CorruptSnapshotError as error:

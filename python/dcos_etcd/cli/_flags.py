@@ -1,17 +1,12 @@
 """The flags that several commands share, and the conversion of their values."""
 
-from __future__ import annotations
-
 import argparse
 import re
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta, timezone
 from functools import partial
 
 from dcos_etcd.cli._output import UsageError
-
-TYPE_CHECKING = False  # an import of `typing` would make `--help` slower
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from datetime import datetime
 
 _SECONDS_PER_UNIT = {
     "ns": 1e-9,
@@ -24,7 +19,6 @@ _SECONDS_PER_UNIT = {
     "h": 3600.0,
     "d": 86400.0,
 }
-# These regular expressions are compiled only when they are used, so that `--help` is faster.
 _DURATION_PART = r"(\d+\.?\d*|\.\d+)(ns|us|µs|μs|ms|s|m|h|d)"
 _RATE = r"(\d+\.?\d*|\.\d+)(k|K|Ki|M|Mi|G|Gi)?B?"
 _BYTES_PER_UNIT = {"": 1, "k": 1000, "K": 1000, "Ki": 1 << 10, "M": 1000**2, "Mi": 1 << 20, "G": 1000**3, "Gi": 1 << 30}
@@ -52,8 +46,6 @@ def parse_time_or_age(text: str) -> datetime:
 
     A time without a time zone is in UTC. A time in the future is rejected, because it is often a local time.
     """
-    from datetime import datetime, timedelta, timezone  # noqa: PLC0415 - `--help` is faster without it
-
     now = datetime.now(timezone.utc).replace(microsecond=0)
     try:
         if re.fullmatch(f"({_DURATION_PART})+", text, re.ASCII):

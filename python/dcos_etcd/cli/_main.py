@@ -1,11 +1,13 @@
-"""The entry point of `dcos-etcdctl`: runs one command and returns the exit status."""
-
-from __future__ import annotations
+"""Runs one command of `dcos-etcdctl`, and turns errors and signals into an exit status."""
 
 import codecs
+import signal
 import sys
-from contextlib import contextmanager
+import threading
+from collections.abc import Callable, Generator, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import copy_context
+from typing import NoReturn
 
 from dcos_etcd._notes import get_notes
 from dcos_etcd.cli._output import (
@@ -20,25 +22,17 @@ from dcos_etcd.cli._output import (
 )
 from dcos_etcd.cli._parser import parse_command_line
 
-TYPE_CHECKING = False  # an import of `typing` would make `--help` slower
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Sequence
-    from typing import NoReturn
 
-
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command and return its exit status.
-
-    Args:
-        arguments: The command line without the program name; `None` for `sys.argv`.
-    """
+def run_command_line(arguments: Sequence[str]) -> int:
+    """Run one command and return its exit status."""
     codecs.register_error("dcos-etcdctl", _escape_unencodable_character)
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
-        reconfigure(errors="dcos-etcdctl")
+        with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
+            reconfigure(errors="dcos-etcdctl")
     try:
         # The command runs in a copy of the context, so that its `IS_QUIET` does not affect later calls of `main`.
-        code = copy_context().run(_run_command_line, sys.argv[1:] if arguments is None else arguments)
+        code = copy_context().run(_parse_and_run_command, arguments)
         _flush_or_discard_stdout()
     except KeyboardInterrupt as stop:
         print_to_stderr("error", "; ".join(("interrupted", *get_notes(stop))))
@@ -86,7 +80,7 @@ def _escape_unencodable_character(error: UnicodeError) -> tuple[str | bytes, int
     return text, error.start + 1
 
 
-def _run_command_line(arguments: Sequence[str]) -> int:
+def _parse_and_run_command(arguments: Sequence[str]) -> int:
     failure_status = FAILED
     try:
         try:
@@ -114,8 +108,6 @@ def _run_command_line(arguments: Sequence[str]) -> int:
 @contextmanager
 def _exit_on_sigterm_and_sighup() -> Generator[None]:
     """Turn SIGTERM and SIGHUP into `SystemExit`, which cleans up like Ctrl-C. With nohup, SIGHUP stays ignored."""
-    import signal  # noqa: PLC0415 - `--help` does not need these modules
-    import threading  # noqa: PLC0415
 
     def raise_system_exit(signal_number: int, _frame: object) -> NoReturn:
         raise SystemExit(128 + signal_number)

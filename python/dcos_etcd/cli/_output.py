@@ -1,19 +1,18 @@
 """Exit statuses, and functions that print messages to stderr."""
 
-from __future__ import annotations
-
 import os
+import shlex
 import stat
 import sys
+from collections.abc import Generator, Iterable
 from contextlib import contextmanager
 from contextvars import ContextVar
+from pathlib import Path
+from typing import TextIO
 
+from dcos_etcd._formats import escape_control_characters
 from dcos_etcd._notes import add_note, get_notes
-
-TYPE_CHECKING = False  # an import of `typing` would make `--help` slower
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
-    from typing import TextIO
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 
 PROGRAM = "dcos-etcdctl"
 
@@ -40,8 +39,6 @@ def get_error_message_and_hint(error: Exception) -> tuple[str, str | None] | Non
 
     Return `None` for an unexpected exception, which is a bug.
     """
-    from dcos_etcd.exceptions import EtcdError  # noqa: PLC0415 - `--help` does not need it
-
     if isinstance(error, UsageError):
         return str(error), error.hint
     if isinstance(error, EtcdError):
@@ -60,8 +57,6 @@ def print_error_and_get_exit_status(error: Exception) -> int:
 
     An unexpected exception, which is a bug, is printed with its traceback.
     """
-    from dcos_etcd.exceptions import InvalidArgumentError  # noqa: PLC0415 - `--help` does not need it
-
     message_and_hint = get_error_message_and_hint(error)
     if message_and_hint is None:
         sys.excepthook(type(error), error, error.__traceback__)
@@ -77,8 +72,6 @@ def print_to_stderr(label: str, message: str) -> None:
     """Write a message to stderr as one line that starts with a label, such as `error`. `--quiet` hides warnings."""
     if sys.stderr is None or (label == "warning" and IS_QUIET.get()):
         return
-    from dcos_etcd._formats import escape_control_characters  # noqa: PLC0415 - `--help` does not need it
-
     prefix = "hint" if label == "hint" else f"{PROGRAM}: {label}"
     text = " ".join(message.split())
     try:
@@ -96,10 +89,8 @@ def print_warnings_unless_quiet(warnings: Iterable[str]) -> None:
 
 def warn_if_world_readable(private_key_path: str) -> None:
     """Print a warning if every user can read a private key. Read access for the group of the file is not checked."""
-    import shlex  # noqa: PLC0415 - `--help` does not need it
-
     try:
-        mode = os.stat(private_key_path).st_mode  # noqa: PTH116 - an import of `pathlib` would make `--help` slower
+        mode = Path(private_key_path).stat().st_mode
     except OSError:  # the error is reported later, when the file is opened
         return
     if stat.S_ISREG(mode) and mode & stat.S_IROTH:

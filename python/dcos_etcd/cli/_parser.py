@@ -1,12 +1,12 @@
 """Parses the command line. The module of a command is imported only when the command is used."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import textwrap
+from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
+from typing import Any, NoReturn
 
 from dcos_etcd.cli._etcdctl import (
     build_unknown_command_hint,
@@ -20,32 +20,8 @@ from dcos_etcd.cli._flags import (
     choose_output_format,
     normalize_boolean_flags,
 )
+from dcos_etcd.cli._help import COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
-
-TYPE_CHECKING = False  # an import of `typing` would make `--help` slower
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any, NoReturn
-
-COMMANDS = {
-    "backup": "save a snapshot of a cluster to a file, and verify it",
-    "archive": "record all changes of a cluster in a repository",
-    "restore": "create the data directory of one member from a snapshot",
-    "list": "list the backups in a repository",
-    "prune": "delete old backups in a repository",
-    "check": "check the age of the backups in a repository",
-    "drill": "test whether a backup can be restored",
-    "diagnostic": "check the health of a cluster",
-    "verify": "check a snapshot for damage",
-    "status": "print hash, revision, number of keys and size of a snapshot",
-    "keys": "list the keys in a snapshot",
-    "get": "print the value or the history of a key in a snapshot",
-    "stats": "count keys, versions and bytes in a snapshot by prefix",
-    "diff": "compare two snapshots, or a snapshot and a cluster",
-    "put-back": "write keys of a snapshot back to a running cluster",
-    "completion": "print a completion script for a shell",
-}
-"""The names and summaries of all commands, in the order of `--help`."""
 
 # Maps commands to the module that contains them. Each other command has a module with its own name.
 _SHARED_MODULES = {
@@ -53,30 +29,6 @@ _SHARED_MODULES = {
     **dict.fromkeys(("keys", "get", "stats"), "reading"),
     **dict.fromkeys(("list", "prune", "check", "drill"), "repository"),
 }
-
-_DESCRIPTION = "Back up an etcd v3 cluster, restore it as a new cluster, and check its health."
-
-_EPILOG = """\
-commands:
-{commands}
-
-PATH is any etcd snapshot: an archive of this tool or of the old DC/OS tool
-(.tar.gz, .tar.zst), or a .db file, plain or compressed with gzip or zstd. The
-format is detected from the content, not from the file name.
-
-REPO is a repository: a directory, or a URL such as s3://BUCKET/etcd/, with all
-backups of a cluster. If PATH is a directory or ends with a slash, 'backup' adds
-a backup to this repository, and the other commands read the newest one.
-
-'dcos-etcdctl COMMAND --help' lists the flags of a command. Cluster flags such
-as --endpoints can also be given before the command.
-
-exit status:
-  0    done (diagnostic, check: healthy, diff: no differences)
-  1    failed (diagnostic, check: unhealthy, diff: differences, put-back:
-       conflicts, drill: the backup can't be restored)
-  2    wrong usage (diff: also any other error)
-  130  interrupted"""
 
 
 class CommandLineParser(argparse.ArgumentParser):
@@ -89,6 +41,11 @@ class CommandLineParser(argparse.ArgumentParser):
         help_command = f"'{self.prog} --help' explains all arguments"
         is_argument_missing = message.startswith("the following arguments are required")
         raise UsageError(message, f"usage: {self.usage}; {help_command}" if is_argument_missing else help_command)
+
+
+class _ParserBeforeCommand(CommandLineParser):
+    def format_help(self) -> str:
+        return PROGRAM_HELP
 
 
 class FixedWidthHelpFormatter(argparse.RawDescriptionHelpFormatter):
@@ -124,13 +81,7 @@ class PrintVersionAction(argparse.Action):
 
 def build_parser_for_flags_before_command() -> CommandLineParser:
     """Create the parser for the flags before the command."""
-    listed = "\n".join(f"  {name:12}{summary}" for name, summary in COMMANDS.items())
-    parser = CommandLineParser(
-        prog=PROGRAM,
-        usage=f"{PROGRAM} COMMAND [flags]",
-        description=_DESCRIPTION,
-        epilog=_EPILOG.format(commands=listed),
-    )
+    parser = _ParserBeforeCommand(prog=PROGRAM, usage=f"{PROGRAM} COMMAND [flags]")
     parser.add_argument("--version", action=PrintVersionAction, nargs=0, help="print the version and exit")
     add_cluster_flags(parser, before_command=True)
     accept_unused_global_flags(parser)
