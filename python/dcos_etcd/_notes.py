@@ -8,5 +8,4 @@ def add_note(error: BaseException, note: str) -> None:
 
 
 def get_notes(error: BaseException) -> tuple[str, ...]:
-    """Return the notes of an exception."""
     return tuple(getattr(error, "__notes__", ()))

@@ -194,7 +194,6 @@ class PutBackPlan(ReportDisplay):
         return build_model(PutBackReport, {**self._properties, **core_report, "warnings": warnings})
 
     def _build_printable_report(self) -> PrintableReport:
-        """Build the overview of the planned changes."""
         counts = self.counts
         pairs = [
             ("cluster", f"{self.endpoint} at revision {self.cluster_revision}"),

@@ -80,7 +80,6 @@ class PrintVersionAction(argparse.Action):
 
 
 def build_parser_for_flags_before_command() -> CommandLineParser:
-    """Create the parser for the flags before the command."""
     parser = _ParserBeforeCommand(prog=PROGRAM, usage=f"{PROGRAM} COMMAND [flags]")
     parser.add_argument("--version", action=PrintVersionAction, nargs=0, help="print the version and exit")
     add_cluster_flags(parser, before_command=True)

@@ -63,7 +63,6 @@ def rename_temp_file_to(target_path: Path) -> None:
 
 
 def delete_temp_file_for(target_path: Path) -> None:
-    """Delete the temporary file for `target_path`, if it exists."""
     _get_temp_file_path(target_path).unlink(missing_ok=True)
 
 

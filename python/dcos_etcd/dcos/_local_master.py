@@ -102,12 +102,10 @@ class LocalMaster:
 
 
 def build_member_name(address: str) -> str:
-    """Return the member name of the master with this address."""
     return f"etcd-{address}"
 
 
 def build_peer_url(address: str) -> str:
-    """Return the peer URL of the master with this address."""
     return f"https://{address}:{PEER_PORT}"
 
 

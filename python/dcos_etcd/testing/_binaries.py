@@ -222,7 +222,6 @@ def _get_version_numbers(release: EtcdBinaries) -> tuple[int, ...]:
 
 
 def get_environment_without_etcd_variables() -> dict[str, str]:
-    """Return the environment without the variables that configure etcd and etcdctl."""
     return {
         name: value
         for name, value in os.environ.items()
