@@ -3,13 +3,9 @@
 Names in a report come from a cluster or an archive, so each output format must escape all text.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from typing import Literal
 
 Highlight = Literal["plain", "good", "info", "warning", "critical"]
 
@@ -94,7 +90,6 @@ def make_table(
 
 
 def _format_none_as_dash(value: object) -> str:
-    """Convert a value to text. `None` becomes a dash, but an empty string stays empty."""
     if isinstance(value, bool):
         return str(value).lower()
     return "-" if value is None else str(value)

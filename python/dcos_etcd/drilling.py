@@ -9,8 +9,8 @@ import secrets
 import shutil
 import tempfile
 import time
-from contextlib import ExitStack, closing, nullcontext, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -24,9 +24,10 @@ from dcos_etcd._arguments import (
     convert_to_unix_seconds,
     get_local_path,
     is_directory_path,
+    make_identity_rereadable,
 )
 from dcos_etcd._formats import to_json_value
-from dcos_etcd._tasks import StartableTask, get_task_creator, run_task
+from dcos_etcd._tasks import StartableTask, get_task_creator, make_model_task, run_core_task_without_progress, run_task
 from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import (
     CompactedError,
@@ -40,15 +41,13 @@ from dcos_etcd.exceptions import (
     RestoredDataError,
 )
 from dcos_etcd.models import BackupList, DrillResult, HashKv
-from dcos_etcd.models._convert import build_model
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
-    from dcos_etcd.models import Diagnosis
     from dcos_etcd.testing import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["random"] | None
@@ -60,16 +59,30 @@ _DIRECTORY_PREFIX = "dcos-etcd-drill-"
 _MAX_TEST_SECONDS = 24 * 3600
 """The age in seconds after which the directory of a test restore counts as left over from a killed test."""
 
-_HASH_TIMEOUT = 60.0
+_HASH_TIMEOUT = 60
 """Seconds in which a member must compute the hash of its key space."""
+
+_RESULT_NOT_STORED = "the result was not stored in the repository, so 'list' and 'check' do not show it: {}"
 
 
 class _RestoredClusterError(EtcdError):
     """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
 
 
-class DrillTaskRunner:
-    """Runs the tasks of a test restore, and blocks the calling thread. The subclass in `dcos_etcd.aio` awaits them."""
+@dataclass
+class Drill:
+    """One test restore: the arguments of `drill_backup_and_store_result`, and the warnings so far.
+
+    Its methods run all slow tasks, and block the calling thread. The subclass in `dcos_etcd.aio` awaits the tasks.
+    """
+
+    path: StrPath
+    members: int = 3
+    at: TimeOrRandom = None
+    revision: int | None = None
+    identity: StrPath | None = None
+    progress: ProgressArgument = None
+    warnings: list[str] = field(default_factory=list[str])
 
     async def run_task(self, task: StartableTask[R]) -> R:
         """Block the thread until the task has ended, and return its result."""
@@ -79,9 +92,9 @@ class DrillTaskRunner:
         """Block the thread until all members are ready."""
         cluster.start()
 
-    async def run_blocking_function(self, function: Callable[[], None]) -> None:
+    async def run_blocking_function(self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
-        function()
+        return function()
 
 
 @dataclass(frozen=True)
@@ -141,43 +154,64 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
             data.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    coroutine = run_drill_with_runner(
-        DrillTaskRunner(), path, members=members, at=at, revision=revision, identity=identity, progress=progress
-    )
+    return _run_blocking_coroutine(run_drill(Drill(path, members, at, revision, identity, progress)))
+
+
+def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
+    """Store a failed test restore for a damaged archive. Return `False` if the file is not a backup in a repository."""
+    found = _run_blocking_coroutine(_find_repository_and_name_of_backup(Drill(archive)))
+    if found is None:
+        return False
+    repository, name = found
+    core_task = _core.add_drill_result(repository, backup=name, revision=None, seconds=0, members=0, failure=failure)
+    run_core_task_without_progress(DrillResult, core_task)
+    return True
+
+
+def _run_blocking_coroutine(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine whose `Drill` blocks. It is never suspended, so it needs no event loop."""
     try:
-        # The runner blocks instead of suspending the coroutine, so the coroutine runs to its end.
         coroutine.send(None)
     except StopIteration as end:
-        result: DrillResult = end.value
+        result: R = end.value
         return result
     raise AssertionError("the coroutine was suspended")
 
 
-async def run_drill_with_runner(
-    runner: DrillTaskRunner,
-    path: StrPath,
-    *,
-    members: int,
-    at: TimeOrRandom,
-    revision: int | None,
-    identity: StrPath | None,
-    progress: ProgressArgument,
-) -> DrillResult:
-    """Test a backup and store the result, as `drill_backup_and_store_result` describes it.
+async def run_drill(drill: Drill) -> DrillResult:
+    """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
+    check_integer("members", drill.members, minimum=1)
+    repository, source = await _choose_repository_and_source(drill)
+    with make_identity_rereadable(drill.identity) as identity:
+        drill.identity, started = identity, time.monotonic()
+        revision, failure = await _find_revision_and_failure(drill, source)
+    seconds = round(time.monotonic() - started, 3)
+    result: dict[str, Any] = {
+        "backup": source.backup,
+        "revision": revision,
+        "seconds": seconds,
+        "members": drill.members,
+    }
+    if repository is not None:
+        core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
+        try:
+            stored = await drill.run_task(make_model_task(DrillResult, core_task))
+            return replace(stored, warnings=tuple(drill.warnings))
+        except OSError as error:
+            if repository == drill.path:
+                raise
+            # The user may only have the right to read the single archive whose path was given.
+            drill.warnings.append(_RESULT_NOT_STORED.format(error))
+    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
+    return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(drill.warnings), **result)
 
-    `runner` runs all slow tasks. It blocks the thread, or awaits them in an event loop.
-    """
-    from dcos_etcd.testing import (  # noqa: PLC0415 - only this function starts servers
-        BinariesNotFoundError,
-        NotReadyError,
-        ServerExitedError,
-    )
 
-    check_integer("members", members, minimum=1)
-    repository, source = await _choose_repository_and_source(runner, path, at, revision)
-    started, failure = time.monotonic(), None
+async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tuple[int | None, str | None]:
+    """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
+    from dcos_etcd.testing import BinariesNotFoundError, NotReadyError, ServerExitedError  # noqa: PLC0415
+
     try:
-        revision = await _restore_and_test_cluster(runner, source, members, identity, progress)
+        return await _restore_and_test_cluster(drill, source), None
     except (
         CorruptSnapshotError,
         MissingHashError,
@@ -186,14 +220,14 @@ async def run_drill_with_runner(
         ServerExitedError,
         _RestoredClusterError,
     ) as error:
-        if source == _DrillSource(path):  # the repository is empty
+        if source == _DrillSource(drill.path):  # the repository is empty
             raise
         if isinstance(error, ServerExitedError):
-            await _fail_unless_empty_cluster_starts(runner, source.name, members)
-        failure = _summarize_error_with_log(error)
+            await _fail_unless_empty_cluster_starts(drill, source.name)
         revision = source.revision
         if source.backup is None and revision is None:
-            revision = await runner.run_task(_create_task_to_find_tested_revision(source, identity))
+            revision = await _find_tested_revision(drill, source)
+        return revision, _summarize_error_with_log(error)
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
         outcome = (
@@ -202,51 +236,39 @@ async def run_drill_with_runner(
             else "was not tested with etcd"
         )
         raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
-    backup, seconds = source.backup, round(time.monotonic() - started, 3)
-    result: dict[str, Any] = {"backup": backup, "revision": revision, "seconds": seconds, "members": members}
-    if repository is not None:
-        core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
-        # The user may only have the right to read the single archive whose path was given.
-        with suppress(OSError) if repository != path else nullcontext():
-            return await runner.run_task(
-                StartableTask(core_task=core_task, build_result=partial(build_model, DrillResult))
-            )
-    return DrillResult(finished_at=datetime.now(timezone.utc).replace(microsecond=0), failure=failure, **result)
 
 
-async def _choose_repository_and_source(
-    runner: DrillTaskRunner, path: StrPath, at: TimeOrRandom, revision: int | None
-) -> tuple[StrPath | None, _DrillSource]:
+async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _DrillSource]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
+    path, at, revision = drill.path, drill.at, drill.revision
     if at == "random" and revision is not None:
         raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
     if is_directory_path(path):
-        listed = await runner.run_task(_create_task_to_list_backups(path))
-        return path, choose_drill_source(path, listed, at, revision)
+        return path, choose_drill_source(path, await _list_backups(drill, path), at, revision)
     if at == "random":
         raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
-    if revision is None and (found := await _find_repository_and_name_of_backup(runner, path)):
-        repository, name = found
-        return repository, _DrillSource(path, name, at)
+    try:
+        if revision is None and (found := await _find_repository_and_name_of_backup(drill)):
+            repository, name = found
+            return repository, _DrillSource(path, name, at)
+    except OSError as error:  # for example, the user may only read this archive
+        drill.warnings.append(_RESULT_NOT_STORED.format(error))
     return None, _DrillSource(path, Path(path).name, at, revision)
 
 
-def _create_task_to_list_backups(repository: StrPath) -> StartableTask[BackupList]:
+async def _list_backups(drill: Drill, repository: StrPath) -> BackupList:
     core_task = _core.list_backups_drills_and_changes(convert_snapshot_path(repository))
-    return StartableTask(core_task=core_task, build_result=partial(build_model, BackupList))
+    return await drill.run_task(make_model_task(BackupList, core_task))
 
 
-async def _find_repository_and_name_of_backup(runner: DrillTaskRunner, archive: StrPath) -> tuple[str, str] | None:
-    """Return the repository that lists an archive, and the name of the backup. Return `None` for other files."""
-    local_path = get_local_path(archive)
-    directory, _, file_name = os.fspath(local_path.absolute() if local_path else archive).rpartition("/")
+async def _find_repository_and_name_of_backup(drill: Drill) -> tuple[str, str] | None:
+    """Return the repository that lists `drill.path`, and the name of the backup. Return `None` for other files."""
+    local_path = get_local_path(drill.path)
+    directory, _, file_name = os.fspath(local_path.absolute() if local_path else drill.path).rpartition("/")
     if not directory.endswith("/snapshots"):
         return None
     repository = directory.removesuffix("snapshots")
-    try:
-        listed = await runner.run_task(_create_task_to_list_backups(repository))
-    except OSError:  # for example, the user may only read this archive
-        return None
+    listed = await _list_backups(drill, repository)
     return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
@@ -289,14 +311,14 @@ def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillS
     return _DrillSource(path, at=ended_at + timedelta(seconds=1), revision=random.choice(revisions))  # noqa: S311
 
 
-def _create_task_to_find_tested_revision(source: _DrillSource, identity: StrPath | None) -> StartableTask[int]:
-    """Create a task that finds the last revision before the time of a moment."""
+async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
+    """Find the last revision before the time of a moment."""
     core_task = _core.find_approximate_revision_at(
         convert_snapshot_path(source.path),
         unix_seconds=convert_to_unix_seconds("at", source.at) or 0,
-        identity=convert_identity_path(identity),
+        identity=convert_identity_path(drill.identity),
     )
-    return StartableTask(core_task=core_task, build_result=int)
+    return await drill.run_task(StartableTask(core_task, int))
 
 
 def _summarize_error_with_log(error: Exception) -> str:
@@ -315,13 +337,13 @@ def _summarize_error_with_log(error: Exception) -> str:
     return f"{first_line}: {reason}"
 
 
-async def _fail_unless_empty_cluster_starts(runner: DrillTaskRunner, name: str, member_count: int) -> None:
+async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
 
     try:
-        with closing(Cluster(member_count)) as cluster:
-            await runner.start_cluster(cluster)
+        with closing(Cluster(drill.members)) as cluster:
+            await drill.start_cluster(cluster)
     except NotReadyError as error:
         reason = _summarize_error_with_log(error)
         message = f"{name} was not tested, and no result was stored: even without data, {reason}"
@@ -337,13 +359,7 @@ def delete_directories_of_killed_drills() -> None:
                 shutil.rmtree(directory)
 
 
-async def _restore_and_test_cluster(
-    runner: DrillTaskRunner,
-    source: _DrillSource,
-    member_count: int,
-    identity: StrPath | None,
-    progress: ProgressArgument,
-) -> int:
+async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
     """Restore the data, start the members, and test them. Return the restored revision.
 
     Raises:
@@ -352,34 +368,31 @@ async def _restore_and_test_cluster(
     """
     from dcos_etcd.testing import BinariesNotFoundError, Cluster  # noqa: PLC0415
 
-    moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": identity}
+    moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
-    restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=progress, **moment)
-    await runner.run_blocking_function(delete_directories_of_killed_drills)
+    restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
+    await drill.run_blocking_function(delete_directories_of_killed_drills)
     with tempfile.TemporaryDirectory(prefix=_DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
-            cluster = stack.enter_context(closing(Cluster(member_count, directory=directory, extra_args=flags)))
+            cluster = stack.enter_context(closing(Cluster(drill.members, directory=directory, extra_args=flags)))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
-            await runner.run_task(restore(data_dir=Path(directory, "m1")))
+            await drill.run_task(restore(data_dir=Path(directory, "m1")))
             raise
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
-            await runner.run_task(restore(**arguments))
-        await runner.start_cluster(cluster)
-        # The hashes are requested first, because the revision changes as soon as a lease expires.
-        diagnose = get_task_creator(api.diagnose)
-        diagnosis = await runner.run_task(diagnose(cluster.endpoints, command_timeout=_HASH_TIMEOUT))
-        with await runner.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
+            await drill.run_task(restore(**arguments))
+        await drill.start_cluster(cluster)
+        with await drill.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
             try:
-                await _check_members_have_snapshot_keys(runner, cluster, snapshot)
-                await _check_members_have_snapshot_hash(runner, diagnosis, snapshot, cluster.binaries.version)
-                await _write_and_read_key(runner, cluster)
+                await _check_members_have_snapshot_keys(drill, cluster, snapshot)
+                await _check_members_have_snapshot_hash(drill, cluster, snapshot)
+                await _write_and_read_key(drill, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
-                await runner.run_blocking_function(cluster.wait)
+                await drill.run_blocking_function(cluster.wait)
                 cause = error.__cause__ or error
                 if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
                     raise _RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
@@ -387,53 +400,63 @@ async def _restore_and_test_cluster(
             return snapshot.revision
 
 
-async def _check_members_have_snapshot_keys(
-    runner: DrillTaskRunner, cluster: Cluster, snapshot: reader.Snapshot
-) -> None:
+async def _check_members_have_snapshot_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
     """Raise `_RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
         # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
         comparison = get_task_creator(compare)(
             snapshot, [member.client_url], revision_b=snapshot.revision, only_keys=True, limit=0
         )
-        compared = await runner.run_task(comparison)
+        compared = await drill.run_task(comparison)
         if not compared.equal:
             raise _RestoredClusterError(
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
             )
 
 
-async def _check_members_have_snapshot_hash(
-    runner: DrillTaskRunner, diagnosis: Diagnosis, snapshot: reader.Snapshot, etcd_version: str
-) -> None:
+async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
     """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
-    # A hash at the compacted revision is skipped, because it depends on the etcd version and on when etcd compacted.
-    hashes = [
-        (member.name, member.hash_kv)
-        for member in diagnosis.endpoints
-        if member.hash_kv and member.hash_kv.compact_revision < member.hash_kv.revision == snapshot.revision
-    ]
-    if not hashes:
+    from dcos_etcd.testing import CommandFailedError  # noqa: PLC0415
+
+    skipped = "the hash of the key space was not compared"
+    if snapshot.compact_revision >= snapshot.revision:
+        # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
+        drill.warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
-    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=etcd_version)
-    expected = await runner.run_task(StartableTask(core_task=core_task, build_result=partial(build_model, HashKv)))
-    for name, found in hashes:
-        if found.compact_revision == expected.compact_revision and found.hash != expected.hash:
+    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
+    expected = await drill.run_task(make_model_task(HashKv, core_task))
+    # The request names the revision, because the newest revision changes as soon as a lease expires.
+    command = ("endpoint", "hashkv", f"--rev={snapshot.revision}", f"--command-timeout={_HASH_TIMEOUT}s")
+    for member in cluster.members:
+        request_hash = partial(cluster.etcdctl_json, *command, endpoints=[member.client_url])
+        try:
+            [answer] = await drill.run_blocking_function(request_hash)
+        except CommandFailedError as error:
+            drill.warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
+            continue
+        # etcdctl omits fields whose value is 0.
+        found_hash, compact_revision = (answer["HashKV"].get(name, 0) for name in ("hash", "compact_revision"))
+        if compact_revision != expected.compact_revision:
+            drill.warnings.append(
+                f"{skipped}, because {member.name} is compacted at revision {compact_revision}, and the backup at "
+                f"{expected.compact_revision}"
+            )
+        elif found_hash != expected.hash:
             raise _RestoredClusterError(
-                f"the key space of {name} has the hash {found.hash}, but that of the backup has {expected.hash}"
+                f"the key space of {member.name} has the hash {found_hash}, but that of the backup has {expected.hash}"
             )
 
 
-async def _write_and_read_key(runner: DrillTaskRunner, cluster: Cluster) -> None:
+async def _write_and_read_key(drill: Drill, cluster: Cluster) -> None:
     """Write a new key, and read it from each member. A cluster can return its old keys, but reject all writes."""
     from dcos_etcd.testing import make_snapshot  # noqa: PLC0415
 
     key, written = f"dcos-etcd-drill-{secrets.token_hex(8)}", cluster.directory / "written.db"
     make_snapshot(written, {key: "written by a test restore"})
-    await runner.run_task(get_task_creator(put_back)(written, cluster.endpoints, prefix=key))
+    await drill.run_task(get_task_creator(put_back)(written, cluster.endpoints, prefix=key))
     for member in cluster.members:
         comparison = get_task_creator(compare)(
             written, [member.client_url], prefix=key, only_keys=True, ignore_rewritten=True
         )
-        if not (await runner.run_task(comparison)).equal:
+        if not (await drill.run_task(comparison)).equal:
             raise _RestoredClusterError(f"{member.name} has lost a new key")

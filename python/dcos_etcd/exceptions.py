@@ -39,17 +39,14 @@ Other errors of the file system are raised as plain `OSError`, with `errno`, `st
 The Rust core imports this module to raise the exceptions.
 """
 
-from __future__ import annotations
-
 import errno
 import os
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar
+from functools import partial
+from typing import Any, ClassVar
 
 from dcos_etcd._notes import add_note
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "AccessDeniedError",
@@ -136,11 +133,7 @@ class EtcdError(Exception):
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
         """Pickle the exception with its own attributes, because `OSError` would store other ones."""
-        return _construct_exception_from_attributes, (type(self), dict(vars(self)))
-
-
-def _construct_exception_from_attributes(cls: type[EtcdError], attributes: dict[str, Any]) -> EtcdError:
-    return cls(**attributes)
+        return partial(type(self), **vars(self)), ()
 
 
 class ArchiveExistsError(EtcdError, FileExistsError):

@@ -1,27 +1,17 @@
 """Flags for DC/OS masters. On a master, commands find addresses, certificates and directories by themselves."""
 
-from __future__ import annotations
-
 import argparse
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 from dcos_etcd import dcos
 from dcos_etcd.cli._output import UsageError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 def add_dcos_master_flags(
     parser: argparse.ArgumentParser, conflicting_flags_for_help: str, *, with_masters_flag: bool
 ) -> None:
-    """Add `--root` and, if `with_masters_flag` is true, `--masters`.
-
-    Args:
-        parser: The parser of the command.
-        conflicting_flags_for_help: The flags that switch the DC/OS defaults off, for the help text.
-        with_masters_flag: True if the command has `--masters`.
-    """
+    """Add `--root` and optionally `--masters`. The help says that the conflicting flags switch off the detection."""
     about = (
         "On a master, addresses, certificates and directories are detected, unless "
         f"{conflicting_flags_for_help} are given."

@@ -1,12 +1,10 @@
 """The commands `dcos-etcdctl verify` and `status`, which check a whole snapshot or print its status."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+import argparse
 
 from dcos_etcd import api
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
-from dcos_etcd.cli._flags import add_identity_flag, add_write_out_and_quiet_flags
+from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
@@ -14,23 +12,19 @@ from dcos_etcd.cli._output import (
     print_to_stderr,
     print_warnings_unless_quiet,
 )
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
+from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json, print_report_unless_quiet
 from dcos_etcd.display import format_status_cells
-from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError
-
-if TYPE_CHECKING:
-    import argparse
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
 
 
 def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("paths", metavar="PATH", nargs="+", help="snapshots to read")
+    _flags.add_skip_hash_check_flag(parser)
     parser.add_argument(
-        "--skip-hash-check",
-        action="store_true",
-        help="do not check the SHA-256 of a db file; needed for a copy from a data directory",
+        "--mark-bad", action="store_true", help="mark a damaged backup in its repository, so that 'check' reports it"
     )
-    add_identity_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_identity_flag(parser)
+    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_verify(flags: argparse.Namespace) -> int:
@@ -52,7 +46,12 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
             for defect in error.defects:
                 print(escape_control_characters(f"{defect.code}: {defect}"))
         print_to_stderr("error", f"{error.path} is damaged: {format_count(len(error.defects), 'defect')} found")
+        _mark_backup_as_bad_if_requested(error, flags)
         return FAILED
+    except (MissingHashError, NotASnapshotError) as error:
+        status = print_error_and_get_exit_status(error)
+        _mark_backup_as_bad_if_requested(error, flags)
+        return status
     except (EtcdError, OSError) as error:
         return print_error_and_get_exit_status(error)
     print_warnings_unless_quiet(report.warnings)
@@ -63,17 +62,26 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
     return DONE
 
 
+def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
+    if not flags.mark_bad:
+        return
+    from dcos_etcd.drilling import mark_backup_as_bad  # noqa: PLC0415 - rarely needed, and `verify` starts faster
+
+    if not mark_backup_as_bad(error.path, error.message):
+        print_to_stderr("warning", f"{error.path} was not marked as bad, because it is not a backup in a repository")
+
+
 def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    add_identity_flag(parser)
-    add_write_out_and_quiet_flags(parser, "table", "simple", "json")
+    _flags.add_identity_flag(parser)
+    _flags.add_write_out_and_quiet_flags(parser, "table", "simple", "json")
 
 
 def run_status(flags: argparse.Namespace) -> int:
     with catch_and_print_python_warnings():
         status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
-    if flags.write_out == "table":
-        print_report_unless_quiet(status._build_printable_report())
+    if flags.write_out == "simple":
+        print(", ".join(format_status_cells(status)))
     else:
-        print(dump_json(status) if flags.write_out == "json" else ", ".join(format_status_cells(status)))
+        print_report_or_json(status, flags.write_out)
     return DONE

@@ -13,27 +13,17 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd.exceptions import DcosError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _DEFAULT_MODE = 0o644
 
 
 @dataclass(frozen=True, slots=True)
 class FileStateBeforeRestore:
-    """The original content, permissions and owner of a file, with which the file can be restored.
-
-    Attributes:
-        path: The path of the file.
-        content: The bytes of the file; `None` if the file did not exist.
-        mode: The permissions of the file.
-        owner: The user id and the group id of the file.
-    """
+    """The original content, permissions and owner of a file. The content is `None` if the file did not exist."""
 
     path: Path
     content: bytes | None
@@ -73,7 +63,6 @@ def rename_temp_file_to(target_path: Path) -> None:
 
 
 def delete_temp_file_for(target_path: Path) -> None:
-    """Delete the temporary file for `target_path`, if it exists."""
     _get_temp_file_path(target_path).unlink(missing_ok=True)
 
 

@@ -3,19 +3,12 @@
 The Rust core checks the file locks of etcd.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import subprocess
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from dcos_etcd.dcos._local_master import CLIENT_PORT, PEER_PORT, UNIT
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from dcos_etcd.dcos._local_master import LocalMaster
+from dcos_etcd.dcos._local_master import CLIENT_PORT, PEER_PORT, UNIT, LocalMaster
 
 _SYSTEMCTL_TIMEOUT = 30
 
@@ -56,14 +49,8 @@ def find_signs_of_running_etcd(master: LocalMaster) -> list[str]:
     state = read_systemd_unit_state(master)
     if state in _RUNNING:
         found.append(f"the unit {UNIT} is {state}")
-    found += [f"a process listens on {listener}" for listener in find_etcd_addresses_in_use(master)]
-    return found
-
-
-def find_etcd_addresses_in_use(master: LocalMaster) -> list[str]:
-    """Return the addresses of etcd on this master on which a process listens."""
     addresses = [(host, port) for host in ("127.0.0.1", master.address) for port in (CLIENT_PORT, PEER_PORT)]
-    return [f"{host}:{port}" for host, port in addresses if _has_listener(host, port)]
+    return found + [f"a process listens on {host}:{port}" for host, port in addresses if _has_listener(host, port)]
 
 
 def _has_listener(host: str, port: int) -> bool:

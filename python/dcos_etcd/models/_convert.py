@@ -1,7 +1,5 @@
 """Converts the data of the Rust core to models."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from datetime import datetime, timezone
@@ -49,7 +47,6 @@ class UrlPath(PosixPath):
 
 
 def _build_path_or_url_path(path_or_url: str | Path) -> Path:
-    """Return a `Path`, or a `UrlPath` for a URL."""
     return UrlPath(path_or_url) if "://" in str(path_or_url) else Path(path_or_url)
 
 

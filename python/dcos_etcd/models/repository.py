@@ -1,7 +1,5 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -42,8 +40,9 @@ class DrillResult(ReportDisplay):
         revision: The tested revision, or `None` if it is not known, because the restore of a backup has failed.
         finished_at: The time when the test ended.
         seconds: The duration of the test.
-        members: The number of etcd servers in the test.
+        members: The number of etcd servers in the test. It is 0 in a result of `dcos-etcdctl verify --mark-bad`.
         failure: The reason why the data can't be restored, or `None` if the test was successful.
+        warnings: The steps that were skipped, each with the reason. They are not stored in the repository.
     """
 
     backup: str | None
@@ -52,6 +51,7 @@ class DrillResult(ReportDisplay):
     seconds: float
     members: int
     failure: str | None
+    warnings: tuple[str, ...] = ()
 
     @property
     def tested_data(self) -> str:

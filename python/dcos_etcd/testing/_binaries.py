@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    StrPath = str | os.PathLike[str]
+    from dcos_etcd._arguments import StrPath
 
 PROGRAMS = ("etcd", "etcdctl")
 """The programs that a directory must contain to be used as an etcd release."""
@@ -222,7 +222,6 @@ def _get_version_numbers(release: EtcdBinaries) -> tuple[int, ...]:
 
 
 def get_environment_without_etcd_variables() -> dict[str, str]:
-    """Return the environment without the variables that configure etcd and etcdctl."""
     return {
         name: value
         for name, value in os.environ.items()
