@@ -74,6 +74,11 @@ class EtcdBinaries:
         major, minor = self.version.split(".")[:2]
         return int(major), int(minor)
 
+    @property
+    def _can_skip_fsync(self) -> bool:
+        """True if the release has `--unsafe-no-fsync`, and still writes its log with this flag."""
+        return _get_version_numbers(self) >= (3, 4, 16)
+
     @classmethod
     def available(cls, directories: Iterable[StrPath] = ()) -> list[EtcdBinaries]:
         """Return all releases on this machine, newest first.

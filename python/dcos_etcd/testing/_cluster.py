@@ -293,8 +293,8 @@ class Cluster:
     def server_flags(self) -> list[str]:
         """Return the etcd flags that all members share."""
         # Short elections make tests faster. But a leader must not be replaced if it gets no CPU time for a moment.
-        # etcd 3.4 always uses fsync, so a slow disk needs longer timeouts.
-        heartbeat, election = (50, 1000) if self.binaries.line >= (3, 5) else (100, 1500)
+        # With fsync, a slow disk needs longer timeouts.
+        heartbeat, election = (50, 1000) if self.binaries._can_skip_fsync else (100, 1500)
         flags = [
             f"--heartbeat-interval={heartbeat}",
             f"--election-timeout={election}",
@@ -302,8 +302,11 @@ class Cluster:
             "--log-outputs=stderr",
             f"--log-level={self._log_level}",
         ]
-        if self.binaries.line >= (3, 5):
+        if self.binaries._can_skip_fsync:
             flags.append("--unsafe-no-fsync")
+        if self.binaries.line < (3, 5):
+            # This is the default of later releases. Without it, a member that starts can force an election.
+            flags.append("--pre-vote")
         if tls := self.certificates:
             for kind in ("", "peer-"):
                 flags += [
@@ -426,10 +429,20 @@ class Cluster:
         self.etcdctl(
             "member", "add", member.name, f"--peer-urls={member.peer_url}", *(["--learner"] if learner else [])
         )
+        self._wait_until_member_is_listed(member)
         self.members.append(member)
         member._joining = True
         member.start()
         return member
+
+    def _wait_until_member_is_listed(self, new: Member) -> None:
+        """Wait until the running members list a new member. It exits at its start if it gets an old member list."""
+        deadline = time.monotonic() + START_TIMEOUT
+        for member in self.members:
+            while member.running and new.peer_url not in member._read_listed_peer_urls():
+                if time.monotonic() > deadline:
+                    raise NotReadyError(f"{member.name} did not list {new.name} within {START_TIMEOUT:g} s")
+                time.sleep(POLL_INTERVAL)
 
     def remove_member(self, member: Member) -> None:
         """Remove a member from the running cluster and stop it. Its data directory is kept."""

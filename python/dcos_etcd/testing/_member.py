@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import signal
 import subprocess
@@ -229,6 +230,14 @@ class Member:
             return f"\n{line}\n" in self.metrics(READY_CHECK_TIMEOUT)
         except (OSError, HTTPException):  # the server is not running, or stops during the answer
             return False
+
+    def _read_listed_peer_urls(self) -> list[str]:
+        """Return the peer URLs in the member list of the server, or none if it does not answer."""
+        try:
+            with self._cluster.opener.open(f"{self.peer_url}/members", timeout=METRICS_TIMEOUT) as response:
+                return [url for member in json.load(response) for url in member["peerURLs"]]
+        except (OSError, HTTPException):
+            return []
 
     def metrics(self, timeout: float = METRICS_TIMEOUT) -> str:
         """Return the text of the `/metrics` page.
