@@ -14,6 +14,9 @@ from urllib.parse import urlsplit
 from dcos_etcd.models import Entry
 from dcos_etcd.testing import Cluster
 
+ELECTION_ERRORS = ("etcdserver: leader changed", "etcdserver: request timed out")
+"""Errors of a request that was sent to an old leader. Such a request is repeated."""
+
 
 class GatewayError(Exception):
     """etcd answered with an error."""
@@ -47,6 +50,7 @@ class Gateway:
     def __init__(self, connection: http.client.HTTPConnection, user: tuple[str, str] | None = None) -> None:
         self.connection = connection
         self.user = user
+        self.retries_left = 3
         self.headers = {"Content-Type": "application/json"}
 
     def __del__(self) -> None:
@@ -64,7 +68,11 @@ class Gateway:
         with self.connection.getresponse() as response:
             answer = json.load(response)
         if response.status != http.HTTPStatus.OK:
-            raise GatewayError(answer.get("error") or answer.get("message"))
+            message = str(answer.get("error") or answer.get("message"))
+            if self.retries_left and message.startswith(ELECTION_ERRORS):
+                self.retries_left -= 1
+                return self.call(path, body)
+            raise GatewayError(message)
         return dict(answer)
 
     # Writes
