@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import functools
 import random
 import shutil
@@ -40,11 +41,16 @@ each_line = pytest.mark.etcd(version=[AT_LEAST.get(release_line, release_line) f
 oldest_and_newest = pytest.mark.etcd(version=[LINES[0], LINES[-1]])
 """Marks a test that runs against the oldest and the newest release line."""
 
+QUICK_START = ["--heartbeat-interval=20", "--election-timeout=100"]
+"""Flags for a cluster that never has a second member. At its start, a member waits up to the election timeout."""
+
 
 def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
+    # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
+    compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
 
 
 @pytest.hookimpl(optionalhook=True)
