@@ -7,29 +7,24 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import dcos_etcd
-from diagnosing import ALLOW_EARLY_RECONFIG, SLOW_READ
+from conftest import QUICK_START
+from diagnosing import ALLOW_EARLY_RECONFIG, SLOW_READ, list_commands, run_until_accepted
 from gateway import connect, put_op, wait_until_writes_are_applied
+from waiting import repeat_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
-    from dcos_etcd import Diagnosis, Finding
+    from dcos_etcd import Diagnosis
     from dcos_etcd.testing import Cluster, ClusterFactory, Member
 
 KEYS = {f"/key/{number}": f"value {number}" for number in range(10)}
-
-TIMEOUT = 60
-"""Seconds to wait for a state that etcd reaches without help."""
-
-NOT_READY_ERRORS = ("in sync with leader", "leader changed", "no leader", "unhealthy cluster")
-"""Errors of etcd while a new learner is not ready, or during an election."""
 
 
 @dataclass
@@ -58,47 +53,51 @@ class AdviceTester:
     def cluster(self) -> Cluster:
         return self.clusters[0]
 
-    def start_cluster(
-        self, members: int = 3, version: str | None = None, *, extra_args: Iterable[str] = (), **options: Any
-    ) -> Cluster:
-        cluster = self.make(members, version, extra_args=[*ALLOW_EARLY_RECONFIG, *extra_args], **options)
-        self.clusters.append(cluster)
+    def make_cluster(self, members: int = 3, extra_args: Iterable[str] = (), **options: Any) -> Cluster:
+        """Creates a cluster that is diagnosed, but does not start it."""
+        self.clusters.append(self.make(members, extra_args=[*ALLOW_EARLY_RECONFIG, *extra_args], **options))
+        return self.clusters[-1]
+
+    def start_cluster(self, members: int = 3, **options: Any) -> Cluster:
+        cluster = self.make_cluster(members, **options)
+        cluster.start()
+        put_keys(cluster)
+        return cluster
+
+    def start_single_member(self, *flags: str, keys: Mapping[str, Any] | None = None, **options: Any) -> Cluster:
+        """Starts a cluster that gets no second member. It has `keys` in addition to the usual ones."""
+        cluster = self.make_cluster(1, [*QUICK_START, *flags], **options)
+        if keys:
+            cluster.restore(keys)
         cluster.start()
         put_keys(cluster)
         return cluster
 
     def diagnose(self) -> Diagnosis:
         endpoints = [url for cluster in self.clusters for url in cluster.endpoints]
-        defaults = {"endpoints": endpoints, "expected_members": self.expected_members, "command_timeout": 2}
+        defaults = {"endpoints": endpoints, "expected_members": self.expected_members, "command_timeout": 1}
         return dcos_etcd.diagnose(**{**defaults, **self.options})
 
-    def diagnose_until(self, is_expected: Callable[[dict[str, Finding]], object]) -> dict[str, Finding]:
-        """Repeats the diagnosis until its findings are as expected, and returns them by id.
+    def read_advice(self) -> dict[str, str]:
+        """Diagnoses the clusters, and returns the advice of each finding by its id."""
+        return {finding.id: finding.advice for finding in self.diagnose().findings}
 
-        Members need some heartbeats to notice a failure or its end.
+    def diagnose_until(self, is_expected: Callable[[dict[str, str]], object]) -> dict[str, str]:
+        """Repeats `read_advice` until its result is as expected. Members need some heartbeats to notice a change."""
+        return repeat_until(self.read_advice, is_expected)
+
+    def wait_for_advice(self, name: str, part: str) -> str:
+        """Waits for a finding with this text in its advice, and returns the advice.
+
+        The advice depends on the members that answer in time. For example, it omits commands during an election.
         """
-        deadline = time.monotonic() + TIMEOUT
-        while not is_expected(findings := {finding.id: finding for finding in self.diagnose().findings}):
-            assert time.monotonic() < deadline, findings
-        return findings
+        return self.diagnose_until(lambda advice: part in advice.get(name, ""))[name]
 
-    def wait_for_finding(self, name: str) -> Finding:
-        return self.wait_for_findings(name)[0]
-
-    def wait_for_findings(self, *names: str) -> list[Finding]:
-        findings = self.diagnose_until(lambda findings: {*names} <= {*findings})
-        return [findings[name] for name in names]
-
-    def wait_for_commands(self, name: str) -> list[str]:
-        """Waits for a finding with commands in its advice, and returns them.
-
-        If a member answers late, the advice may only say what to do before the next diagnosis.
-        """
-        return list_commands(self.diagnose_until(lambda found: name in found and list_commands(found[name]))[name])
-
-    def follow_advice(self, name: str, **placeholders: object) -> str:
-        """Waits for a finding with commands in its advice, and runs them. Returns their output."""
-        return "".join(self.run_command(command, **placeholders) for command in self.wait_for_commands(name))
+    def follow_advice(self, name: str, part: str, **placeholders: object) -> str:
+        """Waits for a finding with this text in its advice, and runs its commands. Returns their output."""
+        commands = list_commands(self.wait_for_advice(name, part))
+        assert commands
+        return "".join(self.run_command(command, **placeholders) for command in commands)
 
     def run_command(self, command: str, **placeholders: object) -> str:
         """Runs a shell command with etcdctl set up for the cluster. Returns its output."""
@@ -106,50 +105,48 @@ class AdviceTester:
             command = re.sub(rf"\b{name}\b", str(value), command)
         programs = [self.cluster.binaries.etcdctl.parent, Path(sys.executable).parent]
         variables = {
+            **os.environ,
             "PATH": os.pathsep.join([*map(str, programs), os.environ["PATH"]]),
             "ETCDCTL_ENDPOINTS": ",".join(self.cluster.endpoints),
         }
-        deadline = time.monotonic() + TIMEOUT
-        while True:
-            done = subprocess.run(
-                ["sh", "-c", command],
-                cwd=self.directory,
-                env={**os.environ, **variables},
-                capture_output=True,
-                text=True,
-                check=False,
+        return run_until_accepted(
+            lambda: subprocess.run(
+                ["sh", "-c", command], cwd=self.directory, env=variables, capture_output=True, text=True, check=False
             )
-            if done.returncode == 0 or (done.returncode == 1 and " diff " in command):
-                return done.stdout
-            waits = any(reason in done.stderr for reason in NOT_READY_ERRORS) and time.monotonic() < deadline
-            assert waits, f"{command}\n{done.stdout}{done.stderr}"
-            time.sleep(0.2)
+        )
 
     def start_added_member(self, member: Member, printed: str) -> None:
         """Starts a member with the settings that `member add` printed, and promotes it."""
         settings = dict(re.findall(r'^ETCD_(\w+)="(.*)"$', printed, re.MULTILINE))
         assert settings["INITIAL_CLUSTER_STATE"] == "existing"
+        member.kill()  # a removed member ends only after some time
         shutil.rmtree(member.data_dir, ignore_errors=True)
+        # The new member exits if it gets the member list from a member that does not list it yet.
+        self.diagnose_until(lambda advice: "member-unstarted" in advice and "member-list-mismatch" not in advice)
         member.extra_args = [f"--{name.lower().replace('_', '-')}={value}" for name, value in settings.items()]
         member.start()
-        self.follow_advice("member-is-learner")
+        self.follow_advice("member-is-learner", "etcdctl member promote")
 
-    def back_up_and_restore(self, finding: Finding) -> None:
-        """Runs the backup commands in the advice, restores all members, and starts them."""
-        restore = self.back_up(finding)
-        self.cluster.stop()
+    def back_up_and_restore(self, advice: str) -> None:
+        """Runs the backup commands in an advice, restores all members, and starts them."""
+        restore = self.back_up(advice)
+        for member in self.cluster.members:
+            member.kill()  # a leader that is stopped can try for seconds to transfer its leadership
         for member in self.cluster.members:
             self.run_command(restore, NAME=member.name, DIR=member.data_dir)
         self.cluster.start()
 
-    def back_up(self, finding: Finding) -> str:
-        """Runs the backup commands in the advice. Returns the restore command.
+    def back_up(self, advice: str) -> str:
+        """Runs the backup commands in an advice. Returns the restore command.
 
         If the advice makes several archives, the one of the first endpoint is the right one.
         """
-        *before, restore = list_commands(finding)
+        *before, restore = list_commands(advice)
         for command in before:
-            self.run_command(command)
+            if " diff " in command:
+                self.run_command(f"{command} || test $? = 1")  # the files differ
+            else:
+                self.run_command(f"ETCDCTL_COMMAND_TIMEOUT=1s {command}")  # without a quorum, a backup waits this long
         archive = self.directory / restore.split()[2]
         if not archive.exists():
             archive.with_name(archive.name.replace(".", "-1.", 1)).rename(archive)
@@ -157,7 +154,7 @@ class AdviceTester:
 
     def check_health_and_keys(self) -> None:
         """Waits until all clusters are healthy, and checks that they have all keys."""
-        self.diagnose_until(lambda findings: {*findings} <= self.harmless)
+        self.diagnose_until(lambda advice: {*advice} <= self.harmless)
         for cluster in self.clusters:
             for endpoint in cluster.endpoints:
                 lines = cluster.etcdctl("get", "/key/", "--prefix", endpoints=[endpoint]).splitlines()
@@ -168,9 +165,3 @@ def put_keys(cluster: Cluster) -> None:
     """Writes the keys, and waits until each member has them."""
     connect(cluster).transact([put_op(key.encode(), value.encode()) for key, value in KEYS.items()])
     wait_until_writes_are_applied(cluster)
-
-
-def list_commands(finding: Finding) -> list[str]:
-    """Returns the commands in an advice. Some are joined with `&&` in one line."""
-    lines = [line.strip() for line in finding.advice.splitlines() if line.startswith("  ")]
-    return [command for line in lines for command in line.split(" && ")]

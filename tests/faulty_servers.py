@@ -164,6 +164,10 @@ class PeerProxy(TcpProxy):
         self._cut_clients: set[socket.socket] = set()
         self._cut_path: str | None = None
 
+    def has_request(self, path: str) -> bool:
+        """Returns whether the first request of a connection contained `path`."""
+        return any(path.encode() in request for request in [*self._first_requests.values()])
+
     def cut(self, path: str) -> None:
         """Loses all data of connections whose first request contains `path`."""
         self._cut_path = path

@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-import dcos_etcd
-from advice_tester import KEYS, TIMEOUT, AdviceTester, list_commands, put_keys
-from conftest import find_etcd
+from advice_tester import AdviceTester, put_keys
+from conftest import QUICK_START, find_etcd
 from dcos_etcd.testing import CommandFailedError
-from diagnosing import ALLOW_EARLY_RECONFIG, SLOW_READ
+from diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands
 from faulty_servers import put_proxies_between_members
 from gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
 from waiting import wait_until
@@ -29,53 +28,57 @@ from waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dcos_etcd import Finding
-    from dcos_etcd.testing import ClusterFactory, Member
+    from dcos_etcd.testing import Cluster, ClusterFactory, Member
 
 SOURCES = Path(__file__).parent.parent
 
-SCENARIOS: list[tuple[tuple[str, ...], Callable[[AdviceTester], None]]] = []
-"""The ids of the findings whose advice a scenario follows, and the scenario."""
+SCENARIOS = Scenarios[AdviceTester]()
+follows_advice_of = SCENARIOS.follows_advice_of
+
+UNUSED_URL = "http://127.0.0.1:1"
+
+SECOND_BACKUP = "-2.tar.gz --endpoints"
+"""A part of the advice that saves the keys of two servers."""
 
 
-def follows_advice_of(*names: str) -> Callable[[Callable[[AdviceTester], None]], Callable[[AdviceTester], None]]:
-    def add_scenario(scenario: Callable[[AdviceTester], None]) -> Callable[[AdviceTester], None]:
-        SCENARIOS.append((names, scenario))
-        return scenario
-
-    return add_scenario
+def find_follower(cluster: Cluster) -> Member:
+    leader = cluster.leader()
+    return next(member for member in cluster.members if member is not leader)
 
 
 # Quorum
 
 
-@follows_advice_of("quorum-lost")
-def restart_members_after_quorum_loss(tester: AdviceTester) -> None:
+@follows_advice_of("quorum-lost", "cluster-unreachable")
+def start_the_stopped_members(tester: AdviceTester) -> None:
     cluster = tester.start_cluster()
-    for member in cluster.members[1:]:
+    first, *others = cluster.members
+    for member in others:
         member.kill()
-    advice = tester.diagnose_until(lambda findings: [*findings] == ["quorum-lost"])["quorum-lost"].advice
+    advice = tester.diagnose_until(lambda advice: [*advice] == ["quorum-lost"])["quorum-lost"]
 
     assert "etcdctl member" not in advice
     assert "Do not run 'member remove'" in advice
-    for member in cluster.members[1:]:
-        assert member.peer_url in advice
-        member.start(wait=False)
-    cluster.wait()
+    assert all(member.peer_url in advice for member in others)
+
+    # After a start, a member does not answer until a majority runs.
+    first.kill()
+    first.start(wait=False)
+    tester.wait_for_advice("cluster-unreachable", "start etcd on all members")
+    cluster.start()
 
 
 @follows_advice_of("quorum-lost")
-def restore_after_a_majority_lost_its_data(tester: AdviceTester) -> None:
+def restore_after_the_other_member_lost_its_data(tester: AdviceTester) -> None:
     """This happens twice. The second rescue must not restore the file of the first one."""
-    cluster = tester.start_cluster()
-    for value in ("old", "value 0"):
-        cluster.etcdctl("put", "/key/0", value)
-        wait_until_writes_are_applied(cluster)
-        for member in cluster.members[1:]:
-            member.kill()
-            shutil.rmtree(member.data_dir)
+    cluster = tester.start_cluster(2)
+    tester.harmless.add("even-voter-count")
+    for value in (b"old", b"value 0"):
+        connect(cluster).put(b"/key/0", value)
+        cluster.members[1].kill()
+        shutil.rmtree(cluster.members[1].data_dir)
 
-        tester.back_up_and_restore(tester.wait_for_finding("quorum-lost"))
+        tester.back_up_and_restore(tester.wait_for_advice("quorum-lost", "dcos-etcdctl backup"))
 
 
 # Access and network
@@ -83,87 +86,71 @@ def restore_after_a_majority_lost_its_data(tester: AdviceTester) -> None:
 
 @follows_advice_of("access-denied", "facts-incomplete")
 def diagnose_as_root(tester: AdviceTester) -> None:
-    cluster = tester.start_cluster(1, binaries=find_etcd("3.5"), auth=("root", "password"))
+    cluster = tester.start_single_member("--bcrypt-cost=4", binaries=find_etcd("3.5"), auth=("root", "password"))
     cluster.etcdctl("user", "add", "nobody:password")
 
-    assert "a user with the role root (--user)" in tester.wait_for_finding("access-denied").advice
+    tester.wait_for_advice("access-denied", "a user with the role root (--user)")
     tester.options = {"user": ("nobody", "password")}
-    assert "a user with the role root (--user)" in tester.wait_for_finding("facts-incomplete").advice
+    tester.wait_for_advice("facts-incomplete", "a user with the role root (--user)")
     tester.options = {"user": cluster.user}
 
 
 @follows_advice_of("facts-incomplete")
 def diagnose_all_members_instead_of_a_learner(tester: AdviceTester) -> None:
-    cluster = tester.start_cluster(2)
-    learner = cluster.add_member(learner=True)
+    learner = tester.start_cluster(1).add_member(learner=True)
+    tester.harmless.add("even-voter-count")
 
     tester.options = {"endpoints": [learner.client_url]}
-    assert "Give the endpoints of all members" in tester.wait_for_finding("facts-incomplete").advice
+    tester.wait_for_advice("facts-incomplete", "Give the endpoints of all members")
     tester.options = {}
-    tester.follow_advice("member-is-learner")
-
-
-@follows_advice_of("cluster-unreachable", "endpoint-unreachable")
-def start_all_members(tester: AdviceTester) -> None:
-    """After a start, a member does not answer until a majority runs."""
-    cluster = tester.start_cluster()
-    cluster.stop()
-    cluster.members[0].start(wait=False)
-
-    assert "start etcd on all members" in tester.wait_for_finding("cluster-unreachable").advice
-    for member in cluster.members[1:]:
-        member.start(wait=False)
-    cluster.wait()
-
-    tester.options = {"endpoints": [*cluster.endpoints, "http://127.0.0.1:1"]}
-    assert "Check the address" in tester.wait_for_finding("endpoint-unreachable").advice
-    tester.options = {}
+    tester.follow_advice("member-is-learner", "etcdctl member promote")
 
 
 @follows_advice_of("endpoint-unreachable")
 def remove_an_endpoint_that_does_not_answer(tester: AdviceTester) -> None:
-    """The member has two client URLs, but listens on only one of them."""
-    member = tester.start_cluster(1).members[0]
-    unused = "http://127.0.0.1:1"
-    member.extra_args = [f"--advertise-client-urls={member.client_url},{unused}"]
-    member.restart()
+    member = tester.start_single_member().members[0]
+    tester.options = {"endpoints": [member.client_url, UNUSED_URL]}
+    tester.wait_for_advice("endpoint-unreachable", "Check the address")
 
-    tester.options = {"endpoints": [member.client_url, unused]}
-    assert "The member answers at another URL" in tester.wait_for_finding("endpoint-unreachable").advice
+    # Now the member has two client URLs, but listens on only one of them.
+    member.extra_args = [f"--advertise-client-urls={member.client_url},{UNUSED_URL}"]
+    member.restart()
+    tester.wait_for_advice("endpoint-unreachable", "The member answers at another URL")
     tester.options = {}
 
 
-@follows_advice_of("no-leader", "linearizable-read-failed", "member-list-mismatch", "raft-index-lagging")
+LAGGING = ("linearizable-read-failed", "member-list-mismatch", "raft-index-lagging")
+"""The ids of the findings for a member that gets heartbeats, but no log entries."""
+
+
+@follows_advice_of(*LAGGING, "member-unstarted", "no-leader")
 def repair_the_network_between_members(tester: AdviceTester) -> None:
-    cluster = tester.make(3, extra_args=ALLOW_EARLY_RECONFIG)
-    tester.clusters.append(cluster)
+    cluster = tester.make_cluster()
     proxies = put_proxies_between_members(cluster, tester.resources)
     cluster.start()
     put_keys(cluster)
 
-    tester.options = {"command_timeout": 1}
+    # Until a member has opened its streams for log entries, it gets them in other ways.
+    streams = {member: f"/raft/stream/msgapp/{member.id:x}" for member in cluster.members}
+    wait_until(lambda: all(sum(proxy.has_request(path) for proxy in proxies) == 2 for path in streams.values()))
+    follower = find_follower(cluster)
+    for proxy in proxies:
+        proxy.cut(streams[follower])
+    other = next(member.client_url for member in cluster.members if member is not follower)
+    tester.run_command(f"ETCDCTL_ENDPOINTS={other} etcdctl member add late --learner --peer-urls={UNUSED_URL}")
+    for _ in range(20):
+        connect(cluster, other).put(b"/new", b"")
+    text = "check the network between the members"
+    tester.diagnose_until(lambda advice: all(text in advice.get(name, "") for name in LAGGING))
+    for proxy in proxies:
+        proxy.repair()
+    tester.follow_advice("member-unstarted", "etcdctl member remove")
+
     for proxy in proxies:
         proxy.cut("/raft")
-    assert "can reach each other's peer URLs" in tester.wait_for_finding("no-leader").advice
+    tester.wait_for_advice("no-leader", "can reach each other's peer URLs")
     for proxy in proxies:
         proxy.repair()
-    cluster.wait()
-
-    # One member gets heartbeats, but no log entries.
-    follower = next(member for member in cluster.members if member is not cluster.leader())
-    others = [member.client_url for member in cluster.members if member is not follower]
-    for proxy in proxies:
-        proxy.cut(f"/raft/stream/msgapp/{follower.id:x}")
-    add = "etcdctl member add late --learner --peer-urls=http://127.0.0.1:1"
-    tester.run_command(f"ETCDCTL_ENDPOINTS={','.join(others)} {add}")
-    for _ in range(20):
-        connect(cluster, others[0]).put(b"/new", b"")
-    found = tester.wait_for_findings("linearizable-read-failed", "member-list-mismatch", "raft-index-lagging")
-    assert all("check the network between the members" in finding.advice for finding in found)
-    for proxy in proxies:
-        proxy.repair()
-    tester.options = {}
-    tester.follow_advice("member-unstarted")
 
 
 # Load
@@ -171,14 +158,11 @@ def repair_the_network_between_members(tester: AdviceTester) -> None:
 
 @follows_advice_of("applied-index-lagging", "slow-read")
 def stop_expensive_requests(tester: AdviceTester) -> None:
-    cluster = tester.make(1)
-    tester.clusters.append(cluster)
-    cluster.restore({**KEYS, **{f"/many/{number}": "" for number in range(30_000)}})
-    cluster.start()
+    cluster = tester.start_single_member(keys={f"/many/{number}": "" for number in range(30_000)})
     client = connect(cluster)
     small = [put_op(b"/new", b"")]
     search = {"key": encode_base64(b"/many/"), "range_end": encode_base64(b"/many0"), "limit": "1"}
-    expensive = [{"request_range": {**search, "sort_order": "DESCEND", "sort_target": "VALUE"}}] * 127 + small
+    expensive = [{"request_range": {**search, "sort_order": "DESCEND", "sort_target": "VALUE"}}] * 32 + small
 
     def send_requests(operations: list[dict[str, Any]], number: int) -> None:
         """Sends requests until they are in the raft log, and does not wait until they are applied."""
@@ -195,10 +179,10 @@ def stop_expensive_requests(tester: AdviceTester) -> None:
         send_requests(expensive, next(numbers))
         for _ in range(3):
             send_requests(small, 400)
-        advice = {finding.id: finding.advice for finding in tester.diagnose().findings}
+        advice = tester.read_advice()
         return "expensive requests" in advice.get("applied-index-lagging", "") and "load" in advice.get(SLOW_READ, "")
 
-    tester.options = {"command_timeout": TIMEOUT}
+    tester.options = LONG_TIMEOUTS
     wait_until(find_load)
 
 
@@ -206,47 +190,27 @@ def stop_expensive_requests(tester: AdviceTester) -> None:
 
 
 @follows_advice_of("member-unreachable")
-def restart_a_stopped_member(tester: AdviceTester) -> None:
+def restart_a_stopped_member_with_its_own_address(tester: AdviceTester) -> None:
     cluster = tester.start_cluster()
-    cluster.members[2].kill()
+    first, _, stopped = cluster.members
+    stopped.kill()
+    tester.wait_for_advice("member-unreachable", "Start etcd there again")
 
-    assert "Start etcd there again" in tester.wait_for_finding("member-unreachable").advice
-    cluster.members[2].start()
-
-
-@follows_advice_of("member-unreachable")
-def advertise_the_address_of_a_member(tester: AdviceTester) -> None:
-    """A member lists the client URL of another member, so only the member list shows that it exists."""
-    cluster = tester.start_cluster()
-    first, *_, hidden = cluster.members
-    hidden.extra_args = [f"--advertise-client-urls={first.client_url}"]
-    hidden.restart()
-
-    def list_advice() -> str:
-        return "".join(finding.advice for finding in dcos_etcd.diagnose(first.client_url).findings)
-
-    wait_until(lambda: "set its --advertise-client-urls" in list_advice())
-    hidden.extra_args = []
-    hidden.restart()
-    wait_until(lambda: len(dcos_etcd.diagnose(first.client_url).endpoints) == 3)
+    # The member lists the client URL of another member, so only the member list shows that it exists.
+    stopped.extra_args = [f"--advertise-client-urls={first.client_url}"]
+    stopped.start()
+    tester.options = {"endpoints": [first.client_url]}
+    tester.wait_for_advice("member-unreachable", "set its --advertise-client-urls")
+    stopped.extra_args = []
+    stopped.restart()
 
 
 @follows_advice_of("member-unreachable", "member-is-learner")
 def replace_a_member_without_data(tester: AdviceTester) -> None:
-    cluster = tester.start_cluster()
-    lost = cluster.members[2]
+    lost = tester.start_cluster().members[2]
     lost.kill()
-    shutil.rmtree(lost.data_dir)
 
-    tester.start_added_member(lost, tester.follow_advice("member-unreachable"))
-
-
-@follows_advice_of("member-unstarted")
-def remove_a_member_added_by_mistake(tester: AdviceTester) -> None:
-    cluster = tester.start_cluster()
-    cluster.etcdctl("member", "add", "late", "--peer-urls=http://127.0.0.1:1")
-
-    tester.follow_advice("member-unstarted")
+    tester.start_added_member(lost, tester.follow_advice("member-unreachable", "etcdctl member remove"))
 
 
 @follows_advice_of("expected-member-missing", "even-voter-count")
@@ -257,8 +221,8 @@ def add_members(tester: AdviceTester) -> None:
         new = cluster._make_member()
         tester.expected_members = ["m1", new.peer_url] if name == "expected-member-missing" else []
 
-        printed = tester.follow_advice(name, NAME=new.name, URL=new.peer_url)
-        wait_until(lambda: (read := tester.diagnose().endpoints[0].linearizable) and read.healthy)
+        printed = tester.follow_advice(name, "etcdctl member add", NAME=new.name, URL=new.peer_url)
+        wait_until_writes_are_applied(cluster)  # this needs a quorum
         cluster.members.append(new)
         tester.start_added_member(new, printed)
 
@@ -266,18 +230,15 @@ def add_members(tester: AdviceTester) -> None:
 @follows_advice_of("unexpected-member")
 def remove_an_unexpected_member(tester: AdviceTester) -> None:
     cluster = tester.start_cluster()
-    leftover = next(member for member in cluster.members if member is not cluster.leader())
+    leftover = find_follower(cluster)
+    member_id = leftover.id
     tester.expected_members = [member.name for member in cluster.members if member is not leftover]
     tester.harmless.add("even-voter-count")
 
-    name = "unexpected-member"
-    advice = "stop its etcd, and run this diagnosis again"
-    running = tester.diagnose_until(lambda findings: name in findings and advice in findings[name].advice)
-    assert list_commands(running[name]) == []
-    member_id = f"{leftover.id:x}"
+    running = tester.wait_for_advice("unexpected-member", "stop its etcd, and run this diagnosis again")
+    assert list_commands(running) == []
     leftover.kill()
-    assert tester.wait_for_commands(name) == [f"etcdctl member remove {member_id}"]
-    tester.follow_advice(name)
+    tester.follow_advice("unexpected-member", f"\n  etcdctl member remove {member_id:x}")
 
 
 # Keys
@@ -295,12 +256,12 @@ def change_value_in_database(member: Member) -> None:
 @follows_advice_of("key-space-mismatch", "alarm-corrupt")
 def replace_a_member_with_different_keys(tester: AdviceTester) -> None:
     cluster = tester.start_cluster()
-    wrong = next(member for member in cluster.members if member is not cluster.leader())
+    wrong = find_follower(cluster)
     change_value_in_database(wrong)
     connect(cluster).raise_alarm("CORRUPT")
 
-    tester.start_added_member(wrong, tester.follow_advice("key-space-mismatch"))
-    tester.follow_advice("alarm-corrupt")
+    tester.start_added_member(wrong, tester.follow_advice("key-space-mismatch", "etcdctl member remove"))
+    tester.follow_advice("alarm-corrupt", "etcdctl alarm disarm")
 
 
 @follows_advice_of("key-space-mismatch")
@@ -309,29 +270,27 @@ def restore_chosen_keys_without_a_majority(tester: AdviceTester) -> None:
     tester.harmless.add("even-voter-count")
     change_value_in_database(cluster.members[1])
 
-    tester.back_up_and_restore(tester.wait_for_finding("key-space-mismatch"))
+    tester.back_up_and_restore(tester.wait_for_advice("key-space-mismatch", SECOND_BACKUP))
 
 
 @follows_advice_of("duplicate-member-id")
 def stop_a_copied_member(tester: AdviceTester) -> None:
-    original, copy = tester.start_cluster(1), tester.make(1)
+    original, copy = tester.start_single_member(), tester.make_cluster(1, QUICK_START)
     original.stop()
     shutil.copytree(original.members[0].data_dir, copy.members[0].data_dir)
     original.start()
     copy.start()
-    tester.clusters.append(copy)
 
-    assert "stop the copy" in tester.wait_for_finding("duplicate-member-id").advice
-    copy.stop()
-    tester.clusters.remove(copy)
+    tester.wait_for_advice("duplicate-member-id", "stop the copy")
+    tester.clusters.pop().stop()
 
 
 @follows_advice_of("duplicate-member-id")
 def merge_servers_with_the_same_member_id(tester: AdviceTester) -> None:
     identity = ["--initial-advertise-peer-urls=http://localhost:2380", "--initial-cluster=m1=http://localhost:2380"]
-    servers = [tester.start_cluster(1, extra_args=identity) for _ in range(2)]
+    servers = [tester.start_single_member(*identity) for _ in range(2)]
     tester.harmless.add("even-voter-count")
-    restore = tester.back_up(tester.wait_for_finding("duplicate-member-id"))
+    restore = tester.back_up(tester.wait_for_advice("duplicate-member-id", SECOND_BACKUP))
 
     for server in servers:
         server.stop()
@@ -347,94 +306,84 @@ def merge_servers_with_the_same_member_id(tester: AdviceTester) -> None:
 
 @follows_advice_of("cluster-id-mismatch")
 def diagnose_two_clusters_separately(tester: AdviceTester) -> None:
-    tester.start_cluster(1)
-    other = tester.start_cluster(1, token="other")
+    tester.start_single_member()
+    tester.start_single_member(token="other")
 
-    assert len(list_commands(tester.wait_for_finding("cluster-id-mismatch"))) == 2
-    tester.follow_advice("cluster-id-mismatch")
-    tester.clusters.remove(other)
+    assert tester.follow_advice("cluster-id-mismatch", "dcos-etcdctl diagnostic").splitlines().count("healthy") == 2
+    tester.clusters.pop()
 
 
 # Disk space
 
-MIB = 1 << 20
-
-
 LARGE = b"x" * 1_400_000
+
+QUOTA = f"--quota-backend-bytes={8 << 20}"
+
+NEAR_QUOTA = {"/large": [LARGE] * 5}
+"""Versions of a key that need 83 % of the quota."""
 
 
 @follows_advice_of("alarm-nospace")
 def free_space_in_a_full_database(tester: AdviceTester) -> None:
-    cluster = tester.start_cluster(1, extra_args=[f"--quota-backend-bytes={24 * MIB}"])
+    cluster = tester.start_single_member(QUOTA, keys=NEAR_QUOTA)
     while not connect(cluster).list_alarms():
         with suppress(CommandFailedError):  # etcd raises the alarm when it rejects a write
             cluster.etcdctl("put", "/large", stdin=LARGE)
 
-    tester.follow_advice("alarm-nospace")
+    tester.follow_advice("alarm-nospace", f"etcdctl compact --physical {connect(cluster).read_revision()}")
     cluster.etcdctl("put", "/large", "small")
 
 
 @follows_advice_of("alarm-nospace")
 def disarm_alarm_restored_by_etcdutl(tester: AdviceTester) -> None:
     """The database is small, so the advice must not compact it. This would delete old revisions."""
-    old = tester.make(1, token="old")
-    old.start()
-    put_keys(old)
-    connect(old).raise_alarm("NOSPACE")
+    connect(tester.start_single_member(token="old")).raise_alarm("NOSPACE")
     saved = tester.directory / "saved.db"
-    old.etcdctl("snapshot", "save", str(saved))
-    cluster = tester.make(1)
-    tester.clusters.append(cluster)
+    tester.clusters.pop().etcdctl("snapshot", "save", str(saved))
+    cluster = tester.make_cluster(1, QUICK_START)
     cluster.binaries.run_etcdutl("snapshot", "restore", saved, *cluster.members[0].restore_flags)
     cluster.start()
 
-    assert list_commands(tester.wait_for_finding("alarm-nospace")) == ["etcdctl alarm disarm"]
-    tester.follow_advice("alarm-nospace")
+    assert list_commands(tester.wait_for_advice("alarm-nospace", "is left over")) == ["etcdctl alarm disarm"]
+    tester.follow_advice("alarm-nospace", "is left over")
 
 
 @follows_advice_of("alarm-unknown")
 def disarm_an_unknown_alarm(tester: AdviceTester) -> None:
     """etcd 3.5 crashes if it gets this alarm."""
-    connect(tester.start_cluster(1, binaries=find_etcd("3.7"))).raise_alarm(7)
+    connect(tester.start_single_member(binaries=find_etcd("3.7"))).raise_alarm(7)
 
-    tester.follow_advice("alarm-unknown")
+    tester.follow_advice("alarm-unknown", "etcdctl alarm disarm")
 
 
 @follows_advice_of("database-near-quota")
 def shrink_a_database_near_its_quota(tester: AdviceTester) -> None:
-    # etcd before 3.6 does not report its quota.
-    cluster = tester.start_cluster(1, binaries=find_etcd("3.6"), extra_args=[f"--quota-backend-bytes={48 * MIB}"])
-    while "database-near-quota" not in {finding.id for finding in tester.diagnose().findings}:
-        cluster.etcdctl("put", "/large", stdin=LARGE)
+    """etcd before 3.6 does not report its quota."""
+    tester.start_single_member(QUOTA, keys=NEAR_QUOTA, binaries=find_etcd("3.6"))
 
-    tester.follow_advice("database-near-quota")
+    tester.follow_advice("database-near-quota", "etcdctl compact")
 
 
 @follows_advice_of("database-fragmented", "serializable-read-failed")
 def defragment_a_database(tester: AdviceTester) -> None:
-    cluster = tester.make(1)
-    tester.clusters.append(cluster)
-    cluster.restore({"/large": [LARGE] * 84})
-    cluster.start()
-    put_keys(cluster)
-    assert "database-fragmented" not in {finding.id for finding in tester.diagnose().findings}
+    cluster = tester.start_single_member(keys={"/large": [LARGE] * 84})
+    assert "database-fragmented" not in tester.read_advice()
 
     def find_failed_read() -> bool:
         """Diagnoses the cluster again and again during a defragmentation."""
-        findings: list[Finding] = []
+        advice = ""
         with ThreadPoolExecutor() as pool:
             defragmentation = pool.submit(cluster.etcdctl, "defrag")
             while not defragmentation.done():
-                findings += tester.diagnose().findings
-        return any("while its database is defragmented" in finding.advice for finding in findings)
+                advice += tester.read_advice().get("serializable-read-failed", "")
+        return "while its database is defragmented" in advice
 
     tester.options = {"command_timeout": 0.05}
     wait_until(find_failed_read)
-    tester.options = {}
-    revision = cluster.etcdctl_json("endpoint", "status")[0]["Status"]["header"]["revision"]
-    cluster.etcdctl("compact", f"{revision}", "--physical")
+    tester.options = LONG_TIMEOUTS
+    connect(cluster).compact(connect(cluster).read_revision())
 
-    tester.follow_advice("database-fragmented")
+    tester.follow_advice("database-fragmented", "etcdctl defrag")
 
 
 # Versions
@@ -445,9 +394,8 @@ def upgrade_members_from_3_5_to_3_6(tester: AdviceTester) -> None:
     cluster = tester.start_cluster(version="3.5.1")
     cluster.binaries = find_etcd("3.5")
     cluster.members[0].restart()
-    old, mixed = tester.wait_for_findings("version-loses-data", "mixed-versions")
-    assert "Upgrade to the newest 3.5 release" in old.advice
-    assert "all of them must run 3.5.26 or later" in mixed.advice
+    tester.wait_for_advice("version-loses-data", "Upgrade to the newest 3.5 release")
+    tester.wait_for_advice("mixed-versions", "all of them must run 3.5.26 or later")
 
     for member in cluster.members[1:]:
         member.restart()
@@ -463,15 +411,18 @@ def upgrade_members_to_one_version(tester: AdviceTester) -> None:
     connect(cluster).compact(connect(cluster).read_revision())
     cluster.binaries = find_etcd("3.5")
     cluster.members[0].restart()
-    for finding in tester.wait_for_findings("mixed-versions", "key-space-not-compared"):
-        assert "version" in finding.advice
+    advice = tester.diagnose_until(lambda advice: {*advice} == {"mixed-versions", "key-space-not-compared"})
+    assert all("version" in text for text in advice.values())
 
+    # Now both versions can hash the keys, and there is no mismatch.
+    connect(cluster).put(b"/new", b"")
+    tester.diagnose_until(lambda advice: {*advice} == {"mixed-versions"})
     for member in cluster.members[1:]:
         member.restart()
 
 
 @pytest.mark.damages
-@pytest.mark.parametrize("scenario", [scenario for _, scenario in SCENARIOS], ids=lambda scenario: scenario.__name__)
+@pytest.mark.parametrize("scenario", SCENARIOS.functions)
 def test_advice_repairs_the_cluster(
     etcd_cluster: ClusterFactory, tmp_path: Path, scenario: Callable[[AdviceTester], None]
 ) -> None:
@@ -490,4 +441,4 @@ def test_each_finding_has_a_scenario() -> None:
     sources = "".join(path.read_text() for path in (SOURCES / "src/diagnose/rules").glob("*.rs"))
     found = set(re.findall(r'(?:create_\w+_finding|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))
 
-    assert {name for names, _ in SCENARIOS for name in names} == found
+    assert SCENARIOS.finding_ids == found

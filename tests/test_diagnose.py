@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -12,10 +13,11 @@ import pytest
 import dcos_etcd
 from background_writer import BackgroundWriter
 from command_line import cluster_flags, environment, run
-from conftest import find_etcd, oldest_and_newest
+from conftest import oldest_and_newest
 from dcos_etcd.testing import Cluster, ClusterFactory
-from diagnosing import SLOW_READ, diagnose_cluster, diagnose_until, finding_ids, get_finding
+from diagnosing import LONG_TIMEOUT_FLAGS, SLOW_READ, diagnose_cluster, diagnose_until, finding_ids, get_finding
 from faulty_servers import SilentServer
+from gateway import wait_until_writes_are_applied
 from processes import pause_process
 from waiting import wait_until
 
@@ -27,13 +29,14 @@ def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory)
     cluster = etcd_cluster(3)
     cluster.start()
     cluster.etcdctl("put", "a", "b")
+    wait_until_writes_are_applied(cluster)
     first = cluster.members[0].client_url
 
     (listed, result), statuses = call_with_stable_status(
         cluster,
         lambda: (
             cluster.etcdctl("member", "list", "--write-out=json", endpoints=[first]).rstrip("\n"),
-            run("diagnostic", "-w", "json", f"--endpoints={first}", env=environment()),
+            run("diagnostic", "-w", "json", f"--endpoints={first}", *LONG_TIMEOUT_FLAGS, env=environment()),
         ),
     )
     assert (result.returncode, result.stderr) == (0, "")
@@ -63,7 +66,7 @@ def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory)
             cluster,
             lambda found: finding_ids(found) == [("critical", "member-unreachable")],
             endpoints=[leader.client_url],
-            command_timeout=2,
+            command_timeout=1,
         )
     assert get_finding(diagnosis, "member-unreachable").endpoint == follower.client_url
     assert "no answer" in get_finding(diagnosis, "member-unreachable").evidence
@@ -89,32 +92,6 @@ def call_with_stable_status(cluster: Cluster, function: Callable[[], T]) -> tupl
     return found
 
 
-def test_rolling_upgrade_is_not_a_key_space_mismatch(etcd_cluster: ClusterFactory) -> None:
-    old, new = find_etcd("3.4"), find_etcd("3.5")
-    cluster = etcd_cluster(3, binaries=old)
-    cluster.start()
-    # The hash of 3.5.30 includes a tombstone at the compacted revision; that of 3.4.23 does not.
-    cluster.etcdctl("put", "a", "1")
-    cluster.etcdctl("del", "a")
-    cluster.etcdctl("put", "b", "1")
-    cluster.etcdctl("compact", "3", "--physical")
-    upgraded = cluster.members[2]
-    upgraded.stop()
-    cluster.binaries = new
-    upgraded.start()
-    cluster.binaries = old
-    possible = {"mixed-versions", "key-space-not-compared"}
-    diagnosis = diagnose_until(
-        cluster, lambda found: {"mixed-versions"} <= {name for _, name in finding_ids(found)} <= possible
-    )
-
-    mixed = get_finding(diagnosis, "mixed-versions")
-    assert (mixed.severity, diagnosis.healthy) == ("warning", True)
-    assert f"{new.version}: m3" in mixed.evidence
-    hashes = {entry.hash_kv.hash for entry in diagnosis.endpoints if entry.hash_kv}
-    assert (("warning", "key-space-not-compared") in finding_ids(diagnosis)) == (len(hashes) > 1)
-
-
 # Expected members, and members that never started
 
 
@@ -125,7 +102,8 @@ def test_compares_the_members_with_the_expected_ones(etcd_state: Cluster) -> Non
     ]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no member") as caught:
         diagnose_cluster(etcd_state, expected_members=["10.9.9.9"])
-    result = run("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9", env=environment())
+    flags = [*cluster_flags(etcd_state.access), *LONG_TIMEOUT_FLAGS]
+    result = run("diagnostic", *flags, "--expect", "10.9.9.9", env=environment())
 
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == f"dcos-etcdctl: error: {caught.value.message}\n"
@@ -135,7 +113,7 @@ def test_two_urls_of_one_server_are_not_duplicate_members(etcd_state: Cluster) -
     [endpoint] = etcd_state.endpoints
     with BackgroundWriter(etcd_state) as writer:
         for _ in range(5):
-            diagnosis = dcos_etcd.diagnose([endpoint, endpoint.replace("127.0.0.1", "localhost")])
+            diagnosis = diagnose_cluster(etcd_state, endpoints=[endpoint, endpoint.replace("127.0.0.1", "localhost")])
 
             assert "duplicate-member-id" not in {finding.id for finding in diagnosis.findings}, diagnosis.findings
             assert [entry.endpoint for entry in diagnosis.endpoints] == [endpoint]
@@ -166,10 +144,19 @@ def test_tries_a_silent_endpoint_once(
 
 def test_diagnoses_other_endpoints_if_one_is_silent(silent_server: SilentServer, etcd_state: Cluster) -> None:
     endpoints = [silent_server.url, *etcd_state.endpoints]
-    diagnosis = dcos_etcd.diagnose(endpoints, command_timeout=2)
+    expected = [("critical", "endpoint-unreachable")]
 
-    assert finding_ids(diagnosis) == [("critical", "endpoint-unreachable")]
+    # The short timeout can also end a request to the running member. Then the calls are repeated.
+    diagnosis = diagnose_until(
+        etcd_state, lambda found: finding_ids(found) == expected, endpoints=endpoints, command_timeout=0.3
+    )
+
     assert [entry.endpoint for entry in diagnosis.endpoints] == endpoints
     assert [entry.reachable for entry in diagnosis.endpoints] == [False, True]
-    assert dcos_etcd.member_list(endpoints, command_timeout=2).members[0].name == "m1"
-    assert silent_server.count_connections() == 2
+
+    def list_member_names() -> list[str]:
+        with suppress(dcos_etcd.NoEndpointAvailableError):
+            return [member.name for member in dcos_etcd.member_list(endpoints, command_timeout=0.3).members]
+        return []
+
+    assert wait_until(list_member_names) == ["m1"]

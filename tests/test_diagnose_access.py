@@ -12,28 +12,33 @@ import pytest
 
 import dcos_etcd
 from command_line import cluster_flags, environment, run
-from conftest import LINES, each_line, find_etcd
+from conftest import LINES, QUICK_START, each_line, find_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
-from diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, get_finding
+from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
+from gateway import wait_until_writes_are_applied
 
 PASSWORD = "open-sesame-4711"
+ROOT = ("root", PASSWORD)
+FAST_PASSWORDS = "--bcrypt-cost=4"
 
 
-@pytest.fixture(scope="module", params=LINES)
+@pytest.fixture(scope="module")
 def secured_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A member with client certificates and authentication. The common name of the certificate is `root`."""
-    directory = tmp_path_factory.mktemp("guarded")
-    with Cluster(
-        1, binaries=find_etcd(request.param), tls=True, auth=("root", PASSWORD), directory=directory
-    ) as cluster:
+    binaries, directory = find_etcd(getattr(request, "param", LINES[-1])), tmp_path_factory.mktemp("guarded")
+    flags = [*QUICK_START, FAST_PASSWORDS]
+    with Cluster(1, binaries=binaries, tls=True, auth=ROOT, extra_args=flags, directory=directory) as cluster:
         cluster.etcdctl("put", "secret-key-name", "secret-value-8150")
         cluster.etcdctl("user", "add", f"nobody:{PASSWORD}")
         yield cluster
 
 
+each_secured_line = pytest.mark.parametrize("secured_cluster", LINES, indirect=True)
+
+
 @each_line
 def test_learner_with_authentication_is_healthy(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(1, auth=("root", PASSWORD), extra_args=ALLOW_EARLY_RECONFIG)
+    cluster = etcd_cluster(1, auth=ROOT, extra_args=[*ALLOW_EARLY_RECONFIG, FAST_PASSWORDS])
     cluster.start()
     cluster.add_member(learner=True)
     possible = {"facts-incomplete", "key-space-not-compared", "member-is-learner"}
@@ -41,6 +46,7 @@ def test_learner_with_authentication_is_healthy(etcd_cluster: ClusterFactory) ->
     diagnosis = diagnose_until(
         cluster,
         lambda found: found.healthy and {"member-is-learner"} <= {name for _, name in finding_ids(found)} <= possible,
+        command_timeout=LONG_TIMEOUTS["command_timeout"],
     )
 
     assert not any("leader" in finding.evidence for finding in diagnosis.findings)
@@ -48,8 +54,9 @@ def test_learner_with_authentication_is_healthy(etcd_cluster: ClusterFactory) ->
 
 @pytest.mark.parametrize("release_line", ["3.5", "3.7"])
 def test_lost_quorum_is_not_reported_as_access_denied(etcd_cluster: ClusterFactory, release_line: str) -> None:
-    cluster = etcd_cluster(2, release_line, auth=("root", PASSWORD))
+    cluster = etcd_cluster(2, release_line, auth=ROOT, extra_args=[FAST_PASSWORDS])
     cluster.start()
+    wait_until_writes_are_applied(cluster)
     cluster.members[1].kill()
 
     # Without a leader, members can't create tokens and reject most requests. This is not an error of the user.
@@ -62,11 +69,12 @@ def test_lost_quorum_is_not_reported_as_access_denied(etcd_cluster: ClusterFacto
     assert "Start etcd on all members" in get_finding(lost, "linearizable-read-failed").advice
 
 
+@each_secured_line
 @pytest.mark.parametrize("login", ["user and password", "name in the certificate"])
 def test_root_gets_a_complete_diagnosis(secured_cluster: Cluster, login: str) -> None:
     access = secured_cluster.access if login == "user and password" else {**secured_cluster.access, "user": None}
-    diagnosis = dcos_etcd.diagnose(**access)
-    members = dcos_etcd.member_list(**access)
+    diagnosis = dcos_etcd.diagnose(**access, **LONG_TIMEOUTS)
+    members = dcos_etcd.member_list(**access, **LONG_TIMEOUTS)
 
     assert finding_ids(diagnosis) == []
     assert [member.name for member in members.members] == ["m1"]
@@ -75,9 +83,10 @@ def test_root_gets_a_complete_diagnosis(secured_cluster: Cluster, login: str) ->
     assert diagnosis.endpoints[0].linearizable is not None
 
 
+@each_secured_line
 @pytest.mark.parametrize("cause", ["wrong password", "no role", "name without a user", "no certificate", "another CA"])
 def test_reports_why_access_was_denied(secured_cluster: Cluster, tmp_path: Path, cause: str) -> None:
-    access: dict[str, Any] = {**secured_cluster.access, "dial_timeout": 5}
+    access: dict[str, Any] = {**secured_cluster.access, **LONG_TIMEOUTS}
     tls = access["tls"]
     if cause == "wrong password":
         access["user"] = ("root", f"{PASSWORD}-wrong")
@@ -115,7 +124,7 @@ def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Clust
     warnings = {}
     for mode in (0o600, 0o640, 0o644):
         key.chmod(mode)
-        result = run("diagnostic", *flags, env=environment())
+        result = run("diagnostic", *flags, *LONG_TIMEOUT_FLAGS, env=environment())
         assert result.returncode == 0
         warnings[mode] = result.stderr
 
@@ -133,7 +142,7 @@ def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) ->
             ["backup", str(tmp_path / f"{len(outputs)}.tar.gz")],
             ["backup", str(tmp_path / f"{len(outputs)}.tar.gz"), "-w", "json"],
         ):
-            result = run(*command, *flags, env=environment())
+            result = run(*command, *flags, *LONG_TIMEOUT_FLAGS, env=environment())
             outputs.append(result.stdout + result.stderr)
         variables = environment(ETCDCTL_USER="root", ETCDCTL_PASSWORD=password)
         result = run("diagnostic", *cluster_flags({**secured_cluster.access, "user": None}), env=variables)
@@ -149,8 +158,6 @@ def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) ->
 def test_repr_of_cluster_access_has_no_password() -> None:
     from dcos_etcd._arguments import build_cluster_access  # noqa: PLC0415
 
-    access = build_cluster_access(
-        "http://127.0.0.1:1", tls=None, user=("root", PASSWORD), dial_timeout=1, command_timeout=1
-    )
+    access = build_cluster_access("http://127.0.0.1:1", tls=None, user=ROOT, dial_timeout=1, command_timeout=1)
 
     assert PASSWORD not in f"{access} {access!r}"

@@ -12,6 +12,15 @@ TIMEOUT = 60
 """Seconds until a condition must be true."""
 
 
+def repeat_until(action: Callable[[], T], is_expected: Callable[[T], object]) -> T:
+    """Repeats an action until its result is as expected, and returns the result. Raises an error after a minute."""
+    deadline = time.monotonic() + TIMEOUT
+    while not is_expected(result := action()):
+        assert time.monotonic() < deadline, f"unexpected result after {TIMEOUT} s: {result}"
+        time.sleep(0.02)
+    return result
+
+
 def wait_until(check: Callable[[], T]) -> T:
     """Repeats a check until its result is true, and returns the result. Raises an error after a minute."""
     deadline = time.monotonic() + TIMEOUT
