@@ -7,7 +7,7 @@ from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 SPLIT = ("tests/dcos/", "tests/test_docs.py::", "tests/test_procedures.py::")
 """Files with slow tests. Each of their tests may run in another worker."""
 
-NOT_SPLIT = ("tests/dcos/test_diagnostic.py", "tests/dcos/test_kills.py")
+NOT_SPLIT = ("tests/dcos/test_advice.py", "tests/dcos/test_enterprise.py", "tests/dcos/test_kills.py")
 """Exceptions from `SPLIT`: the tests of these files share fixtures."""
 
 

@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 import contextlib
-import grp
 import json
 import os
-import pwd
 import shutil
 import ssl
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
+
+import trustme
 
 import dcos_etcd
-from dcos.namespaces import Machine, MachineError, Switch
-from dcos_etcd.testing import CommandFailedError, EtcdBinaries, NotReadyError
+from conftest import find_etcd
+from dcos.hosts import OWNER, EtcdMachine, MachineGroup
+from diagnosing import run_until_accepted
 from gateway import ClusterState, Gateway, hash_kv
+from waiting import wait_until
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
-
-T = TypeVar("T")
+    from collections.abc import Sequence
 
 STATE = "/var/lib/dcos/etcd"
 DATA_DIR = f"{STATE}/default.etcd"
@@ -69,82 +66,82 @@ UNIT = "dcos-etcd"
 
 STAND_INS = Path(__file__).with_name("stand_ins")
 
-READY_TIMEOUT = 60.0
-"""Seconds to wait until members have a leader."""
-
-UNIT_INTERVAL = 0.2
-"""Seconds between two checks of the unit state. Each check starts several processes."""
+RELEASE_LINE = "3.4"
+"""The etcd release line of DC/OS."""
 
 Variant = Literal["open", "enterprise"]
 
 
-def find_unused_id() -> int:
-    """Return a number that the host uses neither as a user id nor as a group id."""
-    taken = {user.pw_uid for user in pwd.getpwall()} | {group.gr_gid for group in grp.getgrall()}
-    return next(number for number in range(61_000, 65_000) if number not in taken)
-
-
-OWNER = find_unused_id()
-"""User and group id of `dcos_etcd` on the masters."""
-
-
-class Master:
+class Master(EtcdMachine):
     """One master of a test bed."""
 
+    log = "/var/lib/dcos/dcos-etcd.log"
+
     def __init__(self, bed: DcosTestBed, number: int) -> None:
+        ip = bed.ips[number - 1]
+        super().__init__(bed.directory / f"master{number}", ip, f"etcd-{ip}")
         self.bed = bed
-        self.ip = f"{NETWORK}.{10 + number}"
-        self.name = f"etcd-{self.ip}"
-        self.directory = bed.directory / f"master{number}"
         self.peer_url = f"https://{self.ip}:2380"
         scheme = "https" if bed.variant == "enterprise" else "http"
         self.client_url = f"{scheme}://{self.ip}:2379"
         self.client_urls = [self.client_url, f"{scheme}://localhost:2379"]
-        self._write_master_files(scheme)
-        self.machine = Machine(
-            f"master{number}",
-            self.directory,
+        self.metrics_url = f"{scheme}://127.0.0.1:2379/metrics"
+        self.tls_context = bed.certificates.context if bed.certificates else None
+        self._write_master_files()
+        self._write_settings(scheme)
+        programs = {f"{PROGRAMS}/{path.name}": path for path in (bed.release.etcd, bed.release.etcdctl)}
+        self.boot(
+            bed.switch,
             own=["/opt/mesosphere", "/run/dcos", "/var/lib/dcos"],
-            binds={
-                **{f"{PROGRAMS}/{path.name}": path for path in (bed.release.etcd, bed.release.etcdctl)},
-                **self._system_files(),
-            },
-            environment=self._environment(),
+            binds={**programs, **self._system_files()},
+            PATH=f"/opt/mesosphere/bin:{PROGRAMS}:/usr/sbin:/usr/bin:/sbin:/bin",
+            HOME="/root",
         )
-        bed.switch.connect(self.machine, self.ip)
         self.start_mesos_dns()
 
     # Creation
 
-    def _write_master_files(self, scheme: str) -> None:
-        """Write the configuration, the programs and the certificates of a master."""
+    def _write_master_files(self) -> None:
+        """Write the configuration and the programs of a master."""
         bed = self.bed
         config = {"dcos_variant": bed.variant, "num_masters": str(len(bed.ips)), "cluster_name": "bed"}
-        self._write("/opt/mesosphere/etc/expanded.config.json", json.dumps(config))
-        self._write("/opt/mesosphere/bin/detect_ip", f"#!/bin/sh\necho {self.ip}\n", 0o755)
+        self.write("/opt/mesosphere/etc/expanded.config.json", json.dumps(config))
+        self.write("/opt/mesosphere/bin/detect_ip", f"#!/bin/sh\necho {self.ip}\n", 0o755)
         self._copy(STAND_INS / "systemctl", "/opt/mesosphere/bin/systemctl")
         self._copy(STAND_INS / "dcos-shell", DCOS_SHELL)
         self._write_libraries_of_dcos()
-        self._write(
+        self.write(
             "/opt/mesosphere/bin/python", f'#!/bin/sh\nunset LD_LIBRARY_PATH\nexec {sys.executable} "$@"\n', 0o755
         )
-        self._write(f"{PROGRAMS}/dcos-etcdctl", f"#!/bin/sh\necho {OWN_TOOL_OUTPUT}", 0o755)
+        self.write(f"{PROGRAMS}/dcos-etcdctl", f"#!/bin/sh\necho {OWN_TOOL_OUTPUT}", 0o755)
         self._copy(LAUNCHER, f"{BUNDLE}/bin/dcos-etcdctl")
         # The source code belongs to the host, so Python must not write compiled files.
-        self._write(f"{BUNDLE}/python/bin/python3", f'#!/bin/sh\nexec {sys.executable} -B "$@"\n', 0o755)
+        self.write(f"{BUNDLE}/python/bin/python3", f'#!/bin/sh\nexec {sys.executable} -B "$@"\n', 0o755)
         self.host_path(COMMAND).symlink_to(f"{BUNDLE}/bin/dcos-etcdctl")
-        for program in ("etcd", "etcdctl"):
-            self._write(f"{PROGRAMS}/{program}", "")
         for script in ("etcd.sh", "etcd_discovery.sh"):
             self._copy(STAND_INS / script, f"{PROGRAMS}/{script}")
+        self.write_users(USER)
+        self.write("/etc/resolv.conf", "")
+        self.write("/etc/hosts", f"127.0.0.1 localhost\n{bed.ips[0]} {LEADER} leader.mesos\n")
+        for directory in (STATE, BACKUPS, "/run/dcos"):
+            self.host_path(directory).mkdir(parents=True, exist_ok=True)
+        os.chown(self.host_path(STATE), OWNER, OWNER)
+
+    def _write_settings(self, scheme: str) -> None:
         self.settings = {
             "CLIENT_SCHEME": scheme,
-            # Short elections make tests faster, but they must take longer than a slow disk write.
-            "ETCD_HEARTBEAT_INTERVAL": "100",
-            "ETCD_ELECTION_TIMEOUT": "1000",
+            "ETCD_HEARTBEAT_INTERVAL": "20" if len(self.bed.ips) == 1 else "100",
+            # A single member waits up to this time at each start.
+            "ETCD_ELECTION_TIMEOUT": "100" if len(self.bed.ips) == 1 else "1000",
+            # Without these two, a busy disk or a member that starts can cause an election.
+            "ETCD_UNSAFE_NO_FSYNC": "true",
+            "ETCD_PRE_VOTE": "true",
+            # Otherwise a cluster must be healthy for five seconds before its members can change.
+            "ETCD_STRICT_RECONFIG_CHECK": "false",
+            "ETCD_BCRYPT_COST": "4",
         }
-        if bed.certificates:
-            bed.certificates.write_to(self)
+        if self.bed.certificates:
+            self.bed.certificates.write_to(self)
             for kind in ("", "PEER_"):
                 self.settings |= {
                     f"ETCD_{kind}CERT_FILE": SERVER_CERT,
@@ -153,24 +150,13 @@ class Master:
                     f"ETCD_{kind}CLIENT_CERT_AUTH": "true",
                 }
         self.configure()
-        self._write(
-            "/etc/passwd",
-            f"{Path('/etc/passwd').read_text()}{USER}:x:{OWNER}:{OWNER}::/opt/mesosphere:/bin/false\n",
-        )
-        self._write("/etc/group", f"{Path('/etc/group').read_text()}{USER}:x:{OWNER}:\n")
-        self._write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files\n")
-        self._write("/etc/resolv.conf", "")
-        self._write("/etc/hosts", f"127.0.0.1 localhost\n{bed.ips[0]} {LEADER} leader.mesos\n")
-        for directory in (STATE, BACKUPS, "/run/dcos"):
-            self.host_path(directory).mkdir(parents=True, exist_ok=True)
-        os.chown(self.host_path(STATE), OWNER, OWNER)
 
     def _write_libraries_of_dcos(self) -> None:
         """Write shared libraries and Python modules that stop every program that loads them."""
         for library in ("libcrypto.so.3", "libffi.so.8", "libm.so.6", "libz.so.1"):
-            self._write(f"/opt/mesosphere/lib/{library}", "not a library")
+            self.write(f"/opt/mesosphere/lib/{library}", "not a library")
         for module in ("dataclasses", "rich"):
-            self._write(f"/opt/mesosphere/lib/python3.6/site-packages/{module}.py", "raise ImportError")
+            self.write(f"/opt/mesosphere/lib/python3.6/site-packages/{module}.py", "raise ImportError")
 
     def _system_files(self) -> dict[str, Path]:
         """Return the files that replace files of the host, such as /etc/passwd."""
@@ -180,100 +166,63 @@ class Master:
         # Skip names that the host does not have, and second names of the same file.
         return {target: source for target, source in wanted.items() if Path(target).exists() and not _is_alias(target)}
 
-    def _environment(self) -> dict[str, str]:
-        return {
-            "PATH": "/opt/mesosphere/bin:/opt/mesosphere/active/etcd/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-            "HOME": "/root",
-            "LANG": "C.UTF-8",
-            # The source code belongs to the host.
-            "PYTHONDONTWRITEBYTECODE": "1",
-            "PYTHONPATH": str(Path(dcos_etcd.__file__).parent.parent),
-        }
-
-    def host_path(self, path: str) -> Path:
-        """Return the path on the host for a file in `/opt/mesosphere`, `/run/dcos`, `/var/lib/dcos` or `/etc`.
-
-        It works even if the machine is stopped. For file systems that are mounted in the machine, use `path`.
-        """
-        return Path(f"{self.directory}{path}")
-
     def path(self, path: str | Path) -> Path:
         """Return the path on the host for any file of the running machine."""
         return self.machine.path(path)
 
-    def _write(self, path: str, text: str, mode: int = 0o644) -> None:
-        # The file is not replaced, because it may be bound to another path.
-        file = self.host_path(path)
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(text)
-        file.chmod(mode)
-
     def _copy(self, source: Path, path: str) -> None:
-        self._write(path, source.read_text(), 0o755)
+        self.write(path, source.read_text(), 0o755)
 
     def configure(self, **settings: str) -> None:
         """Change environment variables of the unit for the next start."""
         self.settings |= settings
-        self._write("/opt/mesosphere/etc/etcd.env", "".join(f"{k}='{v}'\n" for k, v in self.settings.items()))
+        self.write("/opt/mesosphere/etc/etcd.env", "".join(f"{k}='{v}'\n" for k, v in self.settings.items()))
 
     def start_mesos_dns(self) -> None:
         """Start the stand-in for Mesos-DNS, which lists all masters."""
         start = 'setsid "$@" < /dev/null > /run/dcos/mesos-dns.log 2>&1 & echo $! > /run/dcos/mesos-dns.pid'
         program = STAND_INS / "mesos_dns.py"
         self.machine.run_checked("sh", "-c", start, "sh", sys.executable, "-I", "-S", program, *self.bed.ips)
-        deadline = time.monotonic() + READY_TIMEOUT
-        while True:
-            with contextlib.suppress(OSError):
-                self.machine.get(MESOS_DNS)
-                return
-            if time.monotonic() > deadline:
-                raise MachineError(f"{self.name}: the stand-in for Mesos-DNS does not answer")
-            time.sleep(0.01)
+        wait_until(self._query_mesos_dns)
+
+    def _query_mesos_dns(self) -> str | None:
+        with contextlib.suppress(OSError):
+            return self.machine.get(MESOS_DNS)
+        return None
 
     def stop_mesos_dns(self) -> None:
         self.machine.run_checked("sh", "-c", "kill $(cat /run/dcos/mesos-dns.pid)")
 
     # Commands of an operator
 
-    def run_cli(self, *words: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:
+    def run_cli(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
         """Run `dcos-etcdctl` and return its output and exit status."""
-        return self.machine.run(DCOS_SHELL, "dcos-etcdctl", *words, **options)
+        return self.machine.run(DCOS_SHELL, "dcos-etcdctl", *words)
 
     def run_cli_checked(self, *words: str | Path) -> str:
         """Run `dcos-etcdctl`, which must succeed, and return its output."""
-        return self.machine.run_checked(DCOS_SHELL, "dcos-etcdctl", *words)
+        return run_until_accepted(lambda: self.run_cli(*words))
 
     def python(self, program: str, *arguments: str) -> Any:
         """Run a Python program and return the value of its variable `result`, which must be serializable as JSON."""
         shown = "\nimport json as _json\nprint('\\n' + _json.dumps(result))"
         return json.loads(self.machine.run_checked(sys.executable, "-c", program + shown, *arguments).splitlines()[-1])
 
-    def etcdctl(self, *words: str | bytes, stdin: bytes = b"", endpoint: str | None = None) -> str:
-        """Run etcdctl with the etcd of this master.
-
-        Raises:
-            CommandFailedError: The command failed.
-        """
-        flags = [f"--endpoints={endpoint or self.client_url}", "--dial-timeout=5s", "--command-timeout=20s"]
+    def etcdctl(self, *words: str) -> str:
+        """Run etcdctl with the etcd of this master, and repeat it after temporary errors."""
+        flags = [f"--endpoints={self.client_url}", "--dial-timeout=5s", "--command-timeout=20s"]
         if self.bed.certificates:
             flags += [f"--cacert={CA}", f"--cert={CLIENT_CERT}", f"--key={CLIENT_KEY}"]
-        spelled = [os.fsdecode(word) for word in words]
-        done = self.machine.run("etcdctl", *flags, *spelled, stdin=stdin)
-        if done.returncode != 0:
-            raise CommandFailedError(
-                f"{self.name}: etcdctl {' '.join(spelled)[:200]}", done.returncode, done.stdout, done.stderr
-            )
-        return done.stdout
+        return run_until_accepted(lambda: self.machine.run("etcdctl", *flags, *words))
 
-    def etcdctl_json(self, *words: str | bytes) -> Any:
+    def etcdctl_json(self, *words: str) -> Any:
         """Run etcdctl with `--write-out=json` and return the parsed output."""
         return json.loads(self.etcdctl("--write-out=json", *words))
 
     def connect(self) -> Gateway:
         """Connect to the JSON gateway of the etcd of this master."""
-        context = self.bed.certificates.context() if self.bed.certificates else None
-        url = self.client_url.replace(self.ip, "127.0.0.1")
-        return Gateway(self.machine.open_connection(url, context), INSPECTOR if self.bed.certificates else None)
+        connection = self.machine.open_connection(self.client_url.replace(self.ip, "127.0.0.1"), self.tls_context)
+        return Gateway(connection, INSPECTOR if self.bed.certificates else None)
 
     def read_state(self) -> ClusterState:
         """Read the content of the cluster from the etcd of this master."""
@@ -281,25 +230,21 @@ class Master:
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         """Return the hash of the key space at a revision, and the compact revision."""
-        context = self.bed.certificates.context() if self.bed.certificates else ssl._create_unverified_context()  # noqa: S323 - self-signed
+        context = self.tls_context or ssl._create_unverified_context()  # noqa: S323 - self-signed
         return hash_kv(self.machine.open_connection(self.peer_url, context), revision)
 
     def member_list(self) -> list[dict[str, Any]]:
         """Return the member list from the etcd of this master, sorted by name."""
         # etcd 3.4 returns the local list of one member. A read makes this member apply all earlier changes.
-        self.etcdctl("get", "member-list")
+        self.connect().read_revision()
         members: list[dict[str, Any]] = self.etcdctl_json("member", "list")["members"]
         return sorted(members, key=lambda member: str(member.get("name", "")))
 
     # The unit
 
-    def systemctl(self, verb: str) -> subprocess.CompletedProcess[str]:
-        return self.machine.run("systemctl", verb, UNIT)
-
-    @property
-    def running(self) -> bool:
-        """True if etcd is running."""
-        return self.systemctl("is-active").returncode == 0
+    def has_exited(self) -> bool:
+        pid = self.host_path("/run/dcos/dcos-etcd.pid").read_text().strip()
+        return not self.path(f"/proc/{pid}").exists()
 
     def start(self, *, wait: bool = False) -> None:
         """Start the unit, and with `wait` also wait until etcd is ready."""
@@ -313,36 +258,6 @@ class Master:
     def kill(self) -> None:
         """Kill etcd with SIGKILL."""
         self.machine.run_checked("systemctl", "kill", UNIT)
-
-    def ready(self) -> bool:
-        """Return whether etcd answers clients and has a leader. The metrics need no user."""
-        context = self.bed.certificates.context() if self.bed.certificates else None
-        scheme = self.client_url.partition(":")[0]
-        try:
-            return "\netcd_server_has_leader 1\n" in self.machine.get(f"{scheme}://127.0.0.1:2379/metrics", context)
-        except OSError:
-            return False
-
-    def wait(self, timeout: float = READY_TIMEOUT) -> None:
-        """Wait until etcd is ready.
-
-        Raises:
-            NotReadyError: etcd exited, or was not ready in time.
-        """
-        deadline = time.monotonic() + timeout
-        next_look = 0.0
-        while not self.ready():
-            if time.monotonic() > next_look:
-                if not self.running:
-                    raise NotReadyError(f"{self.name} exited unexpectedly\n{self.log_tail()}")
-                next_look = time.monotonic() + UNIT_INTERVAL
-            if time.monotonic() > deadline:
-                raise NotReadyError(f"{self.name} was not ready within {timeout:g} s\n{self.log_tail()}")
-            time.sleep(0.02)
-
-    def log_tail(self, lines: int = 30) -> str:
-        log = self.host_path("/var/lib/dcos/dcos-etcd.log")
-        return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else "(no log)"
 
     def lose_data(self) -> None:
         """Delete the data directory, to simulate a disaster."""
@@ -364,95 +279,49 @@ def _is_alias(path: str) -> bool:
 SYSTEM_FILES = ("passwd", "group", "hosts", "nsswitch.conf", "resolv.conf")
 
 
-class DcosTestBed:
+class DcosTestBed(MachineGroup[Master]):
     """The masters of one DC/OS cluster, as a context manager.
 
     Args:
         directory: The directory for all files of the masters.
         masters: The number of masters.
-        release: The etcd release.
-        variant: The variant of DC/OS.
-        certificates: The certificates for the enterprise variant. By default new ones are created.
+        certificates: The certificates of the enterprise variant, or `None` for the open variant.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        masters: int,
-        release: EtcdBinaries,
-        variant: Variant = "open",
-        certificates: Certificates | None = None,
-    ) -> None:
-        self.directory = directory
-        self.release = release
-        self.variant = variant
+    def __init__(self, directory: Path, masters: int = 3, certificates: Certificates | None = None) -> None:
+        self.release = find_etcd(RELEASE_LINE)
+        self.variant: Variant = "enterprise" if certificates else "open"
         self.ips = [f"{NETWORK}.{10 + number}" for number in range(1, masters + 1)]
-        self.certificates = (certificates or Certificates()) if variant == "enterprise" else None
-        self.masters: list[Master] = []
-        directory.mkdir(parents=True, exist_ok=True)
-        self.switch = Switch(directory / "switch")
-        try:
-            with ThreadPoolExecutor(masters) as pool:
-                made = [pool.submit(Master, self, number) for number in range(1, masters + 1)]
-            for master in made:
-                self.masters.append(master.result())
-        except BaseException:
-            self.close()
-            raise
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Stop all machines and delete their files."""
-        if self.masters:
-            self.run_on_masters(lambda master: master.machine.end())
-        self.switch.machine.end()
-        shutil.rmtree(self.directory, ignore_errors=True)
+        self.certificates = certificates
+        super().__init__(directory, masters, lambda number: Master(self, number))
+        self.masters = self.machines
 
     @property
     def leader(self) -> Master:
         """The leading master, which `master.dcos.thisdcos.directory` resolves to."""
         return self.masters[0]
 
-    def run_on_masters(self, action: Callable[[Master], T], masters: Iterable[Master] | None = None) -> list[T]:
-        """Call a function for all masters in parallel, and return the results in the order of the masters."""
-        chosen = self.masters if masters is None else list(masters)
-        with ThreadPoolExecutor(len(chosen)) as pool:
-            return list(pool.map(action, chosen))
+    def start(self) -> None:
+        """Start etcd on all masters and wait until it is ready."""
+        self.run_on_each(Master.start)
+        self.wait()
 
-    def start(self, masters: Iterable[Master] | None = None) -> None:
-        """Start etcd on masters and wait until it is ready on all of them."""
-        self.run_on_masters(Master.start, masters)
-        self.run_on_masters(Master.wait, masters)
+    def stop(self) -> None:
+        self.run_on_each(Master.stop)
 
-    def stop(self, masters: Iterable[Master] | None = None) -> None:
-        self.run_on_masters(Master.stop, masters)
-
-    def copy_to_other_masters(self, source: Master, path: str) -> None:
-        """Copy a file from one master to all others."""
+    def enable_discovery(self) -> None:
+        """Let DC/OS add a master to the cluster if its etcd starts without data."""
         for master in self.masters:
-            if master is not source:
-                shutil.copyfile(source.path(path), master.path(path))
-
-    # Creating and copying clusters
+            master.configure(REGISTERED_MASTERS=" ".join(self.ips))
 
     def create_cluster(self) -> None:
         """Create a cluster like DC/OS: the first master starts a cluster, and the others join it one by one."""
-        for master in self.masters:
-            # Otherwise a cluster must be healthy for five seconds before a member can join.
-            master.configure(ETCD_STRICT_RECONFIG_CHECK="false")
         first = self.masters[0]
         for count, master in enumerate(self.masters, 1):
             if master is not first:
                 first.etcdctl("member", "add", master.name, f"--peer-urls={master.peer_url}")
             master.write_start_files(self.masters[:count], "new" if master is first else "existing")
             master.start(wait=True)
-            master.settings.pop("ETCD_STRICT_RECONFIG_CHECK")
-            master.configure()
         if self.variant == "enterprise":
             first.etcdctl("user", "add", "root", "--no-password")
             first.etcdctl("role", "add", "root")
@@ -460,18 +329,6 @@ class DcosTestBed:
             for user in ("root", INSPECTOR[0]):
                 first.etcdctl("user", "grant-role", user, "root")
             first.etcdctl("auth", "enable")
-
-    def save(self, into: Path) -> None:
-        """Stop etcd and copy the state directories of all masters, for `load`."""
-        self.stop()
-        for number, master in enumerate(self.masters):
-            copy_tree(master.path(STATE), into / str(number))
-
-    def load(self, saved: Path) -> None:
-        """Replace the state directories by those that `save` copied from a test bed of the same size and variant."""
-        for number, master in enumerate(self.masters):
-            shutil.rmtree(master.path(STATE))
-            copy_tree(saved / str(number), master.path(STATE))
 
 
 def copy_tree(source: Path, target: Path) -> None:
@@ -484,31 +341,24 @@ class Certificates:
     """The certificate authority of an enterprise cluster, and its certificates."""
 
     def __init__(self) -> None:
-        import trustme  # noqa: PLC0415 - only the enterprise variant needs it
-
         self.authority = trustme.CA()
         self._issue_client_certificate()
 
     def _issue_client_certificate(self) -> None:
         self.client = self.authority.issue_cert("client.dcos", common_name="root")
-        self._context = ssl.create_default_context(cadata=self.authority.cert_pem.bytes().decode())
+        self.context = ssl.create_default_context(cadata=self.authority.cert_pem.bytes().decode())
+        """An SSL context with a client certificate that belongs to no user."""
         # The JSON gateway rejects certificates with a common name. The peer port checks the client's address.
         addresses = [f"{NETWORK}.{number}" for number in range(11, 16)]
         with self.authority.issue_cert(*addresses).private_key_and_cert_chain_pem.tempfile() as path:
-            self._context.load_cert_chain(path)
+            self.context.load_cert_chain(path)
 
     def __getstate__(self) -> tuple[bytes, bytes]:
         return self.authority.cert_pem.bytes(), self.authority.private_key_pem.bytes()
 
     def __setstate__(self, state: tuple[bytes, bytes]) -> None:
-        import trustme  # noqa: PLC0415
-
         self.authority = trustme.CA.from_pem(*state)
         self._issue_client_certificate()
-
-    def context(self) -> ssl.SSLContext:
-        """Return an SSL context with a client certificate that belongs to no user."""
-        return self._context
 
     def write_to(self, master: Master) -> None:
         """Write the certificates to a master, as the DC/OS bootstrap does at each start of a unit."""
@@ -521,6 +371,6 @@ class Certificates:
             CLIENT_KEY: self.client.private_key_pem,
         }
         for path, pem in {**owned, **others}.items():
-            master._write(path, pem.bytes().decode(), 0o600 if path.endswith(".key") else 0o644)
+            master.write(path, pem.bytes().decode(), 0o600 if path.endswith(".key") else 0o644)
             if path in owned:
                 os.chown(master.host_path(path), OWNER, OWNER)

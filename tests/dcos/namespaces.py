@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import functools
 import json
 import os
 import shutil
@@ -15,6 +16,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +25,8 @@ from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from urllib.parse import urlsplit
+
+import pytest
 
 from dcos.machine import CLONE_NEWNET
 from dcos_etcd.testing._binaries import get_environment_without_etcd_variables
@@ -41,8 +45,14 @@ POLL_INTERVAL = 0.01
 PROGRAM = Path(__file__).with_name("machine.py")
 
 
-def find_obstacle(directory: Path) -> str | None:
-    """Try to create and connect a machine. Return the reason if that fails, or `None`."""
+def skip_test_without_namespaces() -> None:
+    if reason := find_obstacle():
+        pytest.skip(f"can't simulate machines: {reason}")
+
+
+@functools.cache
+def find_obstacle() -> str | None:
+    """Try to create a switch and to connect it to itself. Return the reason if that fails, or `None`."""
     if sys.platform != "linux":
         return "namespaces need Linux"
     if os.geteuid() != 0:
@@ -51,15 +61,12 @@ def find_obstacle(directory: Path) -> str | None:
         if shutil.which(tool) is None:
             return f"the program {tool} is missing (package {package})"
     try:
-        switch = Switch(directory / "switch")
-        try:
-            machine = Machine("probe", directory / "probe")
+        with tempfile.TemporaryDirectory() as directory:
+            switch = Switch(Path(directory))
             try:
-                switch.connect(machine, "172.16.0.11")
+                switch.connect(switch.machine, "172.16.0.11")
             finally:
-                machine.end()
-        finally:
-            switch.machine.end()
+                switch.machine.end()
     except (OSError, RuntimeError) as error:
         return f"namespaces cannot be made here: {error}"
     return None
@@ -129,37 +136,27 @@ class Machine:
         """Return the path on the host for a file of the running machine."""
         return Path(f"/proc/{self.pid}/root{path}")
 
-    def command(self, *words: str | Path) -> list[str]:
-        """Return the command line for the host that runs a command on the machine."""
-        into = ["nsenter", f"--target={self.pid}", "--mount", "--uts", "--ipc", "--net", "--pid"]
-        return [*into, "--", *map(str, words)]
-
-    def run(
-        self,
-        *words: str | Path,
-        stdin: bytes | None = None,
-        variables: Mapping[str, str] | None = None,
-        timeout: float = 120,
-    ) -> subprocess.CompletedProcess[str]:
+    def run(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
         """Run a command and return its output and exit status."""
-        done = subprocess.run(
-            self.command(*words),
+        into = ["nsenter", f"--target={self.pid}", "--mount", "--uts", "--ipc", "--net", "--pid"]
+        return subprocess.run(
+            [*into, "--", *map(str, words)],
             check=False,
-            input=stdin,
-            stdin=subprocess.DEVNULL if stdin is None else None,
+            stdin=subprocess.DEVNULL,
             capture_output=True,
-            env={**self.environment, **(variables or {})},
-            timeout=timeout,
+            errors="replace",
+            env=self.environment,
+            timeout=120,
         )
-        stdout, stderr = done.stdout.decode(errors="replace"), done.stderr.decode(errors="replace")
-        return subprocess.CompletedProcess(list(map(str, words)), done.returncode, stdout, stderr)
 
-    def run_checked(self, *words: str | Path, stdin: bytes | None = None) -> str:
+    def run_checked(self, *words: str | Path) -> str:
         """Run a command, which must succeed, and return its output."""
-        done = self.run(*words, stdin=stdin)
+        done = self.run(*words)
         if done.returncode != 0:
             output = done.stderr.strip() or done.stdout.strip()
-            raise MachineError(f"{self.name}: {' '.join(done.args)[:200]}: exit status {done.returncode}: {output}")
+            raise MachineError(
+                f"{self.name}: {' '.join(map(str, words))[:200]}: exit status {done.returncode}: {output}"
+            )
         return done.stdout
 
     def get(self, url: str, context: ssl.SSLContext | None = None, timeout: float = 5) -> str:
@@ -168,21 +165,10 @@ class Machine:
         Raises:
             OSError: The server does not answer.
         """
-        return self.request(url, context, timeout)[1]
-
-    def request(
-        self, url: str, context: ssl.SSLContext | None = None, timeout: float = 5
-    ) -> tuple[Mapping[str, str], str]:
-        """Send a GET request from the network of the machine, and return the headers and the text of the answer.
-
-        Raises:
-            OSError: The server does not answer.
-        """
         with closing(self.open_connection(url, context, timeout)) as connection:
             try:
                 connection.request("GET", urlsplit(url).path)
-                answer = connection.getresponse()
-                return dict(answer.headers), str(answer.read(), "utf-8")
+                return str(connection.getresponse().read(), "utf-8")
             except HTTPException as error:
                 raise ConnectionError(f"{url}: the server stopped during the answer") from error
 
@@ -216,12 +202,10 @@ class Switch:
         except BaseException:
             self.machine.end()
             raise
-        self._plugs = 0
 
     def connect(self, machine: Machine, address: str) -> None:
         """Connect a machine to the switch with an IP address."""
-        self._plugs += 1
-        wire = f"wire{self._plugs}"
+        wire = f"wire{address.rpartition('.')[2]}"
         # The host's process id is used, because the command enters only the network namespace of the switch.
         _ip(
             self.machine,

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import tarfile
 import tempfile
 from pathlib import Path
 
-from dcos.bed import CLUSTER_STATE, DATA_DIR, MESOS_DNS, NODES, OWNER, Master
+from dcos.bed import CLUSTER_STATE, DATA_DIR, MESOS_DNS, NODES, USER, Master
 
 SNAPSHOT = "etcd_snapshot.db"
 TOKEN = "etcd-dcos"
@@ -44,13 +43,4 @@ def restore(master: Master, path: str, token: str = TOKEN) -> None:
         )
     for place, text in ((NODES, cluster), (CLUSTER_STATE, "new")):
         master.path(place).write_text(text)
-    give_to_etcd_user(master.path(DATA_DIR))
-    give_to_etcd_user(master.path(NODES))
-
-
-def give_to_etcd_user(place: Path) -> None:
-    """Change the owner of a file or a directory tree to the user of etcd."""
-    os.chown(place, OWNER, OWNER)
-    for directory, names, files in os.walk(place):
-        for name in (*names, *files):
-            os.chown(Path(directory) / name, OWNER, OWNER, follow_symlinks=False)
+    master.machine.run_checked("chown", "-R", f"{USER}:", DATA_DIR, NODES)

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from dcos import old_tool
-from dcos.bed import BACKUPS, DATA_DIR, OWNER, STATE, Certificates, DcosTestBed, Master, Variant
-from dcos_etcd.testing import CommandFailedError, EtcdBinaries
-from gateway import ClusterState
+from dcos.bed import BACKUPS, DATA_DIR, STATE, Certificates, DcosTestBed, Master, Variant, copy_tree
+from dcos.hosts import OWNER
+from diagnosing import list_commands, run_until_accepted
+from gateway import ClusterState, delete_op
 from sample_cluster import put_sample_keys
-from waiting import wait_until
+from waiting import repeat_until, wait_until
 
 ARCHIVE = f"{BACKUPS}/etcd.tar.gz"
 """The path of our archive on every master."""
@@ -38,27 +39,24 @@ class SavedCluster:
     """The output of `dcos-etcdctl backup`."""
     certificates: Certificates | None
 
-    def copy_to(self, bed: DcosTestBed) -> None:
-        """Copy the data and the archives to the masters of another test bed."""
-        bed.load(self.directory / "masters")
+    def make_bed(self, directory: Path) -> DcosTestBed:
+        """Create a test bed with the data and the archives of this cluster. etcd is not started."""
+        bed = DcosTestBed(directory, 3, self.certificates)
         for master in bed.masters:
+            shutil.rmtree(master.path(STATE))
+            copy_tree(self.directory / master.name, master.path(STATE))
             for path in (ARCHIVE, OLD_ARCHIVE):
                 shutil.copyfile(self.archive(path), master.path(path))
+        return bed
 
     def archive(self, path: str = ARCHIVE) -> Path:
         """Return the path of an archive on the host."""
         return self.directory / path.rpartition("/")[2]
 
 
-Resume = Callable[..., tuple[DcosTestBed, SavedCluster]]
-"""The type of the fixture `resume`."""
-
-
-def create_saved_cluster(
-    machines: type[DcosTestBed], directory: Path, variant: Variant, release: EtcdBinaries
-) -> SavedCluster:
+def create_saved_cluster(directory: Path, variant: Variant) -> SavedCluster:
     """Create a cluster with some keys, back it up on the leader, change it, and save its files."""
-    with machines(directory / "bed", 3, release, variant) as bed:
+    with DcosTestBed(directory / "bed", 3, Certificates() if variant == "enterprise" else None) as bed:
         bed.create_cluster()
         leader = bed.leader
         put_sample_keys(leader.connect())
@@ -70,38 +68,38 @@ def create_saved_cluster(
         state = leader.read_state()
         result = leader.run_cli_checked("backup", ARCHIVE)
         old_tool.backup(leader, OLD_ARCHIVE)
-        leader.etcdctl("put", "after the backup", "must be gone")
-        leader.etcdctl("put", "/calico/versioned", "changed after the backup")
-        leader.etcdctl("del", "leased/", "--prefix")
+        gateway = leader.connect()
+        gateway.put(b"after the backup", b"must be gone")
+        gateway.put(b"/calico/versioned", b"changed after the backup")
+        gateway.transact([delete_op(b"leased/", b"leased0")])
         past = SavedCluster(directory, state, leader.read_state(), leader.member_list(), result, bed.certificates)
         for path in (ARCHIVE, OLD_ARCHIVE):
             shutil.copyfile(leader.path(path), past.archive(path))
-        bed.save(directory / "masters")
+        bed.stop()
+        for master in bed.masters:
+            copy_tree(master.path(STATE), directory / master.name)
         return past
 
 
-def restore_all(
-    bed: DcosTestBed, archive: str = ARCHIVE, *flags: str, masters: Iterable[Master] | None = None
-) -> list[str]:
-    """Run `dcos-etcdctl restore` on all masters and return their output."""
-    return bed.run_on_masters(lambda master: master.run_cli_checked("restore", archive, *flags), masters)
+def restore_all(bed: DcosTestBed, archive: str = ARCHIVE, masters: Iterable[Master] | None = None) -> None:
+    """Run `dcos-etcdctl restore` on all masters."""
+    bed.run_on_each(lambda master: master.run_cli_checked("restore", archive), masters)
 
 
-def check_cluster(bed: DcosTestBed, state: ClusterState, masters: Iterable[Master] | None = None) -> None:
+def check_cluster(bed: DcosTestBed, state: ClusterState) -> None:
     """Check that all masters have exactly this state, that they are the only members, and that writes work.
 
     The last check writes keys, so the state is different afterwards.
     """
-    chosen = bed.masters if masters is None else list(masters)
-    for found in bed.run_on_masters(Master.read_state, chosen):
+    for found in bed.run_on_each(Master.read_state):
         assert found == state
-    hashes = bed.run_on_masters(lambda master: master.hash_kv(state.revision), chosen)
+    hashes = bed.run_on_each(lambda master: master.hash_kv(state.revision))
     assert len(set(hashes)) == 1
-    check_members(chosen)
-    for master in chosen:
+    check_members(bed.masters)
+    for master in bed.masters:
         master.connect().put(master.ip.encode(), b"written")
-    for master in chosen:
-        assert {other.ip.encode() for other in chosen} <= master.connect().read_keys().keys()
+    for master in bed.masters:
+        assert {other.ip.encode() for other in bed.masters} <= master.connect().read_keys().keys()
 
 
 def check_members(masters: list[Master]) -> None:
@@ -112,53 +110,42 @@ def check_members(masters: list[Master]) -> None:
         assert [(entry["name"], entry["peerURLs"], entry["clientURLs"]) for entry in found] == expected
 
 
-def diagnose(master: Master, *flags: str) -> dict[str, Any]:
-    """Run `dcos-etcdctl diagnostic` on a master, check its exit status, and return its JSON."""
-    done = master.run_cli("diagnostic", "-w", "json", *flags)
-    result: dict[str, Any] = json.loads(done.stdout)
-    assert done.returncode == (0 if result["healthy"] else 1), done.stderr
-    return result
-
-
 def diagnose_until(master: Master, is_expected: Callable[[dict[str, Any]], object], *flags: str) -> dict[str, Any]:
-    """Repeat the diagnosis on a master until its JSON is as expected, and return it.
+    """Repeat `dcos-etcdctl diagnostic` on a master until its JSON is as expected, and return it.
 
     Masters need some heartbeats to notice a failure or its end, and a new member needs some time to get all data.
     """
 
-    def find() -> dict[str, Any] | None:
-        result = diagnose(master, *flags)
-        return result if is_expected(result) else None
+    def diagnose() -> dict[str, Any]:
+        done = master.run_cli("diagnostic", "-w", "json", "--command-timeout=2s", *flags)
+        result: dict[str, Any] = json.loads(done.stdout)
+        assert done.returncode == (0 if result["healthy"] else 1), done.stderr
+        return result
 
-    result = wait_until(find)
-    assert result is not None
-    return result
-
-
-def wait_until_healthy(master: Master, *flags: str) -> dict[str, Any]:
-    """Wait until the diagnosis on a master has no critical finding, and return its JSON."""
-    return diagnose_until(master, lambda result: result["healthy"], *flags)
+    return repeat_until(diagnose, is_expected)
 
 
-def wait_for_finding(master: Master, name: str, command_part: str = "") -> dict[str, Any]:
-    """Repeat the diagnosis on a master until it has this finding with commands, and return the finding.
+def wait_until_healthy(master: Master) -> dict[str, Any]:
+    """Wait until the diagnosis on a master has no critical finding and all key hashes, and return its JSON."""
+    return diagnose_until(master, lambda found: found["healthy"] and all(one["hash_kv"] for one in found["endpoints"]))
 
-    One of the commands must contain `command_part`. Pass it for commands that need a quorum: if the broken master was
-    etcd's leader, the advice omits them until the other masters have elected a new one.
+
+def wait_for_finding(master: Master, name: str, advice_part: str = "") -> dict[str, Any]:
+    """Repeat the diagnosis on a master until it has this finding with this text in its advice, and return the finding.
+
+    The advice depends on the members that answer in time. For example, it omits commands that need a quorum during an
+    election. So pass a part of the commands that the test runs.
     """
 
-    def find(result: dict[str, Any]) -> dict[str, Any] | None:
-        found = (finding for finding in result["findings"] if finding["id"] == name)
-        return next((one for one in found if any(command_part in command for command in list_commands(one))), None)
+    def find(result: dict[str, Any]) -> list[dict[str, Any]]:
+        return [one for one in result["findings"] if one["id"] == name and advice_part in one["advice"]]
 
-    finding = find(diagnose_until(master, find))
-    assert finding is not None
-    return finding
+    return find(diagnose_until(master, find))[0]
 
 
 def repeat_diagnosis(finding: dict[str, Any], master: Master) -> None:
-    """Runs the diagnosis that an advice suggests, until the cluster is healthy and the finding is gone."""
-    [command] = list_commands(finding)
+    """Run the diagnosis that an advice suggests, until the cluster is healthy and the finding is gone."""
+    [command] = list_commands(finding["advice"])
     command = command.replace("IP,...", ",".join(master.bed.ips))
 
     def is_repaired() -> bool:
@@ -168,16 +155,15 @@ def repeat_diagnosis(finding: dict[str, Any], master: Master) -> None:
     wait_until(is_repaired)
 
 
-def list_commands(finding: dict[str, Any]) -> list[str]:
-    """Returns the commands in an advice, with the archives in the backup directory of the test bed."""
-    lines = finding["advice"].replace("/root/", f"{BACKUPS}/").splitlines()
-    return [command for line in lines if line.startswith("  ") for command in line.strip().split(" && ")]
+def follow_advice(finding: dict[str, Any], master: Master) -> None:
+    """Run the commands in the advice of a finding on a master."""
+    for command in list_commands(finding["advice"]):
+        run_command(command.replace("ARCHIVE", ARCHIVE), master)
 
 
-def run_command(command: str, master: Master) -> None:
-    done = master.machine.run("sh", "-c", command)
-    if done.returncode != 0:
-        raise CommandFailedError(command, done.returncode, done.stdout, done.stderr)
+def run_command(command: str, master: Master) -> str:
+    """Run a shell command, and repeat it after temporary errors. The backup directory replaces `/root`."""
+    return run_until_accepted(lambda: master.machine.run("sh", "-ec", command.replace("/root/", f"{BACKUPS}/")))
 
 
 def read_all_files(master: Master, path: str = STATE) -> dict[str, tuple[str, int, int, str]]:
@@ -212,29 +198,3 @@ def check_owners(master: Master) -> None:
     for place in [master.path(DATA_DIR), *master.path(DATA_DIR).rglob("*")]:
         if place.is_dir():
             assert place.stat().st_mode & 0o777 == 0o700, place
-
-
-ALREADY_CHANGED = ("member not found", "Peer URLs already exists")
-"""Errors of etcd if a member was already removed or added."""
-
-
-def retry_until_accepted(change: Callable[[], object]) -> None:
-    """Repeat a change of members until the cluster accepts it.
-
-    A cluster must be healthy for five seconds before that. etcd can also make a change although it reports an error, if
-    the leader changes.
-    """
-    errors: list[CommandFailedError] = []
-
-    def try_change() -> bool:
-        try:
-            change()
-        except CommandFailedError as error:
-            errors.append(error)
-            return len(errors) > 1 and any(text in error.stderr for text in ALREADY_CHANGED)
-        return True
-
-    try:
-        wait_until(try_change)
-    except AssertionError:
-        raise errors[-1] from None

@@ -8,25 +8,26 @@ from __future__ import annotations
 
 import ast
 import inspect
+import os
 from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
 
-from conftest import find_etcd
 from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, DcosTestBed
 from dcos.procedures import (
-    diagnose,
     diagnose_until,
-    list_commands,
+    follow_advice,
     repeat_diagnosis,
-    retry_until_accepted,
     run_command,
     wait_for_finding,
     wait_until_healthy,
 )
 from dcos_etcd.dcos import _diagnostic
+from diagnosing import Scenarios, list_commands
+from gateway import delete_op
 from test_advice import SCENARIOS as SCENARIOS_OF_OTHER_CLUSTERS
+from waiting import wait_until
 from wal_segment import WalSegment
 
 if TYPE_CHECKING:
@@ -35,64 +36,42 @@ if TYPE_CHECKING:
     from dcos.bed import Master
     from dcos.procedures import SavedCluster
 
-    Scenario = Callable[[DcosTestBed], None]
-
+SCENARIOS = Scenarios[DcosTestBed]()
+follows_advice_of = SCENARIOS.follows_advice_of
 
 MOVE_DATA_DIR = f"mv {DATA_DIR} "
-"""The start of the command that an advice uses to replace the data of a master."""
+"""A part of the advice that replaces the data of a master."""
 
-
-def follow_advice(name: str, advised: Master, broken: Master, command_part: str = "") -> None:
-    """Diagnoses the cluster on one master, and runs the commands of the advice on the broken master."""
-    for command in list_commands(wait_for_finding(advised, name, command_part)):
-        run_command(command, broken)
+THIRD_BACKUP = "-3.tar.gz"
+"""A part of the advice that saves the keys of all three masters."""
 
 
 def restore_on_all_masters(bed: DcosTestBed, commands: list[str]) -> None:
     """Runs the backup commands of an advice, and restores the first backup on all masters."""
     *backups, stop, restore, start = commands
     for command in backups:
-        run_command(command, bed.leader)
-    archive = restore.split()[-1]
+        # Without a quorum, a backup waits for this timeout.
+        run_command(f"ETCDCTL_COMMAND_TIMEOUT=2s {command}", bed.leader)
+    archive = restore.split()[-1].replace("/root/", f"{BACKUPS}/")
     if not bed.leader.path(archive).exists():
         bed.leader.path(archive.replace(".tar", "-1.tar")).rename(bed.leader.path(archive))
-    bed.copy_to_other_masters(bed.leader, archive)
+    bed.copy_to_all(archive)
     for command in (stop, restore, start):
-        bed.run_on_masters(partial(run_command, command))
-
-
-def damage_database(master: Master) -> None:
-    """Kills etcd, and cuts its database."""
-    master.kill()
-    with master.path(f"{DATA_DIR}/member/snap/db").open("r+b") as file:
-        file.truncate(10_000)
+        bed.run_on_each(partial(run_command, command))
 
 
 def change_value_in_database(master: Master, new: bytes) -> None:
     """Changes a value in the database of one master, so that it differs from the other masters."""
+    file, old = master.path(f"{DATA_DIR}/member/snap/db"), b"changed after the backup"
+    wait_until(lambda: old in file.read_bytes())  # a new member has not written it yet
     master.stop()
-    file = master.path(f"{DATA_DIR}/member/snap/db")
-    pages = file.read_bytes()
-    assert b"changed after the backup" in pages
-    file.write_bytes(pages.replace(b"changed after the backup", new))
+    file.write_bytes(file.read_bytes().replace(old, new))
     master.start(wait=True)
 
 
 def remove_member(bed: DcosTestBed, master: Master) -> None:
     [gone] = [member for member in bed.leader.member_list() if member["name"] == master.name]
-    retry_until_accepted(lambda: bed.leader.etcdctl("member", "remove", f"{gone['ID']:x}"))
-
-
-SCENARIOS: list[tuple[tuple[str, ...], Scenario]] = []
-"""The ids of the findings whose advice a scenario follows, and the scenario."""
-
-
-def follows_advice_of(*names: str) -> Callable[[Scenario], Scenario]:
-    def add_scenario(scenario: Scenario) -> Scenario:
-        SCENARIOS.append((names, scenario))
-        return scenario
-
-    return add_scenario
+    bed.leader.etcdctl("member", "remove", f"{gone['ID']:x}")
 
 
 # One master. The leading master of DC/OS is never the broken one, but etcd's leader can be.
@@ -100,28 +79,30 @@ def follows_advice_of(*names: str) -> Callable[[Scenario], Scenario]:
 
 @follows_advice_of("local-etcd-silent", "data-dir-write-cut-off")
 def start_a_master_after_a_power_failure(bed: DcosTestBed) -> None:
-    """This is the first scenario, because the log must contain a large record. After a restore it has none."""
     broken = bed.masters[2]
+    # The log needs a large record. The second request is answered only when the first one is in the log file.
+    for key in (b"absent" * 1000, b"absent"):
+        broken.connect().transact([delete_op(key)])
     broken.kill()
     WalSegment(broken.path(DATA_DIR)).append_torn_record()
 
-    [cut_off] = [finding for finding in diagnose(broken)["findings"] if finding["id"] == "data-dir-write-cut-off"]
-    assert cut_off["advice"].startswith("Nothing to do: etcd repairs it when it starts")
-    follow_advice("local-etcd-silent", broken, broken)
+    findings = {one["id"]: one for one in diagnose_until(broken, lambda _: True)["findings"]}
+    assert findings["data-dir-write-cut-off"]["advice"].startswith("Nothing to do: etcd repairs it when it starts")
+    follow_advice(findings["local-etcd-silent"], broken)
 
 
-@follows_advice_of("member-unreachable")
-def replace_data_with_which_etcd_does_not_start(bed: DcosTestBed) -> None:
-    damage_database(bed.masters[2])
-
-    follow_advice("member-unreachable", bed.leader, bed.masters[2], MOVE_DATA_DIR)
-
-
-@follows_advice_of("data-dir-damaged")
+@follows_advice_of("data-dir-damaged", "member-unreachable")
 def replace_damaged_data(bed: DcosTestBed) -> None:
-    damage_database(bed.masters[2])
+    """The advice on the other masters first starts etcd, and then has the same commands."""
+    broken = bed.masters[2]
+    broken.kill()
+    os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 10_000)
+    local = list_commands(wait_for_finding(broken, "data-dir-damaged", MOVE_DATA_DIR)["advice"])
+    finding = wait_for_finding(bed.leader, "member-unreachable", MOVE_DATA_DIR)
 
-    follow_advice("data-dir-damaged", bed.masters[2], bed.masters[2], MOVE_DATA_DIR)
+    _, *remote = list_commands(finding["advice"])
+    assert [command.partition(".old-")[0] for command in remote] == [command.partition(".old-")[0] for command in local]
+    follow_advice(finding, broken)
 
 
 @follows_advice_of("data-dir-missing")
@@ -129,7 +110,7 @@ def start_a_master_without_data(bed: DcosTestBed) -> None:
     bed.masters[2].kill()
     bed.masters[2].lose_data()
 
-    follow_advice("data-dir-missing", bed.masters[2], bed.masters[2])
+    follow_advice(wait_for_finding(bed.masters[2], "data-dir-missing"), bed.masters[2])
 
 
 @follows_advice_of("start-file-missing")
@@ -140,7 +121,7 @@ def write_start_files_again(bed: DcosTestBed) -> None:
     before = nodes.read_text().strip()
     state.unlink()
 
-    follow_advice("start-file-missing", broken, broken)
+    follow_advice(wait_for_finding(broken, "start-file-missing"), broken)
     assert [nodes.read_text().strip(), state.read_text().strip()] == [before, "existing"]
 
 
@@ -148,7 +129,7 @@ def write_start_files_again(bed: DcosTestBed) -> None:
 def add_a_removed_master(bed: DcosTestBed) -> None:
     remove_member(bed, bed.masters[2])
 
-    follow_advice("expected-member-missing", bed.leader, bed.masters[2], MOVE_DATA_DIR)
+    follow_advice(wait_for_finding(bed.leader, "expected-member-missing", MOVE_DATA_DIR), bed.masters[2])
 
 
 @follows_advice_of("member-unstarted")
@@ -157,16 +138,16 @@ def add_a_master_whose_member_was_added_too_early(bed: DcosTestBed) -> None:
     remove_member(bed, broken)
     broken.kill()
     broken.lose_data()
-    retry_until_accepted(lambda: bed.leader.etcdctl("member", "add", broken.name, f"--peer-urls={broken.peer_url}"))
+    bed.leader.etcdctl("member", "add", broken.name, f"--peer-urls={broken.peer_url}")
 
-    follow_advice("member-unstarted", bed.leader, broken, "member remove")
+    follow_advice(wait_for_finding(bed.leader, "member-unstarted", "etcdctl member remove"), broken)
 
 
 @follows_advice_of("key-space-mismatch")
 def replace_wrong_data(bed: DcosTestBed) -> None:
     change_value_in_database(bed.masters[2], b"CHANGED after the backup")
 
-    follow_advice("key-space-mismatch", bed.leader, bed.masters[2], MOVE_DATA_DIR)
+    follow_advice(wait_for_finding(bed.leader, "key-space-mismatch", MOVE_DATA_DIR), bed.masters[2])
 
 
 # The list of masters
@@ -203,19 +184,21 @@ def choose_data_without_a_majority(bed: DcosTestBed) -> None:
     change_value_in_database(bed.masters[1], b"CHANGED after the backup")
     change_value_in_database(bed.masters[2], b"changed AFTER the backup")
 
-    restore_on_all_masters(bed, list_commands(wait_for_finding(bed.leader, "key-space-mismatch")))
+    finding = wait_for_finding(bed.leader, "key-space-mismatch", THIRD_BACKUP)
+    restore_on_all_masters(bed, list_commands(finding["advice"]))
 
 
 @follows_advice_of("masters-split")
 def unite_masters_of_different_clusters(bed: DcosTestBed) -> None:
     archive = f"{BACKUPS}/split.tar.gz"
     bed.leader.run_cli_checked("backup", archive)
-    bed.copy_to_other_masters(bed.leader, archive)
+    bed.copy_to_all(archive)
     bed.stop()
-    bed.run_on_masters(lambda master: master.run_cli_checked("restore", archive, "--masters", master.ip))
+    bed.run_on_each(lambda master: master.run_cli_checked("restore", archive, "--masters", master.ip))
     bed.start()
 
-    restore_on_all_masters(bed, list_commands(wait_for_finding(bed.leader, "masters-split")))
+    finding = wait_for_finding(bed.leader, "masters-split", THIRD_BACKUP)
+    restore_on_all_masters(bed, list_commands(finding["advice"]))
 
 
 @follows_advice_of("quorum-lost")
@@ -226,40 +209,35 @@ def restore_after_most_masters_lost_their_data(bed: DcosTestBed) -> None:
     finding = wait_for_finding(bed.leader, "quorum-lost")
 
     assert "etcdctl member" not in finding["advice"]
-    start, *restore = list_commands(finding)
+    start, *restore = list_commands(finding["advice"])
     for master in bed.masters[1:]:
         run_command(start, master)
     restore_on_all_masters(bed, restore)
 
 
 @pytest.fixture(scope="module")
-def healthy_bed(
-    machines: type[DcosTestBed], past: Callable[..., SavedCluster], tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[DcosTestBed]:
-    """A healthy cluster, which each test breaks and repairs. DC/OS adds masters without data to it."""
-    with machines(tmp_path_factory.mktemp("advice") / "bed", 3, find_etcd("3.4")) as bed:
-        past().copy_to(bed)
-        for master in bed.masters:
-            # Otherwise a cluster must be healthy for five seconds before a member can join.
-            master.configure(REGISTERED_MASTERS=" ".join(bed.ips), ETCD_STRICT_RECONFIG_CHECK="false")
+def healthy_bed(past: Callable[..., SavedCluster], tmp_path_factory: pytest.TempPathFactory) -> Iterator[DcosTestBed]:
+    """A healthy cluster, which each test breaks and repairs."""
+    with past().make_bed(tmp_path_factory.mktemp("advice")) as bed:
+        bed.enable_discovery()
         bed.start()
         yield bed
 
 
-@pytest.mark.parametrize("scenario", [scenario for _, scenario in SCENARIOS], ids=lambda scenario: scenario.__name__)
-def test_advice_repairs_the_masters(healthy_bed: DcosTestBed, scenario: Scenario) -> None:
+@pytest.mark.parametrize("scenario", SCENARIOS.functions)
+def test_advice_repairs_the_masters(healthy_bed: DcosTestBed, scenario: Callable[[DcosTestBed], None]) -> None:
     state = healthy_bed.leader.read_state()
 
     scenario(healthy_bed)
 
-    healthy_bed.run_on_masters(lambda master: master.wait())
+    healthy_bed.wait()
     wait_until_healthy(healthy_bed.leader)
-    for found in healthy_bed.run_on_masters(lambda master: master.read_state()):
+    for found in healthy_bed.run_on_each(lambda master: master.read_state()):
         assert found == state
 
 
 FOLLOWED_BY_OTHER_TESTS = {"certificate-unreadable", "data-dir-unreadable", "master-not-restored", "unexpected-member"}
-"""The ids of the findings whose advice `test_diagnostic.py` or `test_ghosts.py` follows."""
+"""The ids of the findings whose advice `test_enterprise.py` or `test_ghosts.py` follows."""
 
 SAME_AS_ON_OTHER_CLUSTERS = {
     "access-denied",
@@ -294,13 +272,12 @@ On DC/OS, their commands are the same apart from endpoints and certificates, or 
 
 def test_each_finding_has_a_scenario() -> None:
     """A new finding needs a scenario or an entry in one of the sets above."""
-    of_other_clusters = {name for names, _ in SCENARIOS_OF_OTHER_CLUSTERS for name in names}
     of_dcos = set()
     for node in ast.walk(ast.parse(inspect.getsource(_diagnostic))):
         match node:
             case ast.Call(func=ast.Name("_make_finding"), args=[ast.Constant(str(name)), *_]):
                 of_dcos.add(name)
 
-    followed = {name for names, _ in SCENARIOS for name in names} | FOLLOWED_BY_OTHER_TESTS
+    followed = SCENARIOS.finding_ids | FOLLOWED_BY_OTHER_TESTS
     assert of_dcos <= followed
-    assert followed | SAME_AS_ON_OTHER_CLUSTERS == of_dcos | of_other_clusters
+    assert followed | SAME_AS_ON_OTHER_CLUSTERS == of_dcos | SCENARIOS_OF_OTHER_CLUSTERS.finding_ids

@@ -7,8 +7,9 @@ from collections.abc import Callable
 from functools import partial
 
 from dcos.bed import BACKUPS, BUNDLE, COMMAND, DCOS_SHELL, OWN_TOOL_OUTPUT, PROGRAMS, DcosTestBed, Master
-from dcos.procedures import Resume, check_cluster, list_old_data_dirs, wait_until_healthy
+from dcos.procedures import check_cluster, list_old_data_dirs, run_command
 from documents import ROOT, read_code_blocks
+from waiting import repeat_until
 
 GUIDE = ROOT / "docs" / "guide" / "dcos.md"
 
@@ -27,7 +28,7 @@ def read_steps() -> list[tuple[str, str]]:
     The first line says on which masters to run it. The masters can't reach an object store, so a file replaces the
     bucket. `dcos_profile/test_live.py` tests the bucket.
     """
-    texts = [block.text.replace("/root/", f"{BACKUPS}/") for block in read_code_blocks(GUIDE) if block.is_remote]
+    texts = [block.text for block in read_code_blocks(GUIDE) if block.is_remote]
     return [(text.partition("\n")[0], text.replace("s3://backups/etcd/", ARCHIVE)) for text in texts]
 
 
@@ -41,42 +42,33 @@ def prepare_installation(master: Master) -> None:
             master.path(f"{BACKUPS}/{block.file}").write_text(block.text)
 
 
-def run_step(text: str, master: Master) -> str:
-    return master.machine.run_checked("sh", "-ec", text)
-
-
-def test_steps_of_the_guide_restore_the_backup(resume: Resume) -> None:
-    bed, _ = resume()
+def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
     bed.start()
     state = bed.leader.read_state()
-    bed.run_on_masters(prepare_installation)
+    bed.run_on_each(prepare_installation)
     # No Python starts with the libraries of this shell. Our command must not use them.
     assert bed.leader.machine.run(DCOS_SHELL, sys.executable, "-c", "").returncode != 0
-    outputs: dict[str, list[str]] = {}
 
     for where, text in read_steps():
         is_alternative = "--masters" in text  # the guide shows this as another way to restore the stopped masters
         if is_alternative:
             bed.stop()
-        outputs[text] = bed.run_on_masters(partial(run_step, text), MASTERS_BY_COMMENT[where](bed))
+        bed.run_on_each(partial(run_command, text), MASTERS_BY_COMMENT[where](bed))
         if is_alternative:
             bed.start()
         if "tar -xf" in text:
-            bed.run_on_masters(partial(run_step, text))  # a second installation changes nothing
+            bed.run_on_each(partial(run_command, text))  # a second installation changes nothing
             assert bed.leader.machine.run_checked(DCOS_SHELL, "dcos-etcdctl-original") == OWN_TOOL_OUTPUT
         if "etcdctl backup" in text:
-            bed.copy_to_other_masters(bed.leader, ARCHIVE)
+            bed.copy_to_all(ARCHIVE)
             bed.leader.etcdctl("del", "", "--prefix")
         if "systemctl start" in text:
-            bed.run_on_masters(lambda master: master.wait())
+            bed.wait()
             check_cluster(bed, state)
-            wait_until_healthy(bed.leader)
+        if "check_etcd.py" in text:
+            repeat_until(partial(run_command, text, bed.leader), lambda output: output.startswith("etcd is healthy\n"))
 
-    [[diagnosis]] = [output for text, output in outputs.items() if "diagnostic" in text]
-    assert diagnosis.startswith("healthy\n")
-    [[script_output]] = [output for text, output in outputs.items() if "python" in text]
-    assert script_output.startswith("etcd is healthy\n")
-    assert bed.run_on_masters(lambda master: master.run_cli_checked()) == [OWN_TOOL_OUTPUT] * 3
+    assert bed.run_on_each(lambda master: master.run_cli_checked()) == [OWN_TOOL_OUTPUT] * 3
     assert not bed.leader.path(BUNDLE).exists()
     check_cluster(bed, state)
     assert [2, 2, 2] == [len(list_old_data_dirs(master)) for master in bed.masters]

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from attack import RestoreAttack
-from conftest import find_etcd
-from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, OWNER, STATE, DcosTestBed, Master, copy_tree
+from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
+from dcos.hosts import OWNER
 from dcos.procedures import ARCHIVE, read_all_files
 from dcos_etcd.testing import NotReadyError
 from kill_points import TracedCommand, pick_evenly
@@ -36,13 +36,9 @@ FILLER = f"{STATE}/.filler"
 class MasterToKill:
     """A DC/OS cluster with one master, whose state directory is a separate file system in memory."""
 
-    bed: DcosTestBed
+    master: Master
     generations: dict[str, str] = field(default_factory=dict)
     """The results of `read_generation` by the hash of the files."""
-
-    @property
-    def master(self) -> Master:
-        return self.bed.leader
 
     @property
     def restore(self) -> TracedCommand:
@@ -78,8 +74,8 @@ class MasterToKill:
 
 
 @pytest.fixture(scope="module")
-def target(machines: type[DcosTestBed], tmp_path_factory: pytest.TempPathFactory) -> Iterator[MasterToKill]:
-    with machines(tmp_path_factory.mktemp("target") / "bed", 1, find_etcd("3.4")) as bed:
+def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MasterToKill]:
+    with DcosTestBed(tmp_path_factory.mktemp("target"), 1) as bed:
         master = bed.leader
         master.machine.run_checked(
             "sh", "-c", f"mount -t tmpfs -o size=700m,mode=755 tmpfs {STATE}; chown dcos_etcd: {STATE}"
@@ -99,10 +95,11 @@ def target(machines: type[DcosTestBed], tmp_path_factory: pytest.TempPathFactory
         gateway.put(b"blob", b"one")
         master.kill()
         copy_tree(master.path(STATE), master.path(OLD_DATA_COPY))
-        yield MasterToKill(bed)
+        yield MasterToKill(master)
 
 
 def test_old_or_new_member_starts_after_a_kill(target: MasterToKill) -> None:
+    target.reset()
     seen = set()
     for done in target.restore.kill_at_chosen_points():
         # Before the swap of the directories the old member must start, and after it the new one.
@@ -158,26 +155,7 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
 
 
 def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(target: MasterToKill) -> None:
+    """`dcos_profile/test_other_user.py` attacks the data directory and the certificates in it."""
     attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, target.reset)
 
     assert set(attack.run("link", "initial-")) == {0, 1}
-
-    target.reset()
-
-
-@pytest.mark.parametrize(("trap", "statuses"), [("link", {0, 1}), ("directory of root", {0})])
-def test_user_of_etcd_gets_no_files_of_root_by_replacing_directories(
-    target: MasterToKill, trap: str, statuses: set[int]
-) -> None:
-    def reset_with_fixtures() -> None:
-        target.reset()
-        client = f"{DATA_DIR}/fixtures/client"
-        script = f"mkdir -p {client}; echo key > {client}/key.pem; chown -R dcos_etcd: {DATA_DIR}/fixtures"
-        target.master.machine.run_checked("sh", "-c", script)
-
-    attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, reset_with_fixtures)
-
-    # The tests in `dcos_profile` also attack all other system calls.
-    assert set(attack.run(trap, f"{DATA_DIR}/fixtures")) == statuses
-
-    target.reset()

@@ -5,24 +5,22 @@ from __future__ import annotations
 import tarfile
 
 from dcos import old_tool
-from dcos.bed import DATA_DIR
-from dcos.procedures import ARCHIVE, OLD_ARCHIVE, Resume, check_cluster, restore_all, wait_until_healthy
+from dcos.bed import DATA_DIR, DcosTestBed
+from dcos.procedures import ARCHIVE, OLD_ARCHIVE, SavedCluster, check_cluster, restore_all
 
 
-def test_both_tools_restore_archives_of_the_other(resume: Resume) -> None:
-    bed, past = resume()
-    with tarfile.open(past.archive(OLD_ARCHIVE)) as archive:
+def test_both_tools_restore_archives_of_the_other(bed: DcosTestBed, saved: SavedCluster) -> None:
+    with tarfile.open(saved.archive(OLD_ARCHIVE)) as archive:
         assert ["etcd_snapshot.db"] == archive.getnames()
-    with tarfile.open(past.archive()) as archive:
+    with tarfile.open(saved.archive()) as archive:
         assert archive.getnames()[0] == "etcd_snapshot.db"
 
     restore_all(bed, OLD_ARCHIVE)
     bed.start()
-    check_cluster(bed, past.state)
-    wait_until_healthy(bed.masters[2])
+    check_cluster(bed, saved.state)
     bed.stop()
-    bed.run_on_masters(lambda master: old_tool.restore(master, ARCHIVE))
+    bed.run_on_each(lambda master: old_tool.restore(master, ARCHIVE))
     assert all(not master.path(f"{DATA_DIR}/fixtures").exists() for master in bed.masters)
     bed.start()
 
-    check_cluster(bed, past.state)
+    check_cluster(bed, saved.state)
