@@ -271,13 +271,14 @@ def trace_command(process: int, directory: str, verb: str, chosen: str, argument
             continue
         deliver = os.WSTOPSIG(status)
         if status >> 8 == signal.SIGTRAP | EVENT_SECCOMP << 8:
-            caller = StoppedCall(tid)
-            is_point = caller.can_others_change_path() if verb == "--run-at" else not caller.is_open_for_reading()
-            places = caller.get_paths() if is_point else []
-            if any(f"{place}/".startswith(inside) for place in places):
-                points.append(" ".join([caller.name, *places]))
-                if chosen in {str(len(points)), caller.name}:
-                    disturb(process, caller, verb, argument, places)
+            with contextlib.suppress(ProcessLookupError):  # another thread has ended the process
+                caller = StoppedCall(tid)
+                is_point = caller.can_others_change_path() if verb == "--run-at" else not caller.is_open_for_reading()
+                places = caller.get_paths() if is_point else []
+                if any(f"{place}/".startswith(inside) for place in places):
+                    points.append(" ".join([caller.name, *places]))
+                    if chosen in {str(len(points)), caller.name}:
+                        disturb(process, caller, verb, argument, places)
         if deliver in {signal.SIGTRAP, signal.SIGSTOP}:
             deliver = 0
         with contextlib.suppress(ProcessLookupError):  # the thread was killed
