@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from subprocess import CompletedProcess
 
-from command_line import environment, run
+import pytest
+
+from dcos_etcd import cli
 from dcos_profile.master import FakeMaster, needs_root
 
-
-def run_command(*words: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:
-    return run(*words, env=environment(PYTHONPATH=os.environ.get("PYTHONPATH", "")), **options)
+RunCommand = Callable[..., CompletedProcess[str]]
 
 
-def test_invalid_path_is_wrong_usage(machine: FakeMaster, tmp_path: Path) -> None:
+@pytest.fixture
+def run_command(capsys: pytest.CaptureFixture[str]) -> RunCommand:
+    """Returns a function that runs the command line in this process."""
+    return lambda *words: CompletedProcess(words, cli.main([*map(str, words)]), *capsys.readouterr())
+
+
+def test_invalid_path_is_wrong_usage(run_command: RunCommand, machine: FakeMaster, tmp_path: Path) -> None:
     (tmp_path / "there").touch()
     for path, complaint in (("there", "already exists"), ("no/such", "parent directory of")):
         result = run_command("backup", tmp_path / path, "--root", machine.root)
@@ -27,7 +32,7 @@ def test_invalid_path_is_wrong_usage(machine: FakeMaster, tmp_path: Path) -> Non
     assert (result.returncode, "does not exist" in result.stderr) == (2, True)
 
 
-def test_rejects_master_flags_with_generic_flags(machine: FakeMaster) -> None:
+def test_rejects_master_flags_with_generic_flags(run_command: RunCommand, machine: FakeMaster) -> None:
     for words in (
         ["restore", "x", "--masters=10.0.0.1", "--data-dir=d"],
         ["restore", "x", f"--root={machine.root}", "--initial-cluster=a=http://b:1"],
@@ -40,16 +45,19 @@ def test_rejects_master_flags_with_generic_flags(machine: FakeMaster) -> None:
         assert "cannot be used with" in result.stderr
 
 
-def test_error_on_a_machine_that_is_not_a_master(tmp_path: Path) -> None:
-    for words in (["backup", "x"], ["diagnostic"]):
-        result = run_command(*words, "--root", tmp_path, cwd=tmp_path)
+def test_error_on_a_machine_that_is_not_a_master(run_command: RunCommand, tmp_path: Path) -> None:
+    for words in (["backup", str(tmp_path / "x")], ["diagnostic"]):
+        result = run_command(*words, "--root", tmp_path)
 
         assert result.returncode == 1
         assert "this is not a DC/OS master" in result.stderr
 
 
 @needs_root
-def test_restore_and_diagnostic_need_only_the_root_flag(machine: FakeMaster, archive: Path) -> None:
+@pytest.mark.usefixtures("no_mesos_dns")
+def test_restore_and_diagnostic_need_only_the_root_flag(
+    run_command: RunCommand, machine: FakeMaster, archive: Path
+) -> None:
     machine.write_old_member()
     machine.write("opt/mesosphere/bin/detect_ip", "#!/bin/sh\necho 127.93.0.1\n", 0o755)
 

@@ -12,8 +12,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd import Finding, cli, dcos
 from dcos_etcd.dcos import _diagnostic, _local_master
-from dcos_etcd.testing import Cluster, ClusterFactory
+from dcos_etcd.testing import Cluster
 from dcos_profile.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from diagnosing import LONG_TIMEOUTS
 from gateway import connect
 
 if TYPE_CHECKING:
@@ -22,21 +23,19 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def master(
-    tmp_path: Path, etcd_cluster: ClusterFactory, mesos_dns: FakeMesosDns, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, etcd_state: Cluster, mesos_dns: FakeMesosDns, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[FakeMaster, Cluster]:
-    cluster = etcd_cluster(1)
-    cluster.start()
-    monkeypatch.setattr(_local_master, "CLIENT_PORT", int(cluster.endpoints[0].rpartition(":")[2]))
+    monkeypatch.setattr(_local_master, "CLIENT_PORT", int(etcd_state.endpoints[0].rpartition(":")[2]))
     monkeypatch.setattr(_local_master, "LEADER", "leader.invalid")
     mesos_dns.set_masters("127.0.0.1")
-    return FakeMaster(tmp_path / "root", "127.0.0.1"), cluster
+    return FakeMaster(tmp_path / "root", "127.0.0.1"), etcd_state
 
 
 def test_backup_uses_this_master_if_the_leader_fails(master: tuple[FakeMaster, Cluster], tmp_path: Path) -> None:
     machine, cluster = master
     cluster.etcdctl("put", "key", "value")
 
-    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root)
+    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root, **LONG_TIMEOUTS)
 
     assert report.endpoint == cluster.endpoints[0]
     assert "the leading master's etcd was not used (http://leader.invalid:" in report.warnings[0]
@@ -91,7 +90,7 @@ def test_no_warning_if_the_leader_is_used(
     monkeypatch.setattr(_local_master, "LEADER", "localhost")
     connect(cluster).raise_alarm("CORRUPT")
 
-    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root)
+    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root, **LONG_TIMEOUTS)
 
     assert report.endpoint.startswith("http://localhost:")
     assert [skipped.endpoint for skipped in report.skipped] == [cluster.endpoints[0]]
@@ -101,13 +100,13 @@ def test_no_warning_if_the_leader_is_used(
 def test_member_list_matches_etcdctl(master: tuple[FakeMaster, Cluster]) -> None:
     machine, cluster = master
 
-    assert dcos.member_list(root=machine.root) == json.loads(cluster.etcdctl("member", "list", "-w", "json"))
+    assert dcos.member_list(root=machine.root, **LONG_TIMEOUTS) == cluster.etcdctl_json("member", "list")
 
 
 def test_diagnostic_of_a_healthy_master(master: tuple[FakeMaster, Cluster]) -> None:
     machine, cluster = master
 
-    found = dcos.diagnostic(root=machine.root)
+    found = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS)
 
     assert found.healthy
     assert (found.masters, found.masters_source, found.local) == (("127.0.0.1",), "Mesos-DNS", None)
@@ -123,7 +122,7 @@ def test_diagnostic_of_a_healthy_master_without_a_complete_list(
 
     for answer, source in ((mesos_dns.answer, "Mesos-DNS"), ("[]", "initial-nodes")):
         mesos_dns.answer = answer
-        found = dcos.diagnostic(root=machine.root)
+        found = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS)
         assert found.healthy
         assert source in found.masters_source
         assert "masters-unclear" in {finding.id for finding in found.findings}
@@ -135,7 +134,7 @@ def test_diagnostic_queries_this_master_even_if_it_is_not_listed(
     machine, cluster = master
     mesos_dns.set_masters("127.93.0.9")
 
-    found = dcos.diagnostic(root=machine.root)
+    found = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS)
 
     ids = {finding.id for finding in found.findings}
     assert "not-a-master" in ids
@@ -149,7 +148,7 @@ def test_finds_masters_of_another_cluster(master: tuple[FakeMaster, Cluster]) ->
     """Two of the three masters are in one cluster, and one was not restored."""
     machine, _ = master
     local_master = _local_master.read_local_master(machine.root)
-    diagnosis = dcos.diagnostic(root=machine.root).diagnosis
+    diagnosis = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS).diagnosis
     one, two, three = (_diagnostic.ClusterIdAndSource(cluster, "") for cluster in ("aa", "bb", "aa"))
 
     def find(*clusters: _diagnostic.ClusterIdAndSource) -> list[Finding]:

@@ -11,7 +11,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.dcos import _service
-from dcos_etcd.testing import ClusterFactory
+from dcos_etcd.testing import Cluster
 from dcos_profile.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from gateway import connect
 
@@ -107,12 +107,8 @@ def test_accepts_a_stopped_or_unknown_unit(machine: FakeMaster, archive: Path, s
 
 
 @needs_root
-def test_fails_if_another_etcd_locks_the_data_dir(
-    machine: FakeMaster, archive: Path, etcd_cluster: ClusterFactory
-) -> None:
-    cluster = etcd_cluster(1)
-    cluster.start()
-    machine.data_dir.symlink_to(cluster.members[0].data_dir)
+def test_fails_if_another_etcd_locks_the_data_dir(machine: FakeMaster, archive: Path, etcd_state: Cluster) -> None:
+    machine.data_dir.symlink_to(etcd_state.members[0].data_dir)
 
     with pytest.raises(dcos_etcd.DataDirInUseError, match=r"is locked by etcd \(pid \d+\)"):
         restore_on_master(machine, archive)
@@ -197,12 +193,10 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
 
 
 @needs_root
-def test_restores_a_recorded_revision(machine: FakeMaster, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    cluster, repository = etcd_cluster(1), dcos_etcd.Repository(tmp_path / "backups")
-    cluster.start()
-    with repository.record_in_background(**cluster.access):
-        wanted = connect(cluster).put(b"key", b"wanted")
-        cluster.put("key", "mistake")
+def test_restores_a_recorded_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
+    with dcos_etcd.Repository(tmp_path / "backups").record_in_background(**etcd_state.access):
+        wanted = connect(etcd_state).put(b"key", b"wanted")
+        etcd_state.put("key", "mistake")
 
     report = restore_on_master(machine, tmp_path / "backups", revision=wanted)
 
