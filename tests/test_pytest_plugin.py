@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import TypeAlias
 
@@ -17,8 +16,9 @@ import trustme  # noqa: F401 - see below
 import dcos_etcd._core  # noqa: F401
 from dcos_etcd.testing import EtcdBinaries
 from dcos_etcd.testing._binaries import list_default_release_dirs
-from processes import EXIT_TIMEOUT, is_running, wait_until_ended
+from processes import is_running, wait_until_ended
 from test_testing import create_fake_releases
+from waiting import wait_until
 
 pytest_plugins = ["pytester"]
 
@@ -59,31 +59,18 @@ def test_imports_nothing_before_a_fixture_is_used(pytester: Suite) -> None:
     pytester.runpytest_subprocess(*PYTEST_OPTIONS).assert_outcomes(passed=2)
 
 
-def test_each_test_gets_a_new_server(pytester: Suite) -> None:
-    pytester.makepyfile("""
-        import pytest
-
-        @pytest.mark.parametrize("round", range(2))
-        def test_it(etcd, round):
-            assert len(etcd.members) == 1
-            assert etcd.etcdctl("get", "/a") == ""
-            etcd.etcdctl("put", "/a", "1")
-    """)
-    run_suite(pytester).assert_outcomes(passed=2)
-
-
-def test_clusters_are_closed_after_the_test(pytester: Suite) -> None:
+def test_each_test_gets_new_servers_that_are_closed_afterwards(pytester: Suite) -> None:
     pytester.makepyfile("""
         made = []
 
-        def test_it(etcd_cluster):
-            cluster = etcd_cluster(1)
-            cluster.start()
-            made.append(cluster)
+        def test_first(etcd, etcd_cluster):
+            etcd.put("/a", "1")
+            made.extend([etcd, etcd_cluster(1)])
+            made[1].members[0].start(wait=False)
 
-        def test_afterwards():
-            assert not made[0].members[0].running
-            assert not made[0].directory.exists()
+        def test_second(etcd):
+            assert (len(etcd.members), etcd.get("/a")) == (1, None)
+            assert not any(cluster.members[0].running or cluster.directory.exists() for cluster in made)
     """)
     run_suite(pytester).assert_outcomes(passed=2)
 
@@ -224,8 +211,8 @@ def test_parametrizes_the_number_of_members(pytester: Suite) -> None:
         import pytest
 
         @pytest.mark.etcd(members=[1, 3])
-        def test_it(etcd):
-            print("members", len(etcd.members))
+        def test_it(etcd_cluster):
+            print("members", len(etcd_cluster().members))
     """)
     result = run_suite(pytester, "-s", "-v")
     result.assert_outcomes(passed=2)
@@ -338,22 +325,11 @@ def test_servers_end_when_the_test_run_is_killed_or_interrupted(
             pathlib.Path(f"{name}.making").rename(f"{name}.pids")
             time.sleep(600)
     """)
-    command = [
-        sys.executable,
-        "-m",
-        "pytest",
-        *PYTEST_OPTIONS,
-        "--basetemp",
-        str(pytester.path / "temporary"),
-        *options,
-    ]
+    command = [sys.executable, "-m", "pytest", *PYTEST_OPTIONS, f"--basetemp={pytester.path / 'temporary'}", *options]
     expected = 2 if options else 1
     with subprocess.Popen(command, cwd=pytester.path, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        deadline = time.monotonic() + 3 * EXIT_TIMEOUT
-        while len(found := list(pytester.path.glob("*.pids"))) < expected and time.monotonic() < deadline:
-            assert process.poll() is None
-            time.sleep(0.05)
-        pids = [int(pid) for path in found for pid in path.read_text().split()]
+        wait_until(lambda: len([*pytester.path.glob("*.pids")]) == expected or process.poll() is not None)
+        pids = [int(pid) for path in pytester.path.glob("*.pids") for pid in path.read_text().split()]
         assert len(pids) == 2 * expected
         assert all(map(is_running, pids))
         os.kill(process.pid, number)

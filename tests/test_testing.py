@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -13,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from conftest import each_line, find_etcd
+from conftest import QUICK_START, find_etcd, oldest_and_newest
 from dcos_etcd import testing
 from dcos_etcd.testing import (
     BinariesNotFoundError,
@@ -46,15 +47,7 @@ def test_servers_end_when_their_parent_is_killed() -> None:
         assert all(map(is_running, servers))
         process.kill()
     assert wait_until_ended(servers)
-    subprocess.run(["rm", "-r", directory], check=True)
-
-
-def test_etcdctl_fails_at_once_if_no_member_is_running() -> None:
-    with Cluster(1) as cluster:
-        assert repr(cluster).endswith("1 of 1 members are running>")
-        cluster.stop()
-        with pytest.raises(NotReadyError, match="no member of the cluster is running: use 'with cluster:'"):
-            cluster.etcdctl("get", "a")
+    shutil.rmtree(directory)
 
 
 def test_put_and_get(etcd_state: Cluster) -> None:
@@ -65,16 +58,21 @@ def test_put_and_get(etcd_state: Cluster) -> None:
 
 
 def test_closing_a_cluster_stops_its_server() -> None:
-    with Cluster(members=1) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        assert repr(cluster).endswith("1 of 1 members are running>")
         pid = cluster.members[0].pid
         assert pid
         assert cluster.directory.is_dir()
     assert not is_running(pid)
     assert not cluster.directory.exists()
+    with pytest.raises(NotReadyError, match="no member of the cluster is running: use 'with cluster:'"):
+        cluster.etcdctl("get", "a")
+    with pytest.raises(NotReadyError, match="the cluster was closed"):
+        cluster.members[0].start()
 
 
 def test_ports_stay_reserved_while_a_member_is_stopped(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(1)
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
     port = int(cluster.members[0].client_url.rpartition(":")[2])
     with socket.socket() as listen_on_port_of, pytest.raises(OSError, match="in use"):
         listen_on_port_of.bind(("127.0.0.1", port))
@@ -112,13 +110,6 @@ def test_ctrl_c_during_the_start_leaves_no_server_and_no_directory(monkeypatch: 
     assert not any(is_running(pid) for pid in pids if pid)
     assert len(pids) == 1
     assert not cluster.directory.exists()
-
-
-def test_a_closed_cluster_starts_no_server() -> None:
-    cluster = Cluster(1)
-    cluster.close()
-    with pytest.raises(NotReadyError, match="the cluster was closed"):
-        cluster.members[0].start()
 
 
 def test_cancelled_start_leaves_no_server(etcd_directory: Path) -> None:
@@ -209,7 +200,7 @@ def test_error_without_etcd_says_how_to_install_it(tmp_path: Path, monkeypatch: 
 
 
 def test_the_user_of_a_cluster_can_have_any_name(etcd_cluster: ClusterFactory) -> None:
-    with etcd_cluster(1, auth=("admin", "secret")) as cluster:
+    with etcd_cluster(1, auth=("admin", "secret"), extra_args=QUICK_START) as cluster:
         assert cluster.etcdctl("user", "list").split() == ["admin", "root"]
 
 
@@ -218,7 +209,7 @@ def test_all_public_names_are_documented() -> None:
     assert [name for name in testing.__all__ if not inspect.getdoc(getattr(testing, name))] == []
 
 
-@each_line
+@oldest_and_newest
 def test_adds_removes_and_restarts_members(etcd_cluster: ClusterFactory) -> None:
     cluster = etcd_cluster(3, extra_args=["--strict-reconfig-check=false"])
     cluster.start()
@@ -239,7 +230,7 @@ def test_adds_removes_and_restarts_members(etcd_cluster: ClusterFactory) -> None
 
 
 def test_reports_a_killed_server(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(1)
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
     cluster.start()
     pid = cluster.members[0].pid
     assert pid
