@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import dcos_etcd
-from conftest import oldest_and_newest
+from conftest import QUICK_START, oldest_and_newest
 from dcos_etcd import _core
 from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import ClusterFactory
-from gateway import wait_until_writes_are_applied
+from diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids
+from gateway import connect, wait_until_writes_are_applied
 
 
 def find_user_process(data_dir: Path) -> str | None:
@@ -26,7 +26,7 @@ def inspect_data_dir(data_dir: Path) -> DataDirInspection:
 
 @oldest_and_newest
 def test_detects_a_running_member_but_not_a_stopped_or_killed_one(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(1)
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
     [member] = cluster.members
     assert find_user_process(member.data_dir) is None
     cluster.start()
@@ -49,10 +49,10 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
     cluster = etcd_cluster(3)
     cluster.start()
     for number in range(20):
-        cluster.etcdctl("put", f"key{number % 5}", str(number))
+        connect(cluster).put(b"key%d" % (number % 5), b"value")
     wait_until_writes_are_applied(cluster)
-    listed = dcos_etcd.member_list(**cluster.access)
-    diagnosed = {facts.name: facts for facts in dcos_etcd.diagnose(**cluster.access).endpoints}
+    diagnosis = diagnose_until(cluster, lambda found: finding_ids(found) == [])
+    diagnosed = {facts.name: facts for facts in diagnosis.endpoints}
     cluster.stop()
 
     for member in cluster.members:
@@ -64,7 +64,7 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
         # The diagnosed revision can be older than the last write, so these values are compared with constants.
         assert (found.revision, found.total_key) == (21, 5)
         assert found.database_size == (member.data_dir / "member/snap/db").stat().st_size
-        expected = {(one.id, one.name, one.peer_urls) for one in listed.members}
+        expected = {(one.id, one.name, one.peer_urls) for one in diagnosis.members}
         assert {(one.id, one.name, one.peer_urls) for one in found.members} == expected
         assert {(one.id, one.peer_urls) for one in found.log_members} == {(i, urls) for i, _, urls in expected}
         assert found.term is not None
@@ -76,7 +76,7 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
 
 
 def test_removed_member_is_in_neither_member_list(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(3, extra_args=["--strict-reconfig-check=false"])
+    cluster = etcd_cluster(3, extra_args=ALLOW_EARLY_RECONFIG)
     cluster.start()
     removed, kept, _ = cluster.members
     gone = f"{removed.id:x}"

@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from command_line import cluster_flags
 from dcos_etcd._notes import get_notes
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from kill_points import TracedCommand
 from small_disk import mount_tmpfs
 
@@ -20,7 +22,7 @@ from small_disk import mount_tmpfs
 @pytest.fixture(scope="module")
 def large_archive(member: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("archive") / "etcd.tar.zst"
-    dcos_etcd.backup(path, **member.access)
+    dcos_etcd.backup(path, **member.access, **LONG_TIMEOUTS)
     return path
 
 
@@ -28,9 +30,13 @@ def trace_command(directory: Path, *arguments: str | Path) -> TracedCommand:
     return TracedCommand(directory, [sys.executable, "-m", "dcos_etcd", *arguments])
 
 
+def trace_backup(cluster: Cluster, directory: Path, *arguments: str | Path) -> TracedCommand:
+    return trace_command(directory, "backup", *arguments, *cluster_flags(cluster.access), *LONG_TIMEOUT_FLAGS)
+
+
 def test_killed_backup_leaves_no_partial_file(etcd_state: Cluster, tmp_path: Path) -> None:
     target = tmp_path / "etcd.tar.gz"
-    backup = trace_command(tmp_path, "backup", target, f"--endpoints={etcd_state.endpoints[0]}")
+    backup = trace_backup(etcd_state, tmp_path, target)
     for done in backup.kill_at_chosen_points():
         if any(point.startswith("linkat ") for point in done):
             dcos_etcd.verify(target)
@@ -40,13 +46,13 @@ def test_killed_backup_leaves_no_partial_file(etcd_state: Cluster, tmp_path: Pat
 
 def test_killed_backup_to_a_repository_is_complete_or_not_listed(etcd_state: Cluster, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path)
-    backup = trace_command(tmp_path, "backup", repository.path, f"--endpoints={etcd_state.endpoints[0]}")
+    backup = trace_backup(etcd_state, tmp_path, repository.path)
     for _ in backup.kill_at_chosen_points():
         listed = {backup.path for backup in repository.list().snapshots}
         for path in listed:
             dcos_etcd.verify(path)
 
-        new = repository.backup(**etcd_state.access)
+        new = repository.backup(**etcd_state.access, **LONG_TIMEOUTS)
 
         assert {backup.path for backup in repository.list().snapshots} == {*listed, new.path}
         shutil.rmtree(tmp_path / "snapshots")
@@ -107,9 +113,7 @@ def is_complete(data_dir: Path, wal_dir: Path) -> bool:
 
 def test_ctrl_c_stops_a_backup(member: Cluster, tmp_path: Path) -> None:
     """With 1 byte per second, the second message would be read after nine hours."""
-    flags = [f"--endpoints={member.endpoints[0]}", "--max-rate=1"]
-
-    report, errors = trace_command(tmp_path, "backup", tmp_path / "etcd.tar.gz", *flags).run("--interrupt-at", "1")
+    report, errors = trace_backup(member, tmp_path, tmp_path / "etcd.tar.gz", "--max-rate=1").run("--interrupt-at", "1")
 
     assert (report["status"], errors) == (130, "dcos-etcdctl: error: interrupted\n")
     assert list(tmp_path.iterdir()) == []
@@ -135,9 +139,7 @@ def test_late_signal_reports_a_complete_archive(
     """The signal comes while the archive gets its name."""
     path = tmp_path / "etcd.tar.gz"
 
-    report, errors = trace_command(tmp_path, "backup", path, f"--endpoints={etcd_state.endpoints[0]}").run(
-        how, "linkat"
-    )
+    report, errors = trace_backup(etcd_state, tmp_path, path).run(how, "linkat")
 
     assert report["status"] == status
     assert errors.splitlines()[-1] == f"dcos-etcdctl: error: {word}; the archive {path} is complete"
@@ -168,7 +170,7 @@ def test_exception_of_a_progress_callback_leaves_no_files(member: Cluster, large
             raise CallbackError
 
     with pytest.raises(CallbackError) as caught:
-        dcos_etcd.backup(tmp_path / "etcd.tar.gz", **member.access, progress=raise_error)
+        dcos_etcd.backup(tmp_path / "etcd.tar.gz", **member.access, **LONG_TIMEOUTS, progress=raise_error)
     assert get_notes(caught.value) == ()
     with pytest.raises(CallbackError):
         dcos_etcd.restore(large_archive, data_dir=tmp_path / "m.etcd", progress=raise_error)
@@ -187,7 +189,7 @@ class TestDiskFull:
 
     def test_disk_full_during_a_backup(self, member: Cluster, small_disk: Path) -> None:
         with pytest.raises(OSError, match="No space left") as caught:
-            dcos_etcd.backup(small_disk / "etcd.tar.zst", **member.access)
+            dcos_etcd.backup(small_disk / "etcd.tar.zst", **member.access, **LONG_TIMEOUTS)
 
         assert caught.value.errno == 28
         assert str(small_disk) in str(caught.value.filename)

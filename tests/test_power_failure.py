@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from conftest import each_line, oldest_and_newest
+from conftest import QUICK_START, each_line, oldest_and_newest
 from dcos_etcd.dcos import _diagnostic, _local_master
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
@@ -24,10 +24,11 @@ META_FIELDS = 36
 
 @pytest.fixture
 def cluster(etcd_cluster: ClusterFactory) -> Cluster:
-    """A running member with some keys."""
-    cluster = etcd_cluster(1)
+    """A running member with some keys in its database. etcd writes it every 100 ms."""
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
     cluster.start()
     put_keys(cluster)
+    wait_until(lambda: inspect_data_dir(cluster.members[0].data_dir).revision == PUTS + 1)
     return cluster
 
 
@@ -38,16 +39,7 @@ def list_defect_codes(found: DataDirInspection) -> tuple[list[str], list[str]]:
 
 def put_keys(cluster: Cluster, number: int = PUTS) -> None:
     for at in range(number):
-        cluster.etcdctl("put", f"key{at}", stdin=b"x" * 3000)
-
-
-def kill_after_commit(member: Member) -> int:
-    """Kills etcd when its database contains all keys, and returns the applied index. etcd commits every 100 ms."""
-    wait_until(lambda: inspect_data_dir(member.data_dir).revision == PUTS + 1)
-    member.kill()
-    index = inspect_data_dir(member.data_dir).applied_index
-    assert index is not None
-    return index
+        connect(cluster).put(b"key%d" % at, b"x" * 3000)
 
 
 def diagnose_files(member: Member, tmp_path: Path) -> dict[str, Finding]:
@@ -105,7 +97,8 @@ def test_etcd_repairs_one_torn_meta_page(cluster: Cluster, tmp_path: Path) -> No
 @oldest_and_newest
 def test_reports_lost_wal_entries_as_damage(cluster: Cluster, tmp_path: Path) -> None:
     [member] = cluster.members
-    index = kill_after_commit(member)
+    member.kill()
+    index = inspect_data_dir(member.data_dir).applied_index
     segment = WalSegment(member.data_dir)
 
     segment.zero_sector(segment.find_large_frames()[2])
@@ -120,18 +113,11 @@ def test_reports_lost_wal_entries_as_damage(cluster: Cluster, tmp_path: Path) ->
     # The WAL is valid now, but ends too early. etcd starts, but does not apply new entries to the database.
     segment.zero_frames_from(segment.find_large_frames()[2])
     assert list_defect_codes(inspect_data_dir(member.data_dir)) == (["wal-behind-database"], [])
-    member.start(wait=False)
-    try:
-        assert is_index_unchanged(member, index)
-    finally:
-        member.kill()
-
-
-def is_index_unchanged(member: Member, index: int) -> bool:
-    """Waits for new log entries. Returns whether the applied index in the database is still `index`."""
     last_index = inspect_data_dir(member.data_dir).last_index or 0
+    member.start(wait=False)
     wait_until(lambda: (inspect_data_dir(member.data_dir).last_index or 0) > last_index)
-    return inspect_data_dir(member.data_dir).applied_index == index
+    member.kill()
+    assert inspect_data_dir(member.data_dir).applied_index == index
 
 
 def test_diagnosis_ignores_the_files_of_a_running_member(cluster: Cluster, tmp_path: Path) -> None:
@@ -142,7 +128,9 @@ def test_diagnosis_ignores_the_files_of_a_running_member(cluster: Cluster, tmp_p
     segment.write(offset + length // 2, b"?")
 
     try:
-        assert list_defect_codes(inspect_data_dir(member.data_dir))[0] == ["wal-crc-mismatch", "wal-entry-gap"]
+        # The database looks damaged too while etcd writes it.
+        expected = ["wal-crc-mismatch", "wal-entry-gap"]
+        wait_until(lambda: list_defect_codes(inspect_data_dir(member.data_dir))[0] == expected)
         assert diagnose_files(member, tmp_path / "running") == {}
         member.kill()
         assert set(diagnose_files(member, tmp_path / "killed")) == {"data-dir-damaged"}

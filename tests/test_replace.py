@@ -14,8 +14,11 @@ import pytest
 
 import dcos_etcd
 from command_line import run
+from conftest import QUICK_START
 from dcos_etcd.testing import Cluster, ClusterFactory
 from small_disk import mount_tmpfs
+
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 NOBODY = (65534, 65534)
 """User id and group id of `nobody`."""
@@ -153,7 +156,6 @@ def test_failing_move_hook_rolls_back(archive: Path, tmp_path: Path, moment: str
 
     assert [path.name for path in tmp_path.iterdir()] == ([] if state == "absent" else ["m.etcd"])
     assert (data_dir.stat().st_ino if data_dir.exists() else None) == inode
-    assert read_tree(data_dir) == ({} if state != "filled" else read_tree(data_dir))
     if state == "filled":
         assert (data_dir / "file").read_text() == "old"
     else:

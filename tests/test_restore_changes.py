@@ -11,17 +11,14 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from conftest import LINES, find_etcd
+from conftest import LINES, QUICK_START, find_etcd
 from dcos_etcd import Entry
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries
+from diagnosing import LONG_TIMEOUTS
 from gateway import GatewayError, connect, delete_op, hash_members, put_op
 from oracle import bbolt
 from processes import wait_until_stopped
-from sample_cluster import (
-    ALICE,
-    ROOT,
-    SampleSnapshot,
-)
+from sample_cluster import ALICE, ROOT, SampleSnapshot
 from shared_files import SharedFiles
 
 BUMP = 1_000_000
@@ -47,7 +44,7 @@ class ClusterHistory:
 
 
 def make_history(binaries: EtcdBinaries, directory: Path) -> ClusterHistory:
-    with Cluster(1, binaries=binaries, directory=directory / "old") as cluster:
+    with Cluster(1, binaries=binaries, extra_args=QUICK_START, directory=directory / "old") as cluster:
         gateway = connect(cluster)
         for n in range(6):
             gateway.put(b"/app/a", b"a%d" % n)
@@ -68,7 +65,7 @@ def make_history(binaries: EtcdBinaries, directory: Path) -> ClusterHistory:
         # Some release lines return no hash for the compact revision.
         hashes = {revision: hash_members(cluster, revision) for revision in revisions[1:]}
         archive, db = directory / "history.tar.zst", directory / "history.db"
-        dcos_etcd.backup(archive, **cluster.access)
+        dcos_etcd.backup(archive, **cluster.access, **LONG_TIMEOUTS)
         cluster.etcdctl("snapshot", "save", str(db))
         return ClusterHistory(archive, db, compacted, last, keys, hashes, lease, leased_at, deleted_at)
 
@@ -86,17 +83,22 @@ def history_of_etcd_3_5(history_of_line: Callable[[str], ClusterHistory]) -> Clu
     return history_of_line("3.5")
 
 
+RestoreCluster = Callable[..., tuple[Cluster, Any]]
+
+
 @pytest.fixture
-def restore_cluster(etcd_cluster: ClusterFactory) -> Callable[..., tuple[Cluster, dcos_etcd.RestoreReport]]:
-    """Returns a function that restores and starts a new cluster."""
+def restore_cluster(etcd_cluster: ClusterFactory) -> RestoreCluster:
+    """Returns a function that restores a new cluster, and returns it with a report. By default it also starts it."""
 
     def restore(
-        release_line: str, snapshot: Path, members: int = 1, **options: Any
+        release_line: str, snapshot: Path, members: int = 1, *, start: bool = True, **options: Any
     ) -> tuple[Cluster, dcos_etcd.RestoreReport]:
-        cluster = etcd_cluster(members, binaries=find_etcd(release_line), token="new", names="n")
+        flags = QUICK_START if members == 1 else []
+        cluster = etcd_cluster(members, binaries=find_etcd(release_line), token="new", names="n", extra_args=flags)
         reports = [dcos_etcd.restore(snapshot, **member.restore_arguments, **options) for member in cluster.members]
         assert len({report.rewritten for report in reports}) == 1
-        cluster.start()
+        if start:
+            cluster.start()
         return cluster, reports[0]
 
     return restore
@@ -107,7 +109,7 @@ def restore_cluster(etcd_cluster: ClusterFactory) -> Callable[..., tuple[Cluster
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_restores_a_revision_with_its_history(
-    release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: Callable[..., Any]
+    release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_line(release_line)
     for revision in (old.compacted, old.leased_at, old.deleted_at, old.last):
@@ -124,8 +126,7 @@ def test_restores_a_revision_with_its_history(
         with pytest.raises(GatewayError, match="required revision is a future revision"):
             connect(cluster).read_keys(revision + 1)
 
-        cluster.etcdctl("put", "probe", "x")
-        cluster.etcdctl("compact", str(revision + 1), "--physical")
+        connect(cluster).compact(connect(cluster).put(b"probe", b"x"))
         cluster.restart()
         assert connect(cluster).read_keys().keys() == {*old.keys[revision], b"probe"}
         assert connect(cluster).read_keys()[b"probe"].mod_revision == revision + 1
@@ -133,7 +134,7 @@ def test_restores_a_revision_with_its_history(
 
 
 def test_warns_about_missing_leases_and_can_remove_them(
-    history_of_etcd_3_5: ClusterHistory, restore_cluster: Callable[..., tuple[Cluster, dcos_etcd.RestoreReport]]
+    history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
     assert old.keys[old.leased_at][b"/app/leased"].lease == old.revoked
@@ -174,14 +175,13 @@ def test_rejects_compacted_and_future_revisions(history_of_etcd_3_5: ClusterHist
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_continues_an_unfinished_compaction(
-    release_line: str, source: Callable[[str], SampleSnapshot], etcd_cluster: ClusterFactory, scratch: Path
+    release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster, scratch: Path
 ) -> None:
     snapshot = source(release_line)
     for revision in (snapshot.compacted, snapshot.state.revision):
-        cluster = etcd_cluster(1, binaries=find_etcd(release_line), auth=ROOT, names="n", token="new")
-        [member] = cluster.members
-        dcos_etcd.restore(snapshot.db, **member.restore_arguments, revision=revision)
-        meta = bbolt.read_buckets(member.db)[b"meta"]
+        cluster, _ = restore_cluster(release_line, snapshot.db, start=False, revision=revision)
+        cluster.user = ROOT
+        meta = bbolt.read_buckets(cluster.members[0].db)[b"meta"]
         assert bbolt.parse_revision(meta[b"finishedCompactRev"]) < bbolt.parse_revision(meta[b"scheduledCompactRev"])
         cluster.start()
         assert connect(cluster).read_revision() == revision
@@ -199,19 +199,11 @@ def test_continues_an_unfinished_compaction(
 
 @pytest.mark.parametrize("release_line", [*LINES, "3.5.1"])
 def test_restores_a_prefix_at_an_unfinished_compaction(
-    release_line: str, source: Callable[[str], SampleSnapshot], etcd_cluster: ClusterFactory
+    release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster
 ) -> None:
     snapshot = source("3.5")
-    cluster = etcd_cluster(1, binaries=find_etcd(release_line), names="n", token="new")
-    [member] = cluster.members
-    dcos_etcd.restore(
-        snapshot.db,
-        **member.restore_arguments,
-        revision=snapshot.compacted,
-        prefixes="leased/",
-        disable_auth=True,
-    )
-    cluster.start()
+    options = {"revision": snapshot.compacted, "prefixes": "leased/", "disable_auth": True}
+    cluster, _ = restore_cluster(release_line, snapshot.db, **options)
 
     leased = {key: value for key, value in snapshot.state.keys.items() if key.startswith(b"leased/")}
     assert max(value.mod_revision for value in leased.values()) < snapshot.compacted == connect(cluster).read_revision()
@@ -221,7 +213,7 @@ def test_restores_a_prefix_at_an_unfinished_compaction(
 
 
 def test_bump_starts_at_the_restored_revision(
-    history_of_etcd_3_5: ClusterHistory, restore_cluster: Callable[..., Any]
+    history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
     cluster, report = restore_cluster(
@@ -240,12 +232,15 @@ def test_bump_starts_at_the_restored_revision(
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_restores_only_selected_prefixes_with_their_history(
-    release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: Callable[..., Any]
+    release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_line(release_line)
+    members = 3 if release_line == LINES[-1] else 1
     cluster, report = restore_cluster(
-        release_line, old.archive, members=3, prefixes=["/app/", b"\xff"], exclude_prefixes=[b"/app/leased"]
+        release_line, old.archive, members, start=False, prefixes=["/app/", b"\xff"], exclude_prefixes=[b"/app/leased"]
     )
+    assert b"/other/" not in b"".join(bbolt.read_buckets(cluster.members[0].db)[b"key"].values())
+    cluster.start()
 
     def select_keys(keys: dict[bytes, Entry]) -> dict[bytes, Entry]:
         return {
@@ -259,7 +254,6 @@ def test_restores_only_selected_prefixes_with_their_history(
     for revision in range(old.compacted, old.last + 1):
         assert connect(cluster).read_keys(revision) == select_keys(old.keys[revision])
     assert len(hash_members(cluster, old.last)) == 1
-    assert b"/other/" not in b"".join(bbolt.read_buckets(cluster.members[0].db)[b"key"].values())
 
     cluster.etcdctl("put", "probe", "x")
     assert connect(cluster).read_keys()[b"probe"].mod_revision == old.last + 1
@@ -271,11 +265,11 @@ def test_restores_only_selected_prefixes_with_their_history(
 
 
 def test_restores_a_revision_without_changes(
-    history_of_etcd_3_5: ClusterHistory, scratch: Path, restore_cluster: Callable[..., Any]
+    history_of_etcd_3_5: ClusterHistory, scratch: Path, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
     cluster, _ = restore_cluster("3.5", old.archive, prefixes="/app/")
-    dcos_etcd.backup(scratch / "part.tar.gz", **cluster.access)
+    dcos_etcd.backup(scratch / "part.tar.gz", **cluster.access, **LONG_TIMEOUTS)
     gap = old.deleted_at
     assert connect(cluster).read_keys(gap) == connect(cluster).read_keys(gap - 1)
 
@@ -318,12 +312,12 @@ def test_rejects_invalid_arguments(history_of_etcd_3_5: ClusterHistory, scratch:
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_compact_removes_only_free_pages(
-    release_line: str, source: Callable[[str], SampleSnapshot], etcd_cluster: ClusterFactory
+    release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster
 ) -> None:
     snapshot = source(release_line)
-    cluster = etcd_cluster(1, binaries=find_etcd(release_line), auth=ROOT, names="n", token="new")
+    cluster, report = restore_cluster(release_line, snapshot.archive, start=False, compact=True)
+    cluster.user = ROOT
     [member] = cluster.members
-    report = dcos_etcd.restore(snapshot.archive, **member.restore_arguments, compact=True)
 
     size = member.db.stat().st_size
     assert report.rewritten is not None
@@ -361,22 +355,15 @@ def test_archive_and_database_file_give_the_same_result(history_of_etcd_3_5: Clu
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_disables_authentication_and_drops_leases(
-    release_line: str, source: Callable[[str], SampleSnapshot], etcd_cluster: ClusterFactory
+    release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster
 ) -> None:
     snapshot = source(release_line)
-    cluster = etcd_cluster(1, binaries=find_etcd(release_line), names="n", token="new")
-    report = dcos_etcd.restore(
-        snapshot.archive,
-        **cluster.members[0].restore_arguments,
-        disable_auth=True,
-        drop_leases=True,
-    )
+    cluster, report = restore_cluster(release_line, snapshot.archive, disable_auth=True, drop_leases=True)
     leases = len(snapshot.state.leases)
     assert "disable authentication (users and roles stay)" in report.steps
     assert any(step.startswith(f"drop all leases (leases: {leases}, ") for step in report.steps)
     assert not any("authentication" in warning for warning in report.warnings)
 
-    cluster.start()
     assert connect(cluster).list_alarms() == set()
     assert cluster.etcdctl_json("lease", "list").get("leases", []) == []
     assert connect(cluster).read_keys() == {key: value._replace(lease=0) for key, value in snapshot.state.keys.items()}

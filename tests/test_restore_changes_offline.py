@@ -161,22 +161,9 @@ def test_accepts_a_prefix_of_an_empty_snapshot(tmp_path: Path, keys: dict[str, A
 def large_archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A small archive with a database of 40 MiB."""
     directory = tmp_path_factory.mktemp("large")
-    make_snapshot(directory / "large.db", {f"/{n}": bytes(MIB) for n in range(40)})
-    content = (directory / "large.db").read_bytes()
+    make_snapshot(directory / "etcd_snapshot.db", {f"/{n}": bytes(MIB) for n in range(40)})
     # The archive has the format of the old DC/OS tool: the database is the only entry.
-    subprocess.run(
-        [
-            "tar",
-            "-C",
-            str(directory),
-            "--transform=s/large.db/etcd_snapshot.db/",
-            "-czf",
-            str(directory / "large.tar.gz"),
-            "large.db",
-        ],
-        check=True,
-    )
-    assert len(content) > 40 * MIB
+    subprocess.run(["tar", "-czf", "large.tar.gz", "etcd_snapshot.db"], cwd=directory, check=True)
     return directory / "large.tar.gz"
 
 

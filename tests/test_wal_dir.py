@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 import dcos_etcd
+from conftest import QUICK_START
 from dcos_etcd.testing import ClusterFactory, NotReadyError
-from test_replace import FailingHooks, HookError
+from test_replace import FailingHooks, HookError, read_tree
 
 UNFINISHED = ".restore-unfinished.wal"
 """Name of the WAL segment until the restore is complete. etcd does not start with it."""
@@ -32,7 +33,7 @@ def read_value(data_dir: Path) -> bytes | None:
 def test_member_starts_with_a_separate_wal_dir(archive: Path, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     wal_dir = tmp_path / "wal"
     wal_dir.mkdir()  # the WAL directory may exist, for example as a mount point
-    cluster = etcd_cluster(1, extra_args=[f"--wal-dir={wal_dir}"])
+    cluster = etcd_cluster(1, extra_args=[*QUICK_START, f"--wal-dir={wal_dir}"])
     dcos_etcd.restore(archive, wal_dir=wal_dir, **cluster.members[0].restore_arguments)
 
     assert list_names(wal_dir) == [SEGMENT]
@@ -61,7 +62,7 @@ def test_etcd_does_not_start_after_a_kill_between_wal_and_database(
 ) -> None:
     """etcd must not start with the new WAL while the new database is missing."""
     wal_dir = tmp_path / "wal"
-    cluster = etcd_cluster(1, release_line, extra_args=[f"--wal-dir={wal_dir}"])
+    cluster = etcd_cluster(1, release_line, extra_args=[*QUICK_START, f"--wal-dir={wal_dir}"])
     [member] = cluster.members
     if old:
         cluster.start()
@@ -105,7 +106,7 @@ def test_failing_move_hook_leaves_no_usable_wal(archive: Path, tmp_path: Path, m
 
 def test_keeps_the_wal_of_a_member_that_ran(archive: Path, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     wal_dir = tmp_path / "wal"
-    cluster = etcd_cluster(1, extra_args=[f"--wal-dir={wal_dir}"])
+    cluster = etcd_cluster(1, extra_args=[*QUICK_START, f"--wal-dir={wal_dir}"])
     [member] = cluster.members
     dcos_etcd.restore(archive, wal_dir=wal_dir, **member.restore_arguments)
     cluster.start()
@@ -123,18 +124,13 @@ def test_keeps_the_wal_of_a_member_that_ran(archive: Path, etcd_cluster: Cluster
     assert not member.data_dir.exists()
 
 
-def read_files(*directories: Path) -> dict[str, bytes]:
-    files = (path for directory in directories for path in directory.rglob("*") if path.is_file())
-    return {str(path): path.read_bytes() for path in files}
-
-
 def test_asks_for_replace_after_a_kill_before_the_last_rename(archive: Path, tmp_path: Path) -> None:
     """The restore was killed after the data directory was renamed, and before the WAL segment was renamed."""
     wal_dir, data_dir = tmp_path / "wal", tmp_path / "data"
     options: dict[str, Any] = {"data_dir": data_dir, "wal_dir": wal_dir}
     dcos_etcd.restore(archive, **options)
     (wal_dir / SEGMENT).rename(wal_dir / UNFINISHED)
-    before = read_files(data_dir, wal_dir)
+    before = [read_tree(data_dir), read_tree(wal_dir)]
 
     for dry_run in (True, False):
         with pytest.raises(
@@ -146,7 +142,7 @@ def test_asks_for_replace_after_a_kill_before_the_last_rename(archive: Path, tmp
     damaged.write_bytes(archive.read_bytes()[:1000])
     with pytest.raises(dcos_etcd.CorruptSnapshotError):
         dcos_etcd.restore(damaged, existing="keep", **options)
-    assert read_files(data_dir, wal_dir) == before
+    assert [read_tree(data_dir), read_tree(wal_dir)] == before
 
     dcos_etcd.restore(archive, existing="keep", **options)
     assert (list_names(data_dir), list_names(wal_dir)) == (["member"], [SEGMENT])
