@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import functools
 import random
 import shutil
@@ -45,6 +46,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
+    # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
+    compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
 
 
 @pytest.hookimpl(optionalhook=True)
