@@ -31,6 +31,7 @@ from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parser import parse_command_line
 from dcos_etcd.testing import Certificates, Cluster, EtcdBinaries
 from documents import ROOT, CodeBlock, page_name
+from etcd_flags import QUICK_START, STABLE_LEADER
 from object_stores import run_moto
 from sample_cluster import wait_for_versions
 
@@ -80,9 +81,10 @@ class PageRunner:
     def insert_real_paths(self, text: str) -> str:
         """Replaces the documented URLs and directories in code by the real ones. Starts the clusters that it needs."""
         if (SINGLE[0] in text or text.startswith("etcdctl ")) and SINGLE[0] not in self._real:
-            self._start_cluster(SINGLE)
+            self._start_cluster(SINGLE, extra_args=QUICK_START)
         if any(url in text for url in SECURED) and SECURED[0] not in self._real:
-            self._start_cluster(SECURED, tls=Certificates.create(self.directory / "certificates"), auth=USER)
+            certificates = Certificates.create(self.directory / "certificates")
+            self._start_cluster(SECURED, tls=certificates, auth=USER, extra_args=STABLE_LEADER)
             self._copy_certificates(self.directory / "certificates")
         if "s3://" in text and "AWS_ENDPOINT_URL" not in self.environment:
             server = self._object_store.enter_context(run_moto(self.directory))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dcos_etcd.testing import Cluster, EtcdBinaries
+from etcd_flags import STABLE_LEADER
 from gateway import (
     ClusterState,
     Gateway,
@@ -21,6 +22,7 @@ from waiting import wait_until
 
 ROOT = ("root", "root")
 ALICE = ("alice", "wonder&<land>")
+CAROL = ("carol", "secret")
 
 MIB = 1 << 20
 OPERATIONS = 128
@@ -95,6 +97,14 @@ def create_sample_users(cluster: Cluster) -> None:
     cluster.enable_auth(*ROOT)
 
 
+def add_user_carol(cluster: Cluster, permission: str) -> None:
+    """Adds the user `CAROL` with one role, for the keys that begin with /a/."""
+    cluster.etcdctl("role", "add", "one")
+    cluster.etcdctl("role", "grant-permission", "one", "--prefix=true", permission, "/a/")
+    cluster.etcdctl("user", "add", ":".join(CAROL))
+    cluster.etcdctl("user", "grant-role", CAROL[0], "one")
+
+
 def put_many_revisions(gateway: Gateway) -> None:
     """Writes many revisions of the same keys. Every third revision deletes them."""
     for n in range(EXTRA_REVISIONS):
@@ -132,7 +142,7 @@ def make_sample_snapshot(
         backup: Writes the archive.
         suffix: The file name suffix of the archive.
     """
-    flags = ["--strict-reconfig-check=false", "--bcrypt-cost=4", *slow_compaction_flags(binaries)]
+    flags = ["--strict-reconfig-check=false", *STABLE_LEADER, *slow_compaction_flags(binaries)]
     with Cluster(3, binaries=binaries, extra_args=flags, directory=directory / "source", names="old") as cluster:
         old_members = frozenset(entry["ID"] for entry in cluster.member_list())
         leader = cluster.leader()

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from pathlib import Path
 
 from command_line import cluster_flags, environment, run
 from dcos_etcd.testing import Cluster
+from etcd_flags import QUICK_START
 
 AUTH_WARNING = "dcos-etcdctl: warning: authentication is enabled in the snapshot and stays enabled after a restore\n"
 
 
 def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
-    with Cluster(1, "3.6", auth=("root", "p:w"), directory=tmp_path / "old") as cluster:
+    with Cluster(1, "3.6", auth=("root", "p:w"), directory=tmp_path / "old", extra_args=QUICK_START) as cluster:
         cluster.etcdctl("put", "a", "b")
         backup = run("backup", archive, *cluster_flags(cluster.access), "--stall-timeout", "1m", env=environment())
     assert (backup.returncode, backup.stderr) == (0, "")
@@ -24,9 +26,8 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
     status = run("status", archive, "-w", "json")
     assert json.loads(status.stdout)["totalKey"] == 1
 
-    with Cluster(1, "3.7", auth=("root", "p:w"), directory=tmp_path / "new") as new:
+    with closing(Cluster(1, "3.7", auth=("root", "p:w"), directory=tmp_path / "new", extra_args=QUICK_START)) as new:
         [member] = new.members
-        new.remove_data()
         plan = run("restore", archive, *member.restore_flags, "--dry-run")
         assert (plan.returncode, plan.stderr) == (0, AUTH_WARNING)
         assert "plan, nothing was written:" in plan.stdout
@@ -48,7 +49,7 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
 
 
 def test_tls_flags_and_variables(tmp_path: Path) -> None:
-    with Cluster(1, "3.7", tls=True, directory=tmp_path / "cluster") as cluster:
+    with Cluster(1, "3.7", tls=True, directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
         tls = cluster.access["tls"]
         variables = environment(ETCDCTL_CACERT=str(tls.cacert), ETCDCTL_CERT=str(tls.cert), ETCDCTL_KEY=str(tls.key))
         bare = cluster.endpoints[0].removeprefix("https://")

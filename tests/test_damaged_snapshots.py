@@ -15,6 +15,7 @@ import pytest
 import dcos_etcd
 from conftest import find_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
+from etcd_flags import QUICK_START
 from gateway import Gateway, connect
 
 FORMATS = ["tar.gz", "tar.zst", "db"]
@@ -78,7 +79,7 @@ def save_during_lease_changes(gateway: Gateway, rng: random.Random, path: Path, 
 
 
 def test_accepts_databases_after_many_lease_changes(tmp_path: Path) -> None:
-    with Cluster(1, binaries=find_etcd("3.7"), directory=tmp_path / "cluster") as cluster:
+    with Cluster(1, binaries=find_etcd("3.7"), directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
         saved = save_during_lease_changes(connect(cluster), random.Random(0), tmp_path, cluster)
 
     assert all(dcos_etcd.verify(path).warnings == () for path in saved)

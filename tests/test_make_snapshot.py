@@ -11,6 +11,7 @@ import pytest
 import dcos_etcd
 from conftest import LINES, each_line, find_etcd
 from dcos_etcd.testing import Cluster, RestoredFactory, SnapshotFactory, make_snapshot
+from etcd_flags import QUICK_START
 from gateway import connect
 
 KEYS: dict[str | bytes, Any] = {
@@ -47,7 +48,7 @@ def test_snapshot_is_valid_and_contains_the_keys(tmp_path: Path) -> None:
 
 @each_line
 def test_every_etcd_release_starts_from_the_snapshot(restored_etcd: RestoredFactory) -> None:
-    cluster = restored_etcd(KEYS)
+    cluster = restored_etcd(KEYS, extra_args=QUICK_START)
     gateway = connect(cluster)
     read = {e.key: (e.value, e.create_revision, e.mod_revision, e.version) for e in gateway.read_keys().values()}
     assert (gateway.read_revision(), read) == (12, ENTRIES)

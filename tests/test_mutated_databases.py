@@ -12,6 +12,7 @@ import dcos_etcd
 import trailer
 from conftest import find_etcd
 from dcos_etcd.testing import Cluster, EtcdBinaries
+from etcd_flags import QUICK_START
 from gateway import connect, delete_op, hash_members, put_op
 
 PAGE = 4096
@@ -38,7 +39,7 @@ def mutated_databases(tmp_path_factory: pytest.TempPathFactory) -> list[MutatedD
     """Copies of a real database with random changes that `verify` accepts."""
     directory = tmp_path_factory.mktemp("mutated")
     binaries = EtcdBinaries.find()
-    with Cluster(1, binaries=binaries, directory=directory / "source") as cluster:
+    with Cluster(1, binaries=binaries, directory=directory / "source", extra_args=QUICK_START) as cluster:
         write_test_data(cluster)
         saved = directory / "saved.db"
         cluster.etcdctl("snapshot", "save", str(saved))
@@ -132,7 +133,7 @@ def assert_etcd_returns_the_same(path: Path, binaries: EtcdBinaries, directory: 
 
 def restore_cluster(path: Path, binaries: EtcdBinaries, directory: Path) -> Cluster:
     """Restores a snapshot as a cluster of one member. Returns the cluster, which is not started yet."""
-    cluster = Cluster(1, binaries=binaries, directory=directory)
+    cluster = Cluster(1, binaries=binaries, directory=directory, extra_args=QUICK_START)
     [member] = cluster.members
     dcos_etcd.restore(path, **member.restore_arguments, disable_auth=True)
     return cluster

@@ -15,6 +15,7 @@ from dcos_etcd import cli
 from dcos_etcd.cli._flags import normalize_boolean_flags, parse_duration_to_seconds
 from dcos_etcd.cli._parser import COMMANDS, build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
+from etcd_flags import QUICK_START
 
 
 @pytest.mark.parametrize(
@@ -55,7 +56,7 @@ def test_wrong_usage_exits_2_with_a_one_line_error(arguments: list[str], capsys:
 
 @pytest.fixture(scope="module")
 def endpoints() -> Iterator[dict[str, str]]:
-    with Cluster(1) as plain, Cluster(1, tls=True) as secured:
+    with Cluster(1, extra_args=QUICK_START) as plain, Cluster(1, tls=True, extra_args=QUICK_START) as secured:
         yield {
             "plain": plain.endpoints[0].removeprefix("http://"),
             "tls": secured.endpoints[0].removeprefix("https://"),
