@@ -1,17 +1,40 @@
-"""Runs `dcos-etcdctl` in a separate process, as a shell does."""
+"""Runs `dcos-etcdctl` and Python code, and returns their output."""
 
 from __future__ import annotations
 
+import io
 import os
 import subprocess
 import sys
+import textwrap
+from contextlib import redirect_stderr, redirect_stdout
+from pathlib import Path
 from typing import Any
+from unittest import mock
+
+from dcos_etcd import cli
 
 
 def run(*arguments: str | os.PathLike[str], **options: Any) -> subprocess.CompletedProcess[str]:
-    """Run `dcos-etcdctl` and return its output and exit status."""
+    """Run `dcos-etcdctl` in a separate process, as a shell does, and return its output and exit status."""
     command = [sys.executable, "-m", "dcos_etcd", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, **options)
+
+
+def call_main(*arguments: str | os.PathLike[str]) -> subprocess.CompletedProcess[str]:
+    """Run `dcos-etcdctl` in this process, which is much faster than `run`."""
+    stdout, stderr = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
+    with redirect_stdout(stdout), redirect_stderr(stderr), mock.patch.dict(os.environ, environment(), clear=True):
+        status = cli.main([*map(os.fspath, arguments)])
+    stdout.seek(0)
+    stderr.seek(0)
+    return subprocess.CompletedProcess(arguments, status, stdout.read(), stderr.read())
+
+
+def run_program(code: str, *arguments: object) -> subprocess.CompletedProcess[str]:
+    """Run Python code in a separate process. The code can import the modules of the tests."""
+    command = [sys.executable, "-c", textwrap.dedent(code), *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, cwd=Path(__file__).parent)
 
 
 def environment(**variables: str) -> dict[str, str]:

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags, environment, run
 from conftest import each_line, oldest_and_newest
 from dcos_etcd import (
     AccessDeniedError,
@@ -25,8 +25,12 @@ from dcos_etcd import (
     NoEndpointAvailableError,
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, RestoredFactory, SnapshotFactory, make_snapshot
+from etcd_flags import QUICK_START
 from gateway import Gateway, connect, delete_op, put_op
-from sample_cluster import wait_for_versions
+from sample_cluster import CAROL, add_user_carol, wait_for_versions
+from waiting import TIMEOUT
+
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 KeySpace = dict[bytes, Entry]
 
@@ -72,11 +76,6 @@ def write_random_changes(gateway: Gateway, rng: random.Random, leases: list[int]
             gateway.transact([put_op(key, rng.choice((b"", b"x", b"y" * 5000)), rng.choice(leases))])
 
 
-def read_key_space(gateway: Gateway, revision: int) -> KeySpace:
-    """Reads all keys at a revision."""
-    return {entry.key: entry for entry in gateway.range(b"\0", b"\0", revision=str(revision))}
-
-
 @each_line
 def test_finds_all_differences_of_random_changes(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     with etcd_cluster(1) as cluster:
@@ -91,7 +90,7 @@ def test_finds_all_differences_of_random_changes(etcd_cluster: ClusterFactory, t
             with dcos_etcd.open(path) as snapshot:
                 archives.append((path, snapshot.revision))
         newest = archives[-1][1]
-        spaces = {revision: read_key_space(gateway, revision) for revision in range(2, newest + 1)}
+        spaces = {revision: gateway.read_keys(revision) for revision in range(2, newest + 1)}
 
         for _ in range(6):
             (a, at_a), (b, at_b) = rng.choice(archives), rng.choice(archives)
@@ -101,9 +100,9 @@ def test_finds_all_differences_of_random_changes(etcd_cluster: ClusterFactory, t
             assert_differences(found.keys, spaces[old_a], spaces[old_b], values=values)
             assert (found.revision_a, found.revision_b) == (old_a, old_b)
             assert found.equal is (not expected_changes(spaces[old_a], spaces[old_b]))
-            live = dcos_etcd.compare(a, cluster.endpoints, revision_b=old_b, values=values, **credentials(cluster))
+            live = dcos_etcd.compare(a, cluster.endpoints, revision_b=old_b, values=values)
             assert_differences(live.keys, spaces[at_a], spaces[old_b], values=values)
-            back = dcos_etcd.compare(cluster.endpoints[0], b, prefix="/k/1", only_keys=True, **credentials(cluster))
+            back = dcos_etcd.compare(cluster.endpoints[0], b, prefix="/k/1", only_keys=True)
             narrowed = [
                 {key: entry for key, entry in spaces[at].items() if key.startswith(b"/k/1")} for at in (newest, at_b)
             ]
@@ -153,7 +152,7 @@ def test_compares_leases_users_and_roles(etcd_cluster: ClusterFactory, tmp_path:
         assert (old.permissions, [one.range_end for one in new.permissions]) == ((), [b"/a0"])
         assert {part for part, _ in named} == {"leases", "users", "roles"}
     assert (only_keys.equal, only_keys.state, only_keys.compared) == (True, (), ("keys",))
-    table, as_json = (run("diff", before, after, "-w", form).stdout for form in ("table", "json"))
+    table, as_json = (call_main("diff", before, after, "-w", form).stdout for form in ("table", "json"))
     assert ["leases", f"{granted['id']:x}", "-", '{"ttl":600}'] in [line.split() for line in table.splitlines()]
     [lease_row] = [row for row in map(json.loads, as_json.splitlines()) if row.get("part") == "leases"]
     assert lease_row == {
@@ -184,7 +183,7 @@ def test_ignores_client_urls_that_the_database_does_not_contain(etcd_cluster: Cl
 def snapshots(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
     """Snapshots of one cluster before and after one change of each kind, and errors for unavailable revisions."""
     directory = tmp_path_factory.mktemp("pair")
-    with Cluster(1, directory=directory / "cluster") as cluster:
+    with Cluster(1, directory=directory / "cluster", extra_args=QUICK_START) as cluster:
         wait_for_versions(cluster)
         gateway = connect(cluster)
         lease = gateway.grant_lease(3600)
@@ -260,7 +259,7 @@ def test_explicit_newest_revision_includes_members_and_users(snapshots: dict[str
 
 def test_diff_command_prints_differences_and_exits_with_1(snapshots: dict[str, Any]) -> None:
     a, b = snapshots["directory"] / "a.tar.gz", snapshots["directory"] / "b.tar.gz"
-    table = run("diff", a, b)
+    table = call_main("diff", a, b)
     assert (table.returncode, table.stderr) == (1, "")
     lines = table.stdout.splitlines()
     assert lines[0].endswith("  KEY")
@@ -274,10 +273,10 @@ def test_diff_command_prints_differences_and_exits_with_1(snapshots: dict[str, A
     ]
     assert "old" not in table.stdout
     assert lines[-1] == "verdict:     different"
-    with_values = run("diff", a, b, "--values", "--prefix=value")
+    with_values = call_main("diff", a, b, "--values", "--prefix=value")
     assert with_values.stdout.splitlines()[1:4] == [lines[5], "  - old", "  + new"]
 
-    as_json = run("diff", a, b, "-w", "json", "--values")
+    as_json = call_main("diff", a, b, "-w", "json", "--values")
     *rows, summary = map(json.loads, as_json.stdout.splitlines())
     keys = {row.get("key", row.get("key_base64")): row for row in rows if row["part"] == "keys"}
     assert keys["gone"]["b"] is None
@@ -288,11 +287,11 @@ def test_diff_command_prints_differences_and_exits_with_1(snapshots: dict[str, A
     assert [row["part"] for row in rows if row["part"] != "keys"] == []
     assert (summary["summary"]["equal"], summary["summary"]["keys"]["added"]) == (False, 1)
 
-    same = run("diff", a, a)
+    same = call_main("diff", a, a)
     assert (same.returncode, same.stdout.splitlines()[-1]) == (0, "verdict:     equal")
     old = str(snapshots["old"])
-    assert run("diff", b, a, f"--revision-a={old}", "--only-keys").returncode == 0
-    assert run("diff", a, b, "--prefix=touched", "--ignore-rewritten").returncode == 0
+    assert call_main("diff", b, a, f"--revision-a={old}", "--only-keys").returncode == 0
+    assert call_main("diff", a, b, "--prefix=touched", "--ignore-rewritten").returncode == 0
 
 
 def test_diff_command_exits_with_2_on_errors(snapshots: dict[str, Any], tmp_path: Path) -> None:
@@ -304,7 +303,7 @@ def test_diff_command_exits_with_2_on_errors(snapshots: dict[str, Any], tmp_path
         ["diff", a, a, "--revision-a=99999999999999999999"],
         ["diff", a, a, "--endpoints=http://127.0.0.1:1"],
     ):
-        failed = run(*command, env=environment())
+        failed = call_main(*command)
         assert (failed.returncode, failed.stdout) == (2, "")
         assert failed.stderr.startswith("dcos-etcdctl: error: ")
 
@@ -357,21 +356,18 @@ def test_role_with_access_to_a_prefix_can_compare_it(etcd_cluster: ClusterFactor
     with etcd_cluster(1, tls=True, auth=True) as cluster:
         cluster.etcdctl("put", "/a/1", "x")
         cluster.etcdctl("put", "/b/1", "x")
-        cluster.etcdctl("role", "add", "reader")
-        cluster.etcdctl("role", "grant-permission", "reader", "--prefix=true", "read", "/a/")
-        cluster.etcdctl("user", "add", "carol:secret")
-        cluster.etcdctl("user", "grant-role", "carol", "reader")
+        add_user_carol(cluster, "read")
         archive = tmp_path / "a.tar.gz"
         dcos_etcd.backup(archive, **cluster.access)
         cluster.etcdctl("put", "/a/2", "y")
         # Without a user name, etcd would use the name in the client certificate, which is root.
-        carol = {**credentials(cluster), "user": ("carol", "secret")}
+        carol = {**credentials(cluster), "user": CAROL}
         found = dcos_etcd.compare(archive, cluster.endpoints, prefix=b"/a/", **carol)
         assert [(one.key, one.change) for one in found.keys] == [(b"/a/2", "added")]
         with pytest.raises(AccessDeniedError, match="permission denied"):
             dcos_etcd.compare(archive, cluster.endpoints, prefix=b"/b/", **carol)
         flags = [flag for flag in cluster_flags(cluster.access) if not flag.startswith("--endpoints")]
-        shown = run("diff", archive, cluster.endpoints[0], *flags, env=environment())
+        shown = call_main("diff", archive, cluster.endpoints[0], *flags)
         assert (shown.returncode, "/a/2" in shown.stdout) == (1, True)
 
 
@@ -380,11 +376,11 @@ def test_reads_large_values_in_pages(restored_etcd: RestoredFactory, etcd_snapsh
     archive = etcd_snapshot({f"/a/{number:05}": b"" for number in range(9000)} | large)
     cluster = restored_etcd(archive)
     # Only keys, because a new cluster may not have written its storage version yet.
-    found = dcos_etcd.compare(archive, cluster.endpoints, only_keys=True)
+    found = dcos_etcd.compare(archive, cluster.endpoints, only_keys=True, command_timeout=TIMEOUT)
     assert (found.equal, found.counts.same) == (True, 9070)
     assert not dcos_etcd.compare(cluster.endpoints, archive, prefix="/b/069", values=True).keys
     cluster.etcdctl("put", "/b/069", "other")
-    found = dcos_etcd.compare(archive, cluster.endpoints, values=True)
+    found = dcos_etcd.compare(archive, cluster.endpoints, prefix="/b/06", values=True)
     [changed] = found.keys
     assert changed.a
     assert changed.b

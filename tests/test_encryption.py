@@ -8,8 +8,9 @@ import pyrage  # type: ignore[import-untyped]
 import pytest
 
 import dcos_etcd
-from command_line import cluster_flags, run
+from command_line import call_main, cluster_flags
 from dcos_etcd.testing import Cluster, make_snapshot
+from etcd_flags import QUICK_START
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,7 +35,7 @@ class KeyPair:
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster(members=1) as cluster:
+    with Cluster(members=1, extra_args=QUICK_START) as cluster:
         cluster.etcdctl("put", "key", "value")
         yield cluster
 
@@ -105,14 +106,15 @@ def test_commands_name_the_missing_key_in_one_line(cluster: Cluster, tmp_path: P
     path = tmp_path / "backup.tar.zst.age"
     flags = cluster_flags(cluster.access)
 
-    created = run("backup", path, "--recipients-file", recipients, *flags)
+    created = call_main("backup", path, "--recipients-file", recipients, *flags)
     assert created.returncode == 0, created.stderr
-    for command in (("verify", path), ("status", path), ("get", path, "key"), ("restore", path, "--dry-run")):
-        assert run(*command, "--identity", pair.path, cwd=tmp_path).returncode == 0
-        assert run(*command, cwd=tmp_path).stderr == (
+    restore = ("restore", path, "--dry-run", f"--data-dir={tmp_path / 'restored.etcd'}")
+    for command in (("verify", path), ("status", path), ("get", path, "key"), restore):
+        assert call_main(*command, "--identity", pair.path).returncode == 0
+        assert call_main(*command).stderr == (
             f"dcos-etcdctl: error: {path} is encrypted; give the file with the private key: --identity FILE\n"
         )
-    assert run("verify", path, "--identity", other.path).stderr == (
+    assert call_main("verify", path, "--identity", other.path).stderr == (
         f"dcos-etcdctl: error: {path} is encrypted for other keys; give the file with a matching private key: "
         "--identity FILE\n"
     )
@@ -143,13 +145,13 @@ def test_an_empty_recipients_file_is_an_error(tmp_path: Path) -> None:
     recipients = tmp_path / "recipients.txt"
     recipients.write_text("# nobody\n")
 
-    failed = run("backup", tmp_path / "backup.tar.zst", "--recipients-file", recipients)
+    failed = call_main("backup", tmp_path / "backup.tar.zst", "--recipients-file", recipients)
 
     assert (failed.returncode, "contains no public key" in failed.stderr) == (2, True)
 
 
 def test_an_endless_recipients_file_is_an_error(tmp_path: Path) -> None:
-    failed = run("backup", tmp_path / "backup.tar.zst.age", "--recipients-file", "/dev/zero")
+    failed = call_main("backup", tmp_path / "backup.tar.zst.age", "--recipients-file", "/dev/zero")
 
     assert (failed.returncode, "larger than 16 MiB" in failed.stderr) == (2, True)
 
@@ -157,8 +159,8 @@ def test_an_endless_recipients_file_is_an_error(tmp_path: Path) -> None:
 def test_warns_if_every_user_can_read_the_identity(tmp_path: Path) -> None:
     pair, snapshot = KeyPair(tmp_path / "key.txt"), tmp_path / "snapshot.db"
     make_snapshot(snapshot, {"key": "value"})
-    assert run("status", snapshot, "--identity", pair.path).stderr == ""
+    assert call_main("status", snapshot, "--identity", pair.path).stderr == ""
 
     pair.path.chmod(0o644)
 
-    assert f"run: chmod o-r {pair.path}\n" in run("status", snapshot, "--identity", pair.path).stderr
+    assert f"run: chmod o-r {pair.path}\n" in call_main("status", snapshot, "--identity", pair.path).stderr

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import io
-import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import matplotlib as mpl
@@ -16,6 +14,7 @@ import pytest
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
+from command_line import run_program
 from dcos_etcd.exceptions import InvalidArgumentError, MissingDependencyError
 from sample_models import HOSTILE, REPORTS, STATS
 
@@ -129,13 +128,6 @@ def test_reports_are_displayed_without_importing_matplotlib_or_ipython() -> None
         "import sys, sample_models as s; [r._repr_html_() for r in s.REPORTS.values()];"
         "sys.exit(sorted({'matplotlib', 'IPython'} & set(sys.modules)))"
     )
-    result = subprocess.run(
-        [sys.executable, "-c", program],
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=Path(__file__).parent,
-        timeout=60,
-    )
+    result = run_program(program)
 
     assert result.stderr == "[]\n"

@@ -1,13 +1,12 @@
 from __future__ import annotations
 
 import inspect
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 import dcos_etcd
+from command_line import run_program
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "python" / "dcos_etcd"
@@ -60,6 +59,6 @@ def test_only_the_first_argument_is_positional() -> None:
 
 def test_importing_the_package_imports_no_submodule() -> None:
     program = "import sys, dcos_etcd; sys.exit(sorted(m for m in sys.modules if m.startswith('dcos_etcd.')))"
-    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    result = run_program(program)
 
     assert result.stderr == "[]\n"

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from command_line import run
+from command_line import call_main, run_program
 from conftest import LINES
 from dcos_etcd import (
     CorruptSnapshotError,
@@ -270,11 +270,9 @@ def test_reads_our_archive_without_temporary_files(sample: SampleSnapshot, scrat
         "with dcos_etcd.open(sys.argv[1]) as snapshot:\n"
         "    print(len(list(snapshot.range())))\n"
     )
-    result = subprocess.run(
-        [sys.executable, "-c", program, archive], capture_output=True, text=True, timeout=60, check=True
-    )
+    result = run_program(program, archive)
 
-    assert result.stdout == f"{len(sample.state.keys)}\n"
+    assert result.stdout == f"{len(sample.state.keys)}\n", result.stderr
 
 
 def test_rejects_a_snapshot_of_a_newer_etcd(sample: SampleSnapshot, scratch: Path) -> None:
@@ -325,9 +323,7 @@ def test_ctrl_c_interrupts_reading(sample: SampleSnapshot) -> None:
         "    while True:\n"
         "        snapshot.hash_kv()\n"
     )
-    result = subprocess.run(
-        [sys.executable, "-c", program, sample.db], capture_output=True, text=True, timeout=60, check=False
-    )
+    result = run_program(program, sample.db)
 
     assert result.returncode == -signal.SIGINT
     assert result.stderr.endswith("KeyboardInterrupt\n")
@@ -337,7 +333,7 @@ def test_ctrl_c_interrupts_reading(sample: SampleSnapshot) -> None:
 
 
 def test_keys_command_prints_json_with_text_or_base64(sample: SampleSnapshot) -> None:
-    result = run("keys", sample.archive, "-w", "json")
+    result = call_main("keys", sample.archive, "-w", "json")
     rows = [json.loads(line) for line in result.stdout.splitlines()]
 
     assert (result.returncode, result.stderr) == (0, "")
@@ -351,8 +347,8 @@ def test_keys_command_prints_json_with_text_or_base64(sample: SampleSnapshot) ->
 
 
 def test_keys_command_lists_by_prefix_limit_and_revision(sample: SampleSnapshot) -> None:
-    listed = run("keys", sample.db, "--prefix", "leased/", "--limit", "3", "-w", "simple").stdout
-    table = run("keys", sample.db, "--prefix", "leased/", "--revision", str(sample.compacted)).stdout.splitlines()
+    listed = call_main("keys", sample.db, "--prefix", "leased/", "--limit", "3", "-w", "simple").stdout
+    table = call_main("keys", sample.db, "--prefix", "leased/", "--revision", str(sample.compacted)).stdout.splitlines()
 
     assert listed == "leased/3600/0\nleased/3600/1\nleased/90000/0\n"
     assert table[0].split() == ["REVISION", "VERSION", "SIZE", "KEY"]
@@ -363,23 +359,23 @@ def test_keys_command_lists_by_prefix_limit_and_revision(sample: SampleSnapshot)
 def test_get_command_prints_values_history_and_json(sample: SampleSnapshot) -> None:
     command = [sys.executable, "-m", "dcos_etcd", "get", str(sample.db), "large", "--print-value-only"]
     assert subprocess.run(command, capture_output=True, check=True).stdout == bytes(range(256)) * 4096
-    document = json.loads(run("get", sample.db, "large", "-w", "json").stdout)
+    document = json.loads(call_main("get", sample.db, "large", "-w", "json").stdout)
     assert set(document) == {"key", "value_base64", "create_revision", "mod_revision", "version", "lease"}
-    assert "again" in run("get", sample.db, "back").stdout
-    history = run("get", sample.db, "back", "--history", "-w", "json").stdout
+    assert "again" in call_main("get", sample.db, "back").stdout
+    history = call_main("get", sample.db, "back", "--history", "-w", "json").stdout
     assert json.loads(history.splitlines()[-1])["value"] == "again"
     for flags in ((), ("--history",)):
-        missing = run("get", sample.db, "nothing", *flags)
+        missing = call_main("get", sample.db, "nothing", *flags)
         assert (missing.returncode, missing.stdout) == (1, "")
         assert 'error: key "nothing" ' in missing.stderr
     for more in (("--history",), ("-w", "json")):
-        assert run("get", sample.db, "back", "--print-value-only", *more).returncode == 2
+        assert call_main("get", sample.db, "back", "--print-value-only", *more).returncode == 2
 
 
 def test_stats_command_prints_text_json_and_html(sample: SampleSnapshot, tmp_path: Path) -> None:
     page = tmp_path / "stats.html"
-    printed = run("stats", sample.archive, "--html", page).stdout
-    document = json.loads(run("stats", sample.archive, "-w", "json", "--depth", "1").stdout)
+    printed = call_main("stats", sample.archive, "--html", page).stdout
+    document = json.loads(call_main("stats", sample.archive, "-w", "json", "--depth", "1").stdout)
 
     assert max(map(len, printed.splitlines())) <= 80
     [cells] = [line.split() for line in printed.splitlines() if line.endswith(" churn/")]

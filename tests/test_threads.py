@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from command_line import run_program
 from dcos_etcd.testing import Cluster
 
 UNUSED_UID = (1 << 20) + os.getpid()
@@ -20,12 +21,6 @@ UNUSED_UID = (1 << 20) + os.getpid()
 
 TIMEOUT = 60
 """Seconds after which a program counts as hanging."""
-
-
-def run_program(code: str, *arguments: object) -> subprocess.CompletedProcess[str]:
-    """Runs Python code in a new process. Kills it after `TIMEOUT`."""
-    command = [sys.executable, "-c", textwrap.dedent(code), *map(str, arguments)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 def test_first_calls_can_run_in_many_threads() -> None:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from command_line import run
+from command_line import call_main, run_program
 
 COMPLETE = """
 source "$1"; shift
@@ -26,7 +25,7 @@ printf '%s\\n' "${COMPREPLY[@]}"
 @pytest.fixture(scope="module")
 def script(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("completion") / "dcos-etcdctl.bash"
-    path.write_text(run("completion", "bash").stdout, encoding="utf-8")
+    path.write_text(call_main("completion", "bash").stdout, encoding="utf-8")
     return path
 
 
@@ -56,7 +55,7 @@ def test_bash_completes_commands_flags_and_choices(script: Path, words: list[str
 
 
 def test_bash_completes_all_commands_in_help(script: Path) -> None:
-    listed = run("--help").stdout.partition("commands:\n")[2].partition("\n\n")[0]
+    listed = call_main("--help").stdout.partition("commands:\n")[2].partition("\n\n")[0]
 
     assert get_bash_completions(script, "") == {line.split()[0] for line in listed.splitlines()}
 
@@ -72,7 +71,7 @@ def test_bash_completes_file_and_directory_arguments(script: Path, tmp_path: Pat
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_shells_accept_the_syntax_of_their_scripts(shell: str, tmp_path: Path) -> None:
-    script = run("completion", shell)
+    script = call_main("completion", shell)
     path = tmp_path / "script"
     path.write_text(script.stdout, encoding="utf-8")
 
@@ -86,12 +85,11 @@ def test_shells_accept_the_syntax_of_their_scripts(shell: str, tmp_path: Path) -
 
 def test_error_without_shtab_shows_install_command() -> None:
     program = "import sys; sys.modules['shtab'] = None; from dcos_etcd import cli; sys.exit(cli.main(sys.argv[1:]))"
-    command = [sys.executable, "-c", program, "completion", "bash"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    result = run_program(program, "completion", "bash")
 
     assert result.returncode == 1
     assert result.stderr == "dcos-etcdctl: error: completion needs shtab: pip install shtab\n"
 
 
 def test_rejects_unknown_shells() -> None:
-    assert run("completion", "csh").returncode == 2
+    assert call_main("completion", "csh").returncode == 2

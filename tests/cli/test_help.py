@@ -1,11 +1,11 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
 from pathlib import Path
 
-from command_line import run
+import pytest
+
+from command_line import call_main, run_program
 from dcos_etcd.cli._parser import COMMANDS
 
 HELP_FILE = Path(__file__).parents[2] / "docs" / "cli_help.txt"
@@ -14,14 +14,15 @@ HELP_FILE = Path(__file__).parents[2] / "docs" / "cli_help.txt"
 def collect_help_texts() -> str:
     parts = []
     for command in ((), *((name,) for name in COMMANDS)):
-        result = run(*command, "--help", env={**os.environ, "COLUMNS": "40"})
+        result = call_main(*command, "--help")
         assert (result.returncode, result.stderr) == (0, "")
         parts.append(f"$ {' '.join(['dcos-etcdctl', *command, '--help'])}\n{result.stdout}")
     return "\n".join(parts)
 
 
-def test_help_matches_docs_cli_help() -> None:
+def test_help_matches_docs_cli_help(monkeypatch: pytest.MonkeyPatch) -> None:
     """Compare the help with docs/cli_help.txt. With DCOS_ETCD_UPDATE_HELP=1, write the file first."""
+    monkeypatch.setenv("COLUMNS", "40")
     text = collect_help_texts()
     if os.environ.get("DCOS_ETCD_UPDATE_HELP") == "1":
         HELP_FILE.write_text(text, encoding="utf-8")
@@ -39,24 +40,24 @@ def test_help_does_not_import_slow_modules() -> None:
         "late = {'dcos_etcd._core', 'dcos_etcd.models', 'typing', 'shtab', 'asyncio', 'json'};"
         "sys.exit(sorted(late & set(sys.modules)))"
     )
-    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    result = run_program(program)
 
     assert result.stderr == "[]\n"
 
 
 def test_error_about_a_missing_argument_shows_the_usage() -> None:
-    result = run("put-back")
+    result = call_main("put-back")
 
     assert result.returncode == 2
     assert "hint: usage: dcos-etcdctl put-back PATH --prefix P [flags]; 'dcos-etcdctl put-back --help'" in result.stderr
 
 
 def test_help_and_version_are_also_commands() -> None:
-    assert run("help", "restore").stdout == run("restore", "--help").stdout
-    assert run("version").stdout == run("--version").stdout
+    assert call_main("help", "restore").stdout == call_main("restore", "--help").stdout
+    assert call_main("version").stdout == call_main("--version").stdout
 
 
 def test_prints_version() -> None:
     from dcos_etcd import __version__  # noqa: PLC0415 - loads the core
 
-    assert run("--version").stdout == f"dcos-etcdctl {__version__}\n"
+    assert call_main("--version").stdout == f"dcos-etcdctl {__version__}\n"
