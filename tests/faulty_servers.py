@@ -66,13 +66,17 @@ class TcpProxy:
     def __exit__(self, *_: object) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)
         self._accepting.join()
-        for opened in self._sockets:
-            with suppress(OSError):
-                opened.shutdown(socket.SHUT_RDWR)
+        self.disconnect()
         for thread in self._threads:
             thread.join()
         for opened in (self._listener, *self._sockets):
             opened.close()
+
+    def disconnect(self) -> None:
+        """Ends all connections. New ones are still accepted."""
+        for opened in [*self._sockets]:
+            with suppress(OSError):
+                opened.shutdown(socket.SHUT_RDWR)
 
     def _accept(self) -> None:
         with suppress(OSError):
@@ -209,24 +213,24 @@ class InterceptingProxy(TcpProxy):
         return target is not client and self._marker in data and bool(self._intercept(next(self._numbers)))
 
 
-class AnswerLosingProxy(TcpProxy):
-    """A proxy that loses the answer to one request.
+class RequestHoldingProxy(TcpProxy):
+    """A proxy that holds one request back, and ends the connection of its client without an answer.
 
-    The request is the first one whose data contains `marker`. Its connection passes no more data. With `holds`, the
-    proxy also holds the request back until `release` is called.
+    The request is the first one whose data contains `marker`. The proxy calls `before_disconnect` when it has the
+    request.
     """
 
-    def __init__(self, server: str, marker: bytes, *, holds: bool) -> None:
+    def __init__(self, server: str, marker: bytes, before_disconnect: Callable[[], object] = lambda: None) -> None:
         super().__init__(server)
-        self._marker, self._holds = marker, holds
+        self._marker, self._before_disconnect = marker, before_disconnect
         self._cut_client: socket.socket | None = None
         self._held_request: tuple[socket.socket, bytes] | None = None
 
     def is_lost(self, client: socket.socket, target: socket.socket, data: bytes) -> bool:
         if self._cut_client is None and target is not client and self._marker in data:
-            self._cut_client = client
-            self._held_request = target, data
-            return self._holds
+            self._cut_client, self._held_request = client, (target, data)
+            self._before_disconnect()
+            client.shutdown(socket.SHUT_RDWR)
         return client is self._cut_client
 
     def release(self) -> None:

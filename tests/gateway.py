@@ -52,14 +52,16 @@ class Gateway:
     def __del__(self) -> None:
         self.connection.close()
 
+    def log_in(self) -> None:
+        """Gets a token for the user. Does nothing if there is no user, or if the user has a token."""
+        if self.user:
+            (name, password), self.user = self.user, None
+            answer = self.call("auth/authenticate", {"name": name, "password": password})
+            self.headers["Authorization"] = answer["token"]
+
     def call(self, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
         """Sends a request to `/v3/<path>` and returns the response."""
-        if self.user:
-            name, password = self.user
-            self.user = None
-            self.headers["Authorization"] = self.call("auth/authenticate", {"name": name, "password": password})[
-                "token"
-            ]
+        self.log_in()
         self.connection.request("POST", f"/v3/{path}", json.dumps(body or {}), self.headers)
         with self.connection.getresponse() as response:
             answer = json.load(response)

@@ -19,7 +19,9 @@ from background_writer import BackgroundWriter
 from command_line import cluster_flags, environment, run
 from conftest import LINES, find_etcd
 from dcos_etcd import Progress
-from dcos_etcd.testing import Cluster, RestoredFactory
+from dcos_etcd.testing import Cluster
+from etcd_flags import QUICK_START
+from faulty_servers import DisconnectingProxy
 from sample_cluster import wait_for_versions
 from trailer import HASH_LEN
 
@@ -32,7 +34,9 @@ def small_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
 
     With one voting member there are no elections, which would change the raft index and the database.
     """
-    with Cluster(1, binaries=find_etcd(request.param), directory=tmp_path_factory.mktemp("small_cluster")) as cluster:
+    with Cluster(
+        1, binaries=find_etcd(request.param), directory=tmp_path_factory.mktemp("small_cluster"), extra_args=QUICK_START
+    ) as cluster:
         for number in range(5):
             cluster.etcdctl("put", f"key{number}", stdin=os.urandom(50_000))
         cluster.etcdctl("del", "key0")
@@ -240,21 +244,16 @@ def test_existing_file_is_rejected_before_connecting(tmp_path: Path) -> None:
     assert caught.value.filename == str(tmp_path / "absent")
 
 
-def test_server_killed_during_a_backup_is_an_error(restored_etcd: RestoredFactory, tmp_path: Path) -> None:
+def test_lost_connection_during_a_backup_is_an_error(member: Cluster, tmp_path: Path) -> None:
     """The partial archive is deleted, and the error has the number of received bytes."""
-    cluster = restored_etcd({f"/{number}": os.urandom(1_000_000) for number in range(60)})
+    with (
+        DisconnectingProxy(member.endpoints[0], 10_000_000) as proxy,
+        pytest.raises(dcos_etcd.SnapshotTransferError) as caught,
+    ):
+        dcos_etcd.backup(tmp_path / "a.tar.gz", endpoints=proxy.url)
 
-    def kill_server(progress: Progress) -> None:
-        if progress.stage == "receive" and progress.done:
-            cluster.members[0].kill()
-
-    endpoints = cluster.endpoints
-    (tmp_path / "backups").mkdir()
-    with pytest.raises(dcos_etcd.SnapshotTransferError) as caught:
-        dcos_etcd.backup(tmp_path / "backups" / "a.tar.gz", endpoints=endpoints, progress=kill_server)
-
-    assert 0 < caught.value.received < 60_000_000
-    assert list((tmp_path / "backups").iterdir()) == []
+    assert 0 < caught.value.received <= 10_000_000
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_rejects_invalid_endpoints(tmp_path: Path) -> None:

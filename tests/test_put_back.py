@@ -7,12 +7,11 @@ import os
 import pty
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 import dcos_etcd
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags, environment, run
 from conftest import each_line, oldest_and_newest
 from dcos_etcd import (
     AccessDeniedError,
@@ -25,9 +24,13 @@ from dcos_etcd import (
     RequestRefusedError,
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
+from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy
 from gateway import connect, delete_op, put_op
+from sample_cluster import CAROL, add_user_carol
 from waiting import wait_until
+
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 DELETED_TOKEN = "deleted a simple token"
 """A log message of etcd at the level debug."""
@@ -142,7 +145,7 @@ def test_transactions_respect_the_limits_of_etcd(etcd_cluster: ClusterFactory, t
         report = dcos_etcd.put_back(archive, prefix="/", **cluster.access)
         assert (report.created, report.transactions) == (106, 7)
         assert dcos_etcd.compare(archive, cluster.endpoints, ignore_rewritten=True, only_keys=True).equal
-    with etcd_cluster(1, extra_args=["--max-txn-ops=16"]) as narrow:
+    with etcd_cluster(1, extra_args=[*QUICK_START, "--max-txn-ops=16"]) as narrow:
         report = dcos_etcd.put_back(archive, prefix="/b/", **narrow.access)
         assert (report.created, len(read_values(narrow))) == (100, 100)
 
@@ -152,7 +155,7 @@ def test_reports_too_large_keys_and_writes_the_others(etcd_cluster: ClusterFacto
     snapshot = tmp_path / "etcd.db"
     large = {"/a/05x": b"x" * 800_000, "/a/06x": b"x" * 150_000}
     make_snapshot(snapshot, {**{f"/a/{number:02}": b"v" * 60_000 for number in range(40)}, **large})
-    with etcd_cluster(1, extra_args=["--max-request-bytes=100000"]) as cluster:
+    with etcd_cluster(1, extra_args=[*QUICK_START, "--max-request-bytes=100000"]) as cluster:
         for planned in (42, 2):
             with pytest.raises(PutBackStoppedError) as stopped:
                 dcos_etcd.put_back(snapshot, prefix="/a/", **cluster.access)
@@ -171,7 +174,7 @@ def test_stopped_run_reports_skipped_keys(etcd_cluster: ClusterFactory, tmp_path
     """The error names the skipped keys, because the next run can't detect that another client changed them."""
     snapshot = tmp_path / "etcd.tar.zst"
     make_snapshot(snapshot, {"/a/1": b"old", "/a/2": b"old", "/a/3": b"x" * 800_000})
-    with etcd_cluster(1, extra_args=["--max-request-bytes=100000"]) as cluster:
+    with etcd_cluster(1, extra_args=[*QUICK_START, "--max-request-bytes=100000"]) as cluster:
         plan = dcos_etcd.plan_put_back(snapshot, prefix="/a/", **cluster.access)
         cluster.etcdctl("put", "/a/1", "mine")
         with pytest.raises(PutBackStoppedError, match="1 key was skipped because another client changed it") as stopped:
@@ -230,7 +233,9 @@ def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Pat
     archive = tmp_path / "etcd.tar.zst"
     make_snapshot(archive, {f"/a/{number:02}": os.urandom(1_000_000) for number in range(12)})
     # etcd updates the used space when it commits to the database, which it does here after each write.
-    with etcd_cluster(1, extra_args=["--quota-backend-bytes=5000000", "--backend-batch-limit=1"]) as small:
+    with etcd_cluster(
+        1, extra_args=[*QUICK_START, "--quota-backend-bytes=5000000", "--backend-batch-limit=1"]
+    ) as small:
         with pytest.raises(PutBackStoppedError, match="run the command again") as stopped:
             dcos_etcd.put_back(archive, prefix="/a/", **small.access)
         assert isinstance(stopped.value.__cause__, RequestRefusedError)
@@ -242,45 +247,41 @@ def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Pat
         assert stopped.value.completed_changes > 0
 
 
-def test_fails_without_a_leader(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    with etcd_cluster(3) as cluster:
-        cluster.etcdctl("put", "/a/1", "old")
-        archive = back_up_cluster(cluster, tmp_path)
-        cluster.etcdctl("del", "/a/1")
-        first = [cluster.members[0].client_url]
-        plan = dcos_etcd.plan_put_back(archive, first, prefix="/a/", command_timeout=3)
-        for member in cluster.members[1:]:
-            member.kill()
-        with pytest.raises(NoEndpointAvailableError, match=r"no answer to a linearizable read within 3 s|no leader"):
-            plan.apply()
+def test_fails_without_a_quorum_or_a_server(etcd: Cluster, tmp_path: Path) -> None:
+    archive = tmp_path / "etcd.tar.zst"
+    make_snapshot(archive, {"/a/1": "old"})
+    plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **etcd.access)
+    etcd.etcdctl("member", "add", "never-started", "--peer-urls=http://127.0.0.1:1")
+    with pytest.raises(NoEndpointAvailableError, match=r"no answer to a linearizable read within 0.5 s|no leader"):
+        dcos_etcd.put_back(archive, prefix="/a/", command_timeout=0.5, **etcd.access)
+    etcd.members[0].kill()
+    with pytest.raises(NoEndpointAvailableError, match="refused"):
+        plan.apply()
 
 
 def test_needs_only_a_role_for_the_prefix(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     with etcd_cluster(1, tls=True, auth=True) as cluster:
         cluster.etcdctl("put", "/a/1", "old")
-        cluster.etcdctl("role", "add", "writer")
-        cluster.etcdctl("role", "grant-permission", "writer", "--prefix=true", "readwrite", "/a/")
-        cluster.etcdctl("user", "add", "carol:secret")
-        cluster.etcdctl("user", "grant-role", "carol", "writer")
+        add_user_carol(cluster, "readwrite")
         archive = back_up_cluster(cluster, tmp_path)
         cluster.etcdctl("del", "/a/1")
         with pytest.raises(AccessDeniedError):
-            dcos_etcd.put_back(archive, prefix="/b/", **{**cluster.access, "user": ("carol", "secret")})
-        report = dcos_etcd.put_back(archive, prefix="/a/", **{**cluster.access, "user": ("carol", "secret")})
+            dcos_etcd.put_back(archive, prefix="/b/", **{**cluster.access, "user": CAROL})
+        report = dcos_etcd.put_back(archive, prefix="/a/", **{**cluster.access, "user": CAROL})
         assert (report.created, read_values(cluster)) == (1, {"/a/1": "old"})
 
 
 def test_renews_an_expired_token(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
     make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(300)})
-    with etcd_cluster(1, auth=True, extra_args=["--auth-token-ttl=1", "--log-level=debug"]) as cluster:
+    with etcd_cluster(1, auth=True, extra_args=[*QUICK_START, "--auth-token-ttl=1", "--log-level=debug"]) as cluster:
         log = cluster.members[0].log
 
         def wait_until_token_expired(progress: Progress) -> None:
             if progress.stage == "write" and progress.done == 0:
                 before = log.read_text().count(DELETED_TOKEN)
                 # This creates a newer token. It expires after the token of the plan, which may have expired already.
-                connect(cluster).read_revision()
+                connect(cluster).log_in()
                 wait_until(lambda: log.read_text().count(DELETED_TOKEN) > before)
 
         plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **cluster.access)
@@ -337,10 +338,11 @@ def test_plan_rejects_another_cluster(etcd_cluster: ClusterFactory, cluster: Clu
             plan.apply()
 
 
-def run_put_back(cluster: Cluster, archive: Path, *flags: str, **options: Any) -> subprocess.CompletedProcess[str]:
-    return run(
-        "put-back", archive, "--prefix=/a/", *flags, *cluster_flags(cluster.access), env=environment(), **options
-    )
+def run_put_back(
+    cluster: Cluster, archive: Path, *flags: str, stdin: int | None = None
+) -> subprocess.CompletedProcess[str]:
+    arguments = ("put-back", str(archive), "--prefix=/a/", *flags, *cluster_flags(cluster.access))
+    return call_main(*arguments) if stdin is None else run(*arguments, env=environment(), stdin=stdin)
 
 
 def test_command_line_writes_only_with_yes(cluster: Cluster, tmp_path: Path) -> None:
@@ -350,7 +352,7 @@ def test_command_line_writes_only_with_yes(cluster: Cluster, tmp_path: Path) -> 
     without_yes = run_put_back(cluster, archive, stdin=subprocess.DEVNULL)
     assert (without_yes.returncode, without_yes.stdout) == (2, "")
     assert "--yes" in without_yes.stderr
-    assert run("put-back", archive, "--yes").returncode == 2
+    assert call_main("put-back", archive, "--yes").returncode == 2
 
     preview = run_put_back(cluster, archive, "--dry-run")
     assert (preview.returncode, preview.stderr) == (0, "")

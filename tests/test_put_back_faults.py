@@ -18,25 +18,31 @@ from conftest import AT_LEAST
 from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredWrites
 from dcos_etcd._formats import dump_json
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
-from faulty_servers import AnswerLosingProxy, InterceptingProxy
+from etcd_flags import QUICK_START
+from faulty_servers import InterceptingProxy, RequestHoldingProxy
 from gateway import connect, put_op
-from waiting import wait_until
+from sample_cluster import CAROL, add_user_carol
+from waiting import TIMEOUT, wait_until
 
-CAROL = ("carol", "secret")
-
-ANSWER_TIMEOUT = 3
-"""Seconds until a lost answer is noticed. A busy machine must answer all other requests in this time."""
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 MIDDLE = 11
 """The number of a request in the middle of a put-back: the first ones read keys, and each later one writes 128 keys."""
 
+VALUE = b"saved value"
 
-def add_user_carol(cluster: Cluster, permission: str) -> None:
-    """Adds a user with one role, for the keys that begin with /a/."""
-    cluster.etcdctl("role", "add", "one")
-    cluster.etcdctl("role", "grant-permission", "one", "--prefix=true", permission, "/a/")
-    cluster.etcdctl("user", "add", ":".join(CAROL))
-    cluster.etcdctl("user", "grant-role", CAROL[0], "one")
+
+@pytest.fixture(scope="module")
+def snapshot(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A snapshot with the 2000 keys from /a/0000 to /a/1999."""
+    path = tmp_path_factory.mktemp("snapshot") / "etcd.tar.zst"
+    make_snapshot(path, {f"/a/{number:04}": VALUE for number in range(2000)})
+    return path
+
+
+def list_versions(cluster: Cluster) -> list[int]:
+    """Returns how often each key was written."""
+    return [row["version"] for row in cluster.etcdctl_json("get", "--prefix", "/a/").get("kvs", [])]
 
 
 @pytest.mark.etcd(version=[AT_LEAST["3.5"], "3.7"])
@@ -74,9 +80,7 @@ def test_reports_keys_whose_lease_needs_more_permissions(etcd_cluster: ClusterFa
         assert (report.updated, report.planned.unchanged) == (3, 197)
 
 
-def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(3000)})
+def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
     with etcd_cluster(1, auth=True) as cluster:
         add_user_carol(cluster, "read")
 
@@ -86,12 +90,12 @@ def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, tmp_
 
         before = count_proposals()
         with pytest.raises(PutBackStoppedError, match=r'key b"/a/0000" and \d more keys') as stopped:
-            dcos_etcd.put_back(archive, prefix="/a/", **{**cluster.access, "user": CAROL})
+            dcos_etcd.put_back(snapshot, prefix="/a/", **{**cluster.access, "user": CAROL})
         assert isinstance(stopped.value.__cause__, AccessDeniedError)
-        assert (stopped.value.completed_changes, stopped.value.planned_changes) == (0, 3000)
+        assert (stopped.value.completed_changes, stopped.value.planned_changes) == (0, 2000)
         # Expected proposals: two logins, sixteen transactions, and some that etcd makes itself.
         assert count_proposals() - before < 30
-        assert cluster.etcdctl("get", "--prefix", "--keys-only", "/a/") == ""
+        assert list_versions(cluster) == []
 
 
 def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, tmp_path: Path) -> None:
@@ -99,16 +103,16 @@ def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, t
     make_snapshot(snapshot, {"/a/1": b"mark-a", "/b/1": b"mark-b", "/b/2": b"v"})
     cluster.etcdctl("put", "/b/1", "other")
     with (
-        AnswerLosingProxy(cluster.endpoints[0], b"mark-a", holds=True) as creating,
-        AnswerLosingProxy(cluster.endpoints[0], b"mark-b", holds=True) as changing,
+        RequestHoldingProxy(cluster.endpoints[0], b"mark-a") as creating,
+        RequestHoldingProxy(cluster.endpoints[0], b"mark-b") as changing,
     ):
         # This request also changes a key. If it arrives late, its condition fails, so there is no warning.
-        report = dcos_etcd.put_back(snapshot, changing.url, prefix="/b/", command_timeout=ANSWER_TIMEOUT)
+        report = dcos_etcd.put_back(snapshot, changing.url, prefix="/b/")
         assert (report.created, report.updated, report.unanswered, report.warnings) == (1, 1, (), ())
         cluster.etcdctl("del", "/b/2")
         changing.release()
 
-        report = dcos_etcd.put_back(snapshot, creating.url, prefix="/a/", command_timeout=ANSWER_TIMEOUT)
+        report = dcos_etcd.put_back(snapshot, creating.url, prefix="/a/")
         assert (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=creating.url, creates=1),))
         [warning] = report.warnings
         assert warning.startswith(
@@ -122,24 +126,32 @@ def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, t
         assert cluster.etcdctl("get", "/b/2") == ""
 
 
-def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster, tmp_path: Path) -> None:
-    snapshot = tmp_path / "etcd.tar.zst"
-    make_snapshot(snapshot, {f"/a/{number}": b"mark" for number in range(5)})
-    with AnswerLosingProxy(etcd_state.endpoints[0], b"mark", holds=False) as proxy:
-        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/", command_timeout=ANSWER_TIMEOUT)
-    assert (report.already_correct, report.created, report.unanswered, report.warnings) == (5, 0, (), ())
-    rows = etcd_state.etcdctl_json("get", "--prefix", "/a/")["kvs"]
-    assert [row["version"] for row in rows] == [1] * 5
+def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster, snapshot: Path) -> None:
+    gateway = connect(etcd_state)
+
+    def execute_request() -> None:
+        proxy.release()
+        wait_until(lambda: gateway.range(b"/a/0000"))
+
+    with RequestHoldingProxy(etcd_state.endpoints[0], VALUE, execute_request) as proxy:
+        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/000")
+    assert (report.already_correct, report.created, report.unanswered, report.warnings) == (10, 0, (), ())
+    assert list_versions(etcd_state) == [1] * 10
 
 
-def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(2000)})
-    with etcd_cluster(3, tls=True, auth=True) as cluster:
+def test_repeats_a_request_after_its_timeout(etcd_state: Cluster, snapshot: Path) -> None:
+    with InterceptingProxy(etcd_state.endpoints[0], VALUE, lambda number: number == 1) as proxy:
+        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/0000")
+    assert (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=proxy.url, creates=1),))
+
+
+def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
+    # The test needs an election of normal length.
+    with etcd_cluster(3, tls=True, auth=True, extra_args=["--bcrypt-cost=4"]) as cluster:
         leader = cluster.leader()
         others = [member.client_url for member in cluster.members if member is not leader]
         access = {**cluster.access, "endpoints": [leader.client_url, *others]}
-        plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **access)
+        plan = dcos_etcd.plan_put_back(snapshot, prefix="/a/", **access)
 
         def kill_leader(progress: Progress) -> None:
             if progress.stage == "write" and leader.running:
@@ -148,36 +160,25 @@ def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFa
         report = plan.apply(progress=kill_leader)
         assert not leader.running
         assert (report.created, report.conflicts) == (2000, ())
-        rows = cluster.etcdctl_json("get", "--prefix", "/a/", endpoints=others)["kvs"]
-        assert [(2000, {1})] == [(len(rows), {row["version"] for row in rows})]
+        assert list_versions(cluster) == [1] * 2000
 
 
-def test_next_run_finishes_after_leader_loss(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(2000)})
-    with etcd_cluster(3) as cluster:
-        leader = cluster.leader()
-        survivors = [member.client_url for member in cluster.members if member is not leader]
+def test_next_run_finishes_after_the_endpoint_was_lost(etcd_state: Cluster, snapshot: Path) -> None:
+    def disconnect(number: int) -> None:
+        if number >= MIDDLE:
+            proxy.disconnect()
 
-        def kill_leader(number: int) -> None:
-            if number == MIDDLE:
-                leader.kill()
+    with (
+        InterceptingProxy(etcd_state.endpoints[0], b"/a/", disconnect) as proxy,
+        pytest.raises(PutBackStoppedError) as stopped,
+    ):
+        dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/")
+    assert isinstance(stopped.value.__cause__, NoEndpointAvailableError)
+    assert 0 < stopped.value.completed_changes < 2000
 
-        with (
-            InterceptingProxy(leader.client_url, b"/a/", kill_leader) as proxy,
-            pytest.raises(PutBackStoppedError) as stopped,
-        ):
-            dcos_etcd.put_back(archive, proxy.url, prefix="/a/", command_timeout=5)
-        assert isinstance(stopped.value.__cause__, NoEndpointAvailableError)
-        assert 0 < stopped.value.completed_changes < 2000
-
-        # Wait for the new leader. Before there is one, reads can fail with "leader changed".
-        cluster.etcdctl("get", "/a/", endpoints=survivors)
-        report = dcos_etcd.put_back(archive, survivors, prefix="/a/")
-        # etcd may have executed the transaction that got no answer.
-        assert 2000 - stopped.value.completed_changes - report.created in {0, 128}
-        rows = cluster.etcdctl_json("get", "--prefix", "/a/", endpoints=survivors)["kvs"]
-        assert [(2000, {1})] == [(len(rows), {row["version"] for row in rows})]
+    report = dcos_etcd.put_back(snapshot, prefix="/a/", **etcd_state.access)
+    assert report.created == 2000 - stopped.value.completed_changes
+    assert list_versions(etcd_state) == [1] * 2000
 
 
 def run_command_and_send_signal(cluster: Cluster, archive: Path, number: signal.Signals) -> tuple[int, str]:
@@ -203,35 +204,28 @@ def run_command_and_send_signal(cluster: Cluster, archive: Path, number: signal.
     return process.returncode, errors
 
 
-def test_command_line_reports_confirmed_changes_when_interrupted(etcd_state: Cluster, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(2000)})
-
-    status, errors = run_command_and_send_signal(etcd_state, archive, signal.SIGINT)
+def test_command_line_reports_confirmed_changes_when_interrupted(etcd_state: Cluster, snapshot: Path) -> None:
+    status, errors = run_command_and_send_signal(etcd_state, snapshot, signal.SIGINT)
 
     assert status == 130
     assert " of 2000 changes confirmed; changes of the last transaction may also have been written\n" in errors
     assert errors.endswith("error: interrupted\n")
 
 
-def test_next_run_finishes_a_killed_run(etcd_state: Cluster, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(2000)})
-    assert run_command_and_send_signal(etcd_state, archive, signal.SIGKILL)[0] == -signal.SIGKILL
+def test_next_run_finishes_a_killed_run(etcd_state: Cluster, snapshot: Path) -> None:
+    assert run_command_and_send_signal(etcd_state, snapshot, signal.SIGKILL)[0] == -signal.SIGKILL
     written = len(connect(etcd_state).range(b"/a/", b"/a0", keys_only=True))
     assert 0 < written < 2000
 
-    report = dcos_etcd.put_back(archive, prefix="/a/", **etcd_state.access)
+    report = dcos_etcd.put_back(snapshot, prefix="/a/", **etcd_state.access)
     assert (report.created, report.planned.unchanged) == (2000 - written, written)
     assert report.transactions == -(-report.created // 128)
-    assert dcos_etcd.compare(archive, etcd_state.endpoints, ignore_rewritten=True, only_keys=True).equal
+    assert dcos_etcd.compare(snapshot, etcd_state.endpoints, ignore_rewritten=True, only_keys=True).equal
 
 
-def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, tmp_path: Path) -> None:
-    archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:05}": b"v" for number in range(5000)})
+def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot: Path) -> None:
     gateway = connect(etcd_state)
-    gateway.put(b"/a/00000", b"old")
+    gateway.put(b"/a/0000", b"old")
 
     def interrupt(number: int) -> bool:
         if number == MIDDLE:
@@ -239,16 +233,16 @@ def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, tmp_path
         return number >= MIDDLE
 
     with InterceptingProxy(etcd_state.endpoints[0], b"/a/", interrupt) as proxy:
-        plan = dcos_etcd.plan_put_back(archive, proxy.url, prefix="/a/")
+        plan = dcos_etcd.plan_put_back(snapshot, proxy.url, prefix="/a/")
         assert not plan.report
-        gateway.put(b"/a/00000", b"mine")
+        gateway.put(b"/a/0000", b"mine")
         with pytest.raises(KeyboardInterrupt):
             plan.apply()
     report = plan.report
     assert report
-    assert [(one.key, one.action) for one in report.conflicts] == [(b"/a/00000", "update")]
+    assert [(one.key, one.action) for one in report.conflicts] == [(b"/a/0000", "update")]
     written = len(gateway.range(b"/a/", b"/a0", keys_only=True)) - 1
-    assert 0 < report.created == written < 4999
+    assert 0 < report.created == written < 1999
 
 
 @pytest.mark.etcd(version=["3.4", "3.7"])
@@ -257,7 +251,9 @@ def test_renews_signed_tokens_after_role_changes(etcd_cluster: ClusterFactory, t
     secret.write_bytes(b"0123456789abcdef" * 4)
     names = [b"/a/%03d" % number for number in range(300)]
     make_snapshot(archive, dict.fromkeys(names, b"old"))
-    with etcd_cluster(1, extra_args=[f"--auth-token=jwt,sign-method=HS256,priv-key={secret},ttl=1h"]) as cluster:
+    with etcd_cluster(
+        1, extra_args=[*QUICK_START, f"--auth-token=jwt,sign-method=HS256,priv-key={secret},ttl=1h"]
+    ) as cluster:
         gateway = connect(cluster)
         for first in range(0, 300, 100):
             gateway.transact([put_op(name, b"new") for name in names[first : first + 100]])
@@ -270,7 +266,8 @@ def test_renews_signed_tokens_after_role_changes(etcd_cluster: ClusterFactory, t
                 cluster.etcdctl("role", "add", roles[-1])
 
         with InterceptingProxy(cluster.endpoints[0], b"/a/", add_role) as proxy:
-            access = {**cluster.access, "endpoints": [proxy.url]}
+            # The time of `etcdctl` counts for the intercepted request.
+            access = {**cluster.access, "endpoints": [proxy.url], "command_timeout": TIMEOUT}
             most = 2
             plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **access)
             assert len(roles) == 2
@@ -278,5 +275,5 @@ def test_renews_signed_tokens_after_role_changes(etcd_cluster: ClusterFactory, t
             report = plan.apply()
             assert (len(roles), report.updated, report.transactions, report.conflicts) == (4, 300, 3, ())
             most = 6
-            found = dcos_etcd.compare(archive, proxy.url, user=cluster.user, prefix="/a/", only_keys=True)
+            found = dcos_etcd.compare(archive, access.pop("endpoints"), prefix="/a/", only_keys=True, **access)
             assert (len(roles), found.counts.rewritten, found.counts.value) == (6, 300, 0)
