@@ -38,7 +38,7 @@ from typing import Literal, TypeAlias
 import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, NotReadyError
 from gateway import Gateway, GatewayError, connect, hash_kv, hash_members, open_connection
-from test_change_log import Hashes, Recorder, write_randomly
+from test_change_log import Hashes, Recorder, set_directory_available, write_randomly
 from waiting import wait_until
 
 UNANSWERED = (
@@ -81,9 +81,7 @@ class FaultySystem:
         self.cluster = cluster
         self.dice = dice
         self.repository = repository
-        self.store = repository.with_suffix(".store")
-        self.store.mkdir()
-        self.set_store_available(available=True)
+        set_directory_available(self.repository, available=True)
         self.recorders = [self.start_recorder(), self.start_recorder()]
         self.failed: Member | None = None
         self.gateway = connect(cluster)
@@ -110,17 +108,11 @@ class FaultySystem:
             recorder.process.kill()
             recorder.process.wait()
 
-    def set_store_available(self, *, available: bool) -> None:
-        """Lets the path of the repository lead to its directory, or to a file, so that it can't be read or written."""
-        link = self.repository.with_suffix(".link")
-        link.symlink_to(self.store if available else os.devnull)
-        link.replace(self.repository)
-
     def break_repository(self) -> None:
-        self.set_store_available(available=False)
+        set_directory_available(self.repository, available=False)
 
     def prune(self) -> None:
-        self.set_store_available(available=True)
+        set_directory_available(self.repository, available=True)
         dcos_etcd.Repository(self.repository).prune(keep_last=KEEP_ALL)
 
     def repair_and_wait_until_recorded(self) -> None:
@@ -134,7 +126,7 @@ class FaultySystem:
 
     def compare_random_revision(self) -> None:
         """Restores a revision while the recorders work."""
-        self.set_store_available(available=True)
+        set_directory_available(self.repository, available=True)
         history = self.histories[-1]
         newest = read_newest_restorable_revision(self.repository)
         if recorded := [revision for revision in history.hashes if revision <= newest]:
@@ -170,7 +162,7 @@ class FaultySystem:
 
     def repair(self) -> None:
         """Lets the repository and all members work again."""
-        self.set_store_available(available=True)
+        set_directory_available(self.repository, available=True)
         if self.failed and self.failed.pid:
             os.kill(self.failed.pid, signal.SIGCONT)
         elif self.failed:
@@ -209,7 +201,7 @@ class FaultySystem:
         newest_backup = dcos_etcd.Repository(self.repository).list().snapshots[-1]
         # A restore from a snapshot file keeps the cluster id, and one from a repository changes it.
         restore = (
-            partial(dcos_etcd.restore, self.store / "snapshots" / f"{newest_backup.name}.tar.zst")
+            partial(dcos_etcd.restore, newest_backup.path)
             if len(self.histories) == 1
             else partial(dcos_etcd.restore, self.repository, revision=max(self.histories[-1].hashes))
         )

@@ -7,15 +7,17 @@ import shlex
 import signal
 import subprocess
 import sys
+from contextlib import closing
 from datetime import datetime, timedelta, timezone
 
 import dcos_etcd
-from command_line import run
+from command_line import call_main
 from dcos_etcd.testing import Cluster
 from documents import ROOT, group_code_blocks
+from etcd_flags import QUICK_START
 from gateway import connect, delete_op, hash_members
 from object_stores import ObjectStore
-from waiting import wait_until
+from waiting import wait_for_next_second, wait_until
 
 GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "archive.md")
 
@@ -31,8 +33,9 @@ def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]
 
 def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/archive-guide")
-    with Cluster(3) as cluster:
-        real = {f"https://10.0.0.{number}:2379": url for number, url in enumerate(cluster.endpoints, 1)}
+    # The recorded cluster has one member, so that no election interrupts the commands.
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        real = {f"https://10.0.0.{number}:2379": cluster.endpoints[0] for number in (1, 2, 3)}
         real |= {"s3://backups/etcd/": repository.path, "--owner etcd": f"--owner {os.getuid()}:{os.getgid()}"}
         gateway = connect(cluster)
 
@@ -48,7 +51,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
                 written = gateway.put(b"/app/owner", b"alice")
                 wait_until(lambda: is_recorded(written))
                 # Times are full seconds, and the recorder stores them in steps of 0.1 s.
-                before_mistake = (datetime.now(timezone.utc) + timedelta(seconds=1.1)).replace(microsecond=0)
+                before_mistake = wait_for_next_second()
                 wait_until(lambda: datetime.now(timezone.utc) > before_mistake + timedelta(seconds=0.1))
                 deleted = gateway.transact([delete_op(b"/app/owner")])
             finally:
@@ -57,18 +60,18 @@ def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
         real |= {"2026-12-17T05:59:59Z": f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}", "12890": str(deleted)}
 
         [drill] = read_commands("Test a random moment", real)
-        assert run(*drill).returncode == 0
+        assert call_main(*drill).returncode == 0
 
         diff, put_back = read_commands("Put back the keys of a moment", real)
-        assert "/app/owner" in run(*diff).stdout
-        assert run(*put_back, "--yes").returncode == 0
+        assert "/app/owner" in call_main(*diff).stdout
+        assert call_main(*put_back, "--yes").returncode == 0
         assert cluster.get("/app/owner") == "alice"
 
-        for heading, owner in (("Restore the newest data", None), ("Restore the cluster as it was at a time", "alice")):
-            cluster.remove_data()
+    for heading, owner in (("Restore the newest data", None), ("Restore the cluster as it was at a time", "alice")):
+        [restore] = read_commands(heading, {**real, "--data-dir /var/lib/etcd": ""})
+        with closing(Cluster(3)) as cluster:
             for member in cluster.members:
-                [restore] = read_commands(heading, {**real, "--data-dir /var/lib/etcd": ""})
-                restored = run(*restore, *member.restore_flags)
+                restored = call_main(*restore, *member.restore_flags)
                 assert restored.returncode == 0, restored.stderr
             cluster.start()
             assert cluster.get("/app/owner") == owner

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import random
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -17,11 +17,13 @@ from threading import Event
 import pytest
 
 import dcos_etcd
-from command_line import run
+from command_line import call_main
 from conftest import LINES, find_etcd
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, Member
+from etcd_flags import QUICK_START, STABLE_LEADER
+from faulty_servers import TcpProxy
 from gateway import Gateway, connect, delete_op, hash_kv, open_connection, put_op
-from waiting import TIMEOUT, wait_until
+from waiting import TIMEOUT, wait_for_next_second, wait_until
 
 Hashes = dict[int, tuple[int, int]]
 """The hash of the key space and the compact revision for some revisions, as a server has returned them."""
@@ -35,6 +37,7 @@ class Recorder:
         self.log = repository.with_suffix(".log")
         command = [sys.executable, "-m", "dcos_etcd", "archive", str(repository), "--max-delay=50ms", *flags]
         with self.log.open("a") as output:
+            self._log_start = output.tell()
             self.process = subprocess.Popen([*command, f"--endpoints={','.join(endpoints)}"], stderr=output)
 
     def read_last_revision(self) -> int:
@@ -42,6 +45,17 @@ class Recorder:
         assert self.process.poll() is None, self.log.read_text()
         names = [path.name for path in self.repository.glob("changes/*.zst")]
         return max((int(found[1]) for name in names if (found := re.search(r"-r(\d+)\.", name))), default=0)
+
+    def wait_for_message(self, pattern: str) -> None:
+        """Waits until this recorder has printed a message that matches a regular expression."""
+
+        def has_printed_message() -> bool:
+            status, printed = self.process.poll(), self.log.read_bytes()[self._log_start :].decode()
+            is_found = bool(re.search(pattern, printed))
+            assert is_found or status is None, printed
+            return is_found
+
+        wait_until(has_printed_message)
 
     def wait_for(self, revision: int) -> None:
         wait_until(lambda: self.read_last_revision() >= revision)
@@ -53,14 +67,28 @@ class Recorder:
 
 @contextmanager
 def record(repository: Path, endpoints: list[str], *flags: str) -> Iterator[Recorder]:
-    """Records the changes of a cluster within the `with` block. Waits until the first backup is complete."""
+    """Records the changes of a cluster within the `with` block.
+
+    The block begins when the first backup is complete, or when the recorder continues the changes of an earlier one.
+    """
     recorder = Recorder(repository, endpoints, *flags)
     try:
-        wait_until(lambda: recorder.process.poll() is not None or any(repository.glob("snapshots/*.json")))
+        recorder.wait_for_message("backup: |recording continues after")
         yield recorder
     finally:
         recorder.process.kill()
         recorder.process.wait()
+
+
+def set_directory_available(path: Path, *, available: bool) -> None:
+    """Makes `path` a link to a directory, or to a file, so that it can't be read or written.
+
+    The link is replaced in one step, because a recorder would create a missing directory.
+    """
+    directory, link = path.with_suffix(".store"), path.with_suffix(".link")
+    directory.mkdir(parents=True, exist_ok=True)
+    link.symlink_to(directory if available else os.devnull)
+    link.replace(path)
 
 
 def write_randomly(gateway: Gateway, dice: random.Random, transactions: int) -> int:
@@ -81,36 +109,39 @@ def write_randomly(gateway: Gateway, dice: random.Random, transactions: int) -> 
     return revision
 
 
-def read_hashes(cluster: Cluster, revisions: list[int]) -> Hashes:
-    url = next(member.peer_url for member in cluster.members if member.running)
-    return {revision: hash_kv(open_connection(url), revision) for revision in revisions}
+def count_backups(repository: Path) -> int:
+    return len([*repository.glob("snapshots/*.json")])
+
+
+def read_hashes(member: Member, revisions: list[int]) -> Hashes:
+    return {revision: hash_kv(open_connection(member.peer_url), revision) for revision in revisions}
 
 
 @pytest.mark.parametrize("release_line", LINES)
 def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> None:
     dice = random.Random(release_line)
     repository = scratch / "backups"
-    with Cluster(3, binaries=find_etcd(release_line)) as cluster:
+    with Cluster(3, binaries=find_etcd(release_line), extra_args=STABLE_LEADER) as cluster:
         leader = cluster.leader()
         followers = [member for member in cluster.members if member is not leader]
         endpoints = [member.client_url for member in followers]
         gateway = connect(cluster, leader.client_url)
-        write_randomly(gateway, dice, 50)
+        start = write_randomly(gateway, dice, 40)
         with record(repository, endpoints) as recorder:
-            start = recorder.read_last_revision()
             # The recorder continues with another member, and after it was killed.
-            middle = write_randomly(gateway, dice, 100)
+            middle = write_randomly(gateway, dice, 50)
             followers[0].kill()
-            end = write_randomly(gateway, dice, 50)
+            end = write_randomly(gateway, dice, 30)
             recorder.wait_for(middle)
         with record(repository, endpoints) as recorder:
             recorder.wait_for(end)
-            hashes = read_hashes(cluster, dice.sample(range(max(start, 60), end), 25))
+            hashes = read_hashes(leader, dice.sample(range(start, end), 25))
             gateway.compact(end - 20)
             wait_until(lambda: is_compaction_recorded(recorder, gateway, end - 20))
             start = gateway.read_revision()
-            end = write_randomly(gateway, dice, 50)
-            hashes |= read_hashes(cluster, dice.sample(range(start, end), 25))
+            end = write_randomly(gateway, dice, 40)
+            hashes |= read_hashes(leader, dice.sample(range(start, end), 25))
+            recorder.wait_for(end)
             recorder.stop()
         keys = gateway.read_keys()
 
@@ -123,7 +154,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     with dcos_etcd.open(repository, at=datetime.now(timezone.utc) + timedelta(hours=1)) as snapshot:
         assert snapshot.revision == end
 
-    new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster")
+    new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)
     last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
     assert last_backup.revision < end
     assert last_backup.warnings[-1].endswith(f"restore every member with --revision {end}")
@@ -149,7 +180,7 @@ def hash_kv_of_archive(repository: Path, revision: int) -> tuple[int, int]:
 def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
     """The restored cluster has the same cluster id, and accepts a watch that starts after its last revision."""
     repository = scratch / "backups"
-    with Cluster(1, directory=scratch / "cluster") as cluster:
+    with Cluster(1, directory=scratch / "cluster", extra_args=QUICK_START) as cluster:
         [member] = cluster.members
         gateway = connect(cluster)
         with record(repository, cluster.endpoints) as recorder:
@@ -158,13 +189,14 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
             # The cluster is restored to a revision before its last compaction.
             gateway.compact(old_end - 5)
             wait_until(lambda: is_compaction_recorded(recorder, gateway, old_end - 5))
-            member.stop()
-            shutil.rmtree(member.data_dir)
+            cluster.remove_data()
+            # Changes before and after a restore have no order if they are recorded in the same second.
+            wait_for_next_second()
             dcos_etcd.restore(repository, revision=old_end - 20, **member.restore_arguments)
             member.start()
             gateway = connect(cluster)
             new_end = [gateway.put(b"key", b"new %d" % number) for number in range(10)][-1]
-            wait_until(lambda: len([*repository.glob("snapshots/*.json")]) == 2)
+            wait_until(lambda: count_backups(repository) == 2)
             wait_until(lambda: read_value(repository, new_end) == b"new 9")
             recorder.stop()
 
@@ -172,8 +204,8 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
     assert read_value(repository, new_end + 1) == b"old 50"
     assert read_value(repository, old_end) == b"old 59"
     # This revision is in no backup.
-    assert run("get", repository, "key", "--revision", str(old_end), "--print-value-only").stdout == "old 59"
-    assert run("diff", repository, repository, "--revision-a", str(old_end), "--only-keys").returncode == 1
+    assert call_main("get", repository, "key", "--revision", str(old_end), "--print-value-only").stdout == "old 59"
+    assert call_main("diff", repository, repository, "--revision-a", str(old_end), "--only-keys").returncode == 1
 
     (repository / "member" / "wal").mkdir(parents=True)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="which --discard-old would delete"):
@@ -182,27 +214,28 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
 
 def test_records_changes_while_backups_fail(scratch: Path) -> None:
     repository = scratch / "backups"
-    with Cluster(1) as cluster, record(repository, cluster.endpoints, "--backup-every=1s") as recorder:
-        (repository / "snapshots").rename(scratch / "moved")
-        (repository / "snapshots").write_text("")
-        wait_until(lambda: "the backup has failed" in recorder.log.read_text())
+    set_directory_available(repository / "snapshots", available=True)
+    with (
+        Cluster(1, extra_args=QUICK_START) as cluster,
+        record(repository, cluster.endpoints, "--backup-every=100ms") as recorder,
+    ):
+        set_directory_available(repository / "snapshots", available=False)
+        recorder.wait_for_message("the backup has failed")
         recorder.wait_for(connect(cluster).put(b"key", b""))
         recorder.stop()
 
 
 def test_records_until_the_block_ends(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
-    with Cluster(3) as cluster:
-        leader = cluster.leader()
-        followers = [member for member in cluster.members if member is not leader]
-        gateway = connect(cluster, leader.client_url)
-        with repository.record_in_background(endpoints=[member.client_url for member in followers], max_delay=0.1):
+    with Cluster(1, extra_args=QUICK_START) as cluster, TcpProxy(cluster.endpoints[0]) as proxy:
+        gateway = connect(cluster)
+        with repository.record_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
             first = gateway.put(b"key", b"first")
             wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
                 assert snapshot["key"].value == b"first"
-            # The last changes are saved, although the recorder has to connect to another member.
-            followers[0].kill()
+            # The last changes are saved, although the recorder has to connect to another endpoint.
+            proxy.disconnect()
             last = [gateway.put(b"key", b"%d" % number) for number in range(50)][-1]
 
     assert read_value(Path(repository.path), last) == b"49"
@@ -234,7 +267,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
             if error_in_block:
                 raise error_in_block
 
-    with Cluster(1) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         with pytest.raises(RuntimeError, match="failed in background"):
             record_with_failing_callback(cluster)
         with pytest.raises(KeyError, match="failed in block"):
@@ -242,7 +275,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
 
 
 def test_program_ends_while_recording(scratch: Path) -> None:
-    with Cluster(1) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         program = (
             "import dcos_etcd;"
             f"recording = dcos_etcd.Repository({str(scratch)!r}).record_in_background(endpoints={cluster.endpoints});"

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
-import time
-from contextlib import ExitStack
-from datetime import datetime, timedelta, timezone
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,38 +14,49 @@ import pytest
 import dcos_etcd
 from conftest import LINES, find_etcd
 from dcos_etcd.testing import Cluster
+from etcd_flags import QUICK_START, STABLE_LEADER
 from faulty_servers import DisconnectingProxy, put_proxies_between_members
 from gateway import connect, delete_op, encode_base64, put_op
-from test_change_log import hash_kv_of_archive, read_hashes, read_value, record
-from waiting import wait_until
-
-
-def count_backups(repository: Path) -> int:
-    return len([*repository.glob("snapshots/*.json")])
+from test_change_log import count_backups, hash_kv_of_archive, read_hashes, read_value, record, set_directory_available
+from waiting import TIMEOUT, wait_for_next_second, wait_until
 
 
 def list_start_reasons(repository: Path) -> list[str]:
     return [recorded.start_reason for recorded in dcos_etcd.Repository(repository).list().spans]
 
 
+@contextmanager
+def record_and_add_revisions(
+    repository: Path, values: list[bytes], version: str | None = None
+) -> Iterator[tuple[Cluster, int]]:
+    """Records a new cluster, and then adds values to a key while no recorder runs. Yields the last revision too."""
+    with Cluster.restored({"key": b"first"}, version=version, extra_args=QUICK_START) as cluster:
+        with record(repository, cluster.endpoints) as recorder:
+            recorder.wait_for(2)
+        # This is much faster than thousands of writes. The cluster keeps its id and its recorded revision.
+        cluster.remove_data()
+        cluster.restore({"key": [b"first", *values]})
+        cluster.start()
+        yield cluster, 2 + len(values)
+
+
 def test_finds_a_restored_cluster_with_the_same_id_and_higher_revision(scratch: Path) -> None:
     """A watch after the last recorded revision works without an error, but receives changes of another history."""
     repository = scratch / "backups"
-    with Cluster.restored({"key": ["common"] * 50}) as cluster:
+    with Cluster.restored({"key": ["common"] * 50}, extra_args=QUICK_START) as cluster:
         cluster_id = dcos_etcd.backup(scratch / "common.db", **cluster.access).manifest.cluster_id
         with record(repository, cluster.endpoints) as recorder:
             old_end = [connect(cluster).put(b"key", b"old") for _ in range(5)][-1]
             recorder.wait_for(old_end)
-        # Times are rounded to seconds. The next recorder must start in a later one.
-        before_restore = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
+        before_restore = wait_for_next_second()
         cluster.remove_data()
         cluster.restore(scratch / "common.db")
         cluster.start()
         new_end = [connect(cluster).put(b"key", b"new") for _ in range(10)][-1]
-        wait_until(lambda: datetime.now(timezone.utc) > before_restore + timedelta(seconds=1))
+        wait_for_next_second()  # a backup in the second of `before_restore` would count as an earlier one
         with record(repository, cluster.endpoints) as recorder:
             recorder.wait_for(new_end)
-            wait_until(lambda: count_backups(repository) == 2)
+            recorder.wait_for_message("backup: ")
             recorder.stop()
 
     assert {json.loads(path.read_text())["cluster_id"] for path in repository.glob("snapshots/*.json")} == {cluster_id}
@@ -62,31 +73,25 @@ def test_continues_after_a_disconnection_between_old_revisions(version: str, scr
     A recorder that continued after such a revision would lose the revisions that it has not received yet.
     """
     repository = scratch / "backups"
-    with Cluster(1, version=version) as cluster:
-        gateway = connect(cluster)
-        with record(repository, cluster.endpoints) as recorder:
-            recorder.wait_for(gateway.put(b"key", b""))
+    with record_and_add_revisions(repository, [bytes(1000)] * 1500, version) as (cluster, end):
         # The server sends 1000 revisions in one message. The connection ends during the second one.
-        end = [gateway.put(b"key", bytes(1000)) for _ in range(1500)][-1]
         with DisconnectingProxy(cluster.endpoints[0], 1_300_000) as proxy, record(repository, [proxy.url]) as recorder:
             recorder.wait_for(end)
             recorder.stop()
         assert proxy.has_disconnected
-        assert {end: hash_kv_of_archive(repository, end)} == read_hashes(cluster, [end])
+        assert {end: hash_kv_of_archive(repository, end)} == read_hashes(cluster.members[0], [end])
     assert list_start_reasons(repository) == ["recorder-started"]
 
 
 def test_receives_messages_above_the_default_limit_of_grpc(scratch: Path) -> None:
     """The server sends all old revisions in one message, which has more than 4 MiB."""
     repository = scratch / "backups"
-    with Cluster(1) as cluster:
-        gateway = connect(cluster)
-        with record(repository, cluster.endpoints) as recorder:
-            recorder.wait_for(gateway.put(b"key", b""))
-        end = [gateway.put(b"key", bytes(1_000_000)) for _ in range(6)][-1]
-        with record(repository, cluster.endpoints) as recorder:
-            recorder.wait_for(end)
-            recorder.stop()
+    with (
+        record_and_add_revisions(repository, [bytes(1_000_000)] * 6) as (cluster, end),
+        record(repository, cluster.endpoints) as recorder,
+    ):
+        recorder.wait_for(end)
+        recorder.stop()
     assert list_start_reasons(repository) == ["recorder-started"]
     assert read_value(repository, end) == bytes(1_000_000)
 
@@ -95,11 +100,12 @@ def test_receives_messages_above_the_default_limit_of_grpc(scratch: Path) -> Non
 def test_restores_leases_that_were_granted_after_the_backup(release_line: str, scratch: Path) -> None:
     """A watch contains only the id of a lease. Without the lease, a put that keeps it would crash the server."""
     repository = scratch / "backups"
-    with Cluster(1, binaries=find_etcd(release_line)) as cluster:
+    with Cluster(1, binaries=find_etcd(release_line), extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         with record(repository, cluster.endpoints) as recorder:
             lease = gateway.grant_lease(600)
             end = gateway.put(b"key", b"", lease)
+            recorder.wait_for(end)
             recorder.stop()
         cluster.remove_data()
         dcos_etcd.restore(repository, revision=end, **cluster.members[0].restore_arguments)
@@ -115,7 +121,7 @@ def test_restores_leases_that_were_granted_after_the_backup(release_line: str, s
 def test_loses_no_deletions_before_compaction(version: str, scratch: Path) -> None:
     """These releases leave out deletions of the last compacted revision, if a watch starts there."""
     repository = scratch / "backups"
-    with Cluster(1, version=version) as cluster:
+    with Cluster(1, version=version, extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         with record(repository, cluster.endpoints) as recorder:
             recorder.wait_for(gateway.transact([put_op(b"/a", b""), put_op(b"/b", b"")]))
@@ -124,7 +130,6 @@ def test_loses_no_deletions_before_compaction(version: str, scratch: Path) -> No
         with record(repository, cluster.endpoints) as recorder:
             end = gateway.put(b"/end", b"")
             recorder.wait_for(end)
-            wait_until(lambda: count_backups(repository) == 2)
             recorder.stop()
 
     with dcos_etcd.open(repository, revision=end) as snapshot:
@@ -136,7 +141,7 @@ def test_records_deletion_of_50000_keys(scratch: Path) -> None:
     """If the recorder requested fragments, the server would need minutes to send this revision."""
     repository = scratch / "backups"
     keys = {f"/{number:033}": "" for number in range(50_000)}
-    with Cluster.restored(keys) as cluster, record(repository, cluster.endpoints) as recorder:
+    with Cluster.restored(keys, extra_args=QUICK_START) as cluster, record(repository, cluster.endpoints) as recorder:
         end = connect(cluster).transact([delete_op(b"/", b"0")])
         recorder.wait_for(end)
         recorder.stop()
@@ -148,15 +153,11 @@ def test_records_deletion_of_50000_keys(scratch: Path) -> None:
 def test_takes_backup_if_far_behind(scratch: Path) -> None:
     """While a server reads old revisions for a watch, the writes of all clients wait."""
     repository = scratch / "backups"
-    recorded = {"/a": ["old"] * 50}
-    with Cluster.restored(recorded) as cluster:
-        with record(repository, cluster.endpoints) as recorder:
-            recorder.wait_for(connect(cluster).read_revision())
-        cluster.remove_data()
-        cluster.restore({**recorded, "/b": ["new"] * 10_001})
-        cluster.start()
-        with record(repository, cluster.endpoints) as recorder:
-            recorder.wait_for(connect(cluster).read_revision())
+    with (
+        record_and_add_revisions(repository, [b""] * 10_001) as (cluster, end),
+        record(repository, cluster.endpoints) as recorder,
+    ):
+        recorder.wait_for(end)
     assert "10001 revisions were not recorded yet" in recorder.log.read_text()
     assert "too-far-behind" in list_start_reasons(repository)
 
@@ -164,7 +165,7 @@ def test_takes_backup_if_far_behind(scratch: Path) -> None:
 def test_leaves_a_member_without_quorum(scratch: Path) -> None:
     """Such a member keeps a watch open, and sends no changes."""
     with ExitStack() as stack:
-        cluster = Cluster(3)
+        cluster = Cluster(3, extra_args=STABLE_LEADER)
         proxies = put_proxies_between_members(cluster, stack)
         stack.enter_context(cluster)
         leader = cluster.leader()
@@ -174,8 +175,9 @@ def test_leaves_a_member_without_quorum(scratch: Path) -> None:
         gateway = connect(cluster, leader.client_url)
         recorder.wait_for(gateway.put(b"before", b""))
 
+        sender = f"X-Server-From: {separated.id:x}"
         for member, proxy in zip(cluster.members, proxies, strict=True):
-            proxy.cut("/raft" if member is separated else f"X-Server-From: {separated.id:x}")
+            proxy.cut("/raft" if member is separated else sender)
 
         recorder.wait_for(gateway.put(b"after", b""))
         recorder.stop()
@@ -185,12 +187,11 @@ def test_recording_status_advances_without_changes(scratch: Path) -> None:
     """The time advances even if the cluster does not change."""
     repository = dcos_etcd.Repository(scratch / "backups")
     status_file = scratch / "backups" / "changes" / "recording-status.json"
-    with Cluster(1) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        revision = connect(cluster).put(b"key", b"")
         with record(scratch / "backups", cluster.endpoints) as recorder:
-            revision = connect(cluster).put(b"key", b"")
             wait_until(status_file.exists)
-            assert json.loads(status_file.read_text())["last_revision"] <= recorder.read_last_revision()
-            recorder.wait_for(revision)
+            assert json.loads(status_file.read_text())["last_revision"] == recorder.read_last_revision() == revision
         saved_until = repository.check().changes_saved_until
         assert saved_until
         with record(scratch / "backups", cluster.endpoints):
@@ -200,30 +201,35 @@ def test_recording_status_advances_without_changes(scratch: Path) -> None:
 def test_restart_fails_without_first_backup(scratch: Path) -> None:
     """Without a backup, the recorded changes can't be restored. So the recorder must not seem to work."""
     repository = scratch / "backups"
-    with Cluster(1) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         with record(repository, cluster.endpoints) as recorder:
             recorder.wait_for(connect(cluster).put(b"key", b""))
         shutil.rmtree(repository / "snapshots")
         (repository / "snapshots").touch()
         with record(repository, cluster.endpoints) as recorder:
-            assert recorder.process.poll()
+            assert recorder.process.wait(TIMEOUT) == 1
+
+
+def count_reads(cluster: Cluster) -> int:
+    """Returns the number of range requests that the first member has received."""
+    [count] = re.findall(r'^grpc_server_started_total.*"Range".* (\d+)$', cluster.members[0].metrics(), re.MULTILINE)
+    return int(count)
 
 
 def test_watches_while_repository_fails(scratch: Path) -> None:
     """Otherwise a compaction in the meantime would remove changes that were not recorded yet."""
-    changes = scratch / "backups" / "changes"
-    with Cluster(1) as cluster, record(scratch / "backups", cluster.endpoints) as recorder:
+    repository = scratch / "backups"
+    set_directory_available(repository, available=True)
+    with Cluster(1, extra_args=QUICK_START) as cluster, record(repository, cluster.endpoints) as recorder:
         gateway = connect(cluster)
-        recorder.wait_for(gateway.put(b"key", b""))
-        changes.rename(scratch / "changes")
-        changes.touch()
-        end = 0
-        for _ in range(35):
-            end = gateway.put(b"key", b"")
-            time.sleep(0.2)
-        gateway.compact(end)
-        changes.unlink()
-        (scratch / "changes").rename(changes)
+        set_directory_available(repository, available=False)
+        # The recorder reads a key for each file, and once a second. After five files, its queue is full. If it then
+        # waited for the repository, it would neither read nor watch.
+        for _ in range(9):
+            reads, end = count_reads(cluster), gateway.put(b"key", b"")
+            wait_until(lambda: count_reads(cluster) > reads)  # noqa: B023 - called immediately
+        gateway.compact(end - 1)
+        set_directory_available(repository, available=True)
         recorder.wait_for(end)
         recorder.stop()
-    assert count_backups(scratch / "backups") == 1
+    assert count_backups(repository) == 1

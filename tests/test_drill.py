@@ -28,6 +28,7 @@ from dcos_etcd.models import BackupList, RecordedRevisionRange, StoredBackup
 from dcos_etcd.testing import Cluster, Member, make_snapshot
 from gateway import connect
 from oracle import bbolt
+from waiting import wait_for_next_second
 
 Damage = Callable[[Member], object]
 
@@ -114,7 +115,7 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
         current.damage = damage
         return drill_backup_and_store_result(snapshot, members=1).failure
 
-    with ThreadPoolExecutor(10) as threads:
+    with ThreadPoolExecutor(4) as threads:
         failures = dict(zip(DAMAGES, threads.map(find_failure, DAMAGES.values()), strict=True))
 
     assert len(failures) == 21
@@ -143,6 +144,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
         gateway = connect(cluster)
         with repository.record_in_background(**cluster.access):
             revisions = [gateway.put(b"key", b"%d" % number) for number in range(5)]
+    after_changes = wait_for_next_second()
 
     result = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=2, at="random"))
     assert (result.backup, result.failure) == (None, None)
@@ -151,9 +153,9 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
 
     # Two results of the same revision in the same second have no order.
     shutil.rmtree(tmp_path / "backups" / "drills")
-    for changes in (tmp_path / "backups" / "changes").iterdir():
+    for changes in (tmp_path / "backups" / "changes").glob("*.zst"):
         changes.write_bytes(b"damaged")
-    drilled = run("drill", repository.path, "--at=1s", "--members=1", "--quiet")
+    drilled = run("drill", repository.path, f"--at={after_changes:%Y-%m-%dT%H:%M:%SZ}", "--members=1", "--quiet")
     assert (drilled.returncode, drilled.stdout) == (1, "")
     assert "can't be restored" in drilled.stderr
     [alarm] = repository.check().alarms

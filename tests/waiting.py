@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from datetime import datetime, timedelta, timezone
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -19,3 +20,10 @@ def wait_until(check: Callable[[], T]) -> T:
         assert time.monotonic() < deadline, f"{check} was not true within {TIMEOUT} s"
         time.sleep(0.02)
     return result
+
+
+def wait_for_next_second() -> datetime:
+    """Waits until the next full second has begun, and returns it. A repository stores times in full seconds."""
+    second = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
+    wait_until(lambda: datetime.now(timezone.utc) >= second)
+    return second
