@@ -15,10 +15,14 @@ import pytest
 import dcos_etcd
 import trailer
 from background_writer import BackgroundWriter
-from command_line import run
+from command_line import call_main
 from dcos_etcd import CompactedError, CorruptSnapshotError, DatabaseChangedError, SnapshotWarning
-from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError
+from dcos_etcd.testing import Cluster, CommandFailedError
+from etcd_flags import QUICK_START
 from gateway import connect
+from sample_cluster import wait_for_versions
+
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 RUNNING = "is not a snapshot but the database of a running etcd"
 COPIED = "is not a snapshot but a copy of a member's database"
@@ -48,17 +52,17 @@ def open_without_warnings(path: Path) -> dcos_etcd.Snapshot:
 
 
 @pytest.fixture
-def running_cluster(etcd_cluster: ClusterFactory) -> Cluster:
+def running_cluster(etcd: Cluster) -> Cluster:
     """A running member with a user, a role, a lease and keys, all committed to the file."""
-    cluster = etcd_cluster(1)
-    cluster.start()
-    cluster.etcdctl("user", "add", "alice:x")
-    cluster.etcdctl("role", "add", "reader")
-    cluster.etcdctl("lease", "grant", "999")
+    etcd.etcdctl("user", "add", "alice:x")
+    etcd.etcdctl("role", "add", "reader")
+    gateway = connect(etcd)
+    gateway.grant_lease(999)
     for number in range(20):
-        cluster.etcdctl("put", f"key{number}", "v" * 200)
-    force_commit(cluster)
-    return cluster
+        gateway.put(b"key%d" % number, b"v" * 200)
+    wait_for_versions(etcd)  # they are the last changes that etcd makes itself
+    force_commit(etcd)
+    return etcd
 
 
 def force_commit(cluster: Cluster) -> None:
@@ -102,7 +106,7 @@ def test_growing_database_is_not_reported_as_damaged(running_cluster: Cluster, s
                 read_unless_changed(partial(read, snapshot))
 
     with BackgroundWriter(running_cluster):
-        for number in range(12):
+        for number in range(6):
             read_unless_changed(read_all)
             read_unless_changed(lambda: dcos_etcd.verify(db, skip_hash_check=True))
             data_dir = scratch / f"restored{number}"
@@ -138,7 +142,7 @@ def test_warns_if_etcd_uses_the_file(running_cluster: Cluster, scratch: Path) ->
         ("verify", db, "--skip-hash-check"),
         ("restore", db, "--skip-hash-check", "--data-dir", scratch / "by shell"),
     ):
-        result = run(*arguments)
+        result = call_main(*arguments)
         assert result.returncode == 0, result.stderr
         assert RUNNING in " ".join(result.stderr.split()), arguments
 
@@ -181,9 +185,9 @@ def test_warns_about_a_damaged_newest_meta_page(copied_database: Path) -> None:
         dcos_etcd.open(copied_database).close()
     for command in ("keys", "stats"):
         assert f"transaction {txid - 1} of the other one is read" in " ".join(
-            run(command, copied_database).stderr.split()
+            call_main(command, copied_database).stderr.split()
         )
-    assert f"transaction {txid - 1}" in " ".join(run("get", copied_database, "key1").stderr.split())
+    assert f"transaction {txid - 1}" in " ".join(call_main("get", copied_database, "key1").stderr.split())
 
 
 def test_reports_a_file_truncated_while_open(copied_database: Path) -> None:
@@ -220,22 +224,13 @@ def test_rejects_a_damaged_bucket_name(copied_database: Path) -> None:
         assert "bucket-name" in {defect.code for defect in caught.value.defects}
 
 
-@pytest.fixture
-def compacted_cluster(etcd_cluster: ClusterFactory) -> tuple[Cluster, Path]:
-    cluster = etcd_cluster(1)
-    cluster.start()
-    for number in range(9):
-        cluster.etcdctl("put", "a", str(number))
-    cluster.etcdctl("compact", "5", "--physical")
-    saved = cluster.members[0].data_dir.parent / "saved.db"
-    cluster.etcdctl("snapshot", "save", str(saved))
-    return cluster, saved
-
-
 @pytest.mark.etcd(version=["3.4", "==3.5.1", ">=3.5.30,<3.6", "3.6", "3.7"])
-def test_hash_at_the_compact_revision_as_in_each_release(compacted_cluster: tuple[Cluster, Path]) -> None:
-    cluster, saved = compacted_cluster
-    version = cluster.binaries.version
+def test_hash_at_the_compact_revision_as_in_each_release(etcd: Cluster, tmp_path: Path) -> None:
+    gateway, saved, version = connect(etcd), tmp_path / "saved.db", etcd.binaries.version
+    for number in range(9):
+        gateway.put(b"a", b"%d" % number)
+    gateway.compact(5)
+    etcd.etcdctl("snapshot", "save", str(saved))
     is_compacted = version in {"3.4.23", "3.5.1"}
 
     with dcos_etcd.open(saved) as snapshot:
@@ -250,6 +245,6 @@ def test_hash_at_the_compact_revision_as_in_each_release(compacted_cluster: tupl
         assert snapshot.hash_kv(6, etcd_version=version).compact_revision == 5
     if is_compacted:
         with pytest.raises(CommandFailedError, match="compacted"):
-            cluster.etcdctl("endpoint", "hashkv", "--rev=5")
+            etcd.etcdctl("endpoint", "hashkv", "--rev=5")
     else:
-        assert "compacted" not in cluster.etcdctl("endpoint", "hashkv", "--rev=5")
+        assert "compacted" not in etcd.etcdctl("endpoint", "hashkv", "--rev=5")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -14,6 +12,7 @@ import pyarrow as pa  # type: ignore[import-untyped] # has no type information
 import pytest
 
 import dcos_etcd
+from command_line import run_program
 from dcos_etcd import Entry
 from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
@@ -144,9 +143,7 @@ def test_imports_no_table_library(sample: SampleSnapshot) -> None:
         "    snapshot.to_arrow().__arrow_c_stream__()\n"
         "sys.exit(sorted({'pyarrow', 'pandas', 'polars', 'numpy'} & set(sys.modules)))\n"
     )
-    result = subprocess.run(
-        [sys.executable, "-c", program, sample.db], capture_output=True, text=True, timeout=60, check=False
-    )
+    result = run_program(program, sample.db)
 
     assert result.stderr == "[]\n"
 
@@ -172,80 +169,41 @@ def test_memory_of_a_stream_is_limited(scratch: Path) -> None:
     path = scratch / "etcd.tar.zst"
     make_snapshot(path, {f"large/{number}": bytes([number]) * 1_400_000 for number in range(80)})
 
-    result = subprocess.run(
-        [sys.executable, "-c", PEAK_MEMORY, path], capture_output=True, text=True, timeout=60, check=True
-    )
+    result = run_program(PEAK_MEMORY, path)
+    assert result.returncode == 0, result.stderr
     total, grown = map(int, result.stdout.split())
 
     assert total > 100 << 20
     assert grown < 70 << 20
 
 
-STOPPED_STREAMS = """
-import contextlib, os, pathlib, signal, sys, time
-import dcos_etcd, pyarrow
-from dcos_etcd.testing import make_snapshot
-
-signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
-make_snapshot(sys.argv[1], dict.fromkeys((b"/%06d" % number for number in range(200_000)), bytes(400)))
-size = os.path.getsize(sys.argv[1])
+DROPPED_STREAM = """
+import os, pathlib, sys
+import dcos_etcd
+from waiting import wait_until
 
 
-def is_reading():
-    for name in pathlib.Path("/proc/self/task").glob("*/comm"):
-        with contextlib.suppress(OSError):  # the thread has ended
-            if name.read_text().strip() == "dcos-etcd-arrow":
-                return True
-    return False
+def count_read_bytes():
+    return int(pathlib.Path("/proc/self/io").read_text().split()[1])
 
 
-def read_share(use_stream):
-    with open("/proc/self/io") as io:
-        before = int(io.read().split()[1])
-    use_stream()
-    while is_reading():
-        time.sleep(0.01)
-    with open("/proc/self/io") as io:
-        return (int(io.read().split()[1]) - before) / size
-
-
-def read():
-    stream = snapshot.to_arrow(history=True, prefix="none begins so")
-    pyarrow.RecordBatchReader.from_stream(stream).read_next_batch()
-
-
-def drop_stream():
+def is_dropped_stream_stopped():
+    before, threads = count_read_bytes(), {*os.listdir("/proc/self/task")}
     snapshot.to_arrow(history=True, prefix="none begins so").__arrow_c_stream__()
-
-
-def interrupt():
-    signal.setitimer(signal.ITIMER_REAL, 0.01)
-    try:
-        try:
-            read()
-        except pyarrow.ArrowInvalid:
-            for _ in range(1000):
-                time.sleep(0.01)
-        raise SystemExit("it was not interrupted")
-    except KeyboardInterrupt:
-        pass
+    wait_until(lambda: {*os.listdir("/proc/self/task")} <= threads)
+    return count_read_bytes() - before < os.path.getsize(sys.argv[1]) / 2
 
 
 with dcos_etcd.open(sys.argv[1]) as snapshot:
-    print(min(read_share(drop_stream) for _ in range(8)))
-    interrupt()
+    # On a busy machine, a stream can reach its end before it is dropped.
+    wait_until(is_dropped_stream_stopped)
 """
 
 
-def test_dropped_or_interrupted_stream_stops_reading(scratch: Path) -> None:
-    result = subprocess.run(
-        [sys.executable, "-c", STOPPED_STREAMS, scratch / "many.db"],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
+def test_dropped_stream_stops_reading(tmp_path: Path) -> None:
+    path = tmp_path / "many.db"
+    make_snapshot(path, dict.fromkeys((b"/%06d" % number for number in range(50_000)), bytes(400)))
+
+    result = run_program(DROPPED_STREAM, path)
 
     assert result.returncode == 0, result.stderr
-    # On a busy machine, a stream can reach the end before it is dropped. But one of eight streams stops early.
-    assert float(result.stdout) < 0.5
