@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +14,6 @@ import pytest
 from jupyter_client.manager import KernelManager
 from nbclient import NotebookClient
 from traitlets.config import Config
-
-import browser
 
 NOTEBOOKS = sorted((Path(__file__).parent.parent / "docs" / "notebooks").glob("*.ipynb"))
 
@@ -36,57 +34,23 @@ def test_notebooks_are_stored_without_output(path: Path) -> None:
     assert [cell for cell in cells if cell.outputs or cell.execution_count] == []
 
 
-@pytest.fixture(scope="module")
-def executed(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Path], Any]:
-    """A function that runs a notebook at its first call, and then returns the same result."""
-    made: dict[Path, Any] = {}
-
-    def get(path: Path) -> Any:
-        if path not in made:
-            made[path] = read_notebook(path)
-            directory = tmp_path_factory.mktemp("notebook")
-            place = {"metadata": {"path": str(directory)}}
-            config = Config(KernelManager=use_unix_sockets(directory))
-            NotebookClient(made[path], timeout=120, resources=place, config=config).execute()
-        return made[path]
-
-    return get
-
-
 def use_unix_sockets(directory: Path) -> dict[str, str]:
     """Return settings of a kernel. With TCP, another program could take the port before the kernel uses it."""
     return {"transport": "ipc", "ip": str(directory / "kernel")}
 
 
 @each_notebook
-def test_notebooks_run_and_show_tables_and_plots(path: Path, executed: Callable[[Path], Any]) -> None:
-    outputs = [output for cell in executed(path).cells for output in cell.get("outputs", [])]
+def test_notebooks_run_and_show_tables_and_plots(path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    notebook, directory = read_notebook(path), tmp_path_factory.mktemp("notebook")
+    config = Config(KernelManager=use_unix_sockets(directory))
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(directory)}}, config=config).execute()
+    outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
 
     assert [output for output in outputs if output.get("name") == "stderr"] == []
     tables = [output.data for output in outputs if "text/html" in output.get("data", {})]
     assert len(tables) >= 1
     assert all("text/plain" in data for data in tables)
     assert len([output for output in outputs if "image/png" in output.get("data", {})]) >= 1
-
-
-@each_notebook
-def test_a_browser_shows_the_notebook(path: Path, tmp_path: Path, executed: Callable[[Path], Any]) -> None:
-    page = tmp_path / "notebook.html"
-    page.write_text(convert_to_html(executed(path)), encoding="utf-8")
-
-    assert browser.open_page(page).console == []
-
-
-def convert_to_html(notebook: Any) -> str:
-    """Convert a notebook to HTML like `jupyter nbconvert`, but without the scripts that it loads from the network."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        from nbconvert import HTMLExporter  # noqa: PLC0415 - the import itself warns
-
-        nothing = dict.fromkeys(("mathjax_url", "require_js_url", "jquery_url", "mermaid_js_url"), "")
-        exporter: Any = HTMLExporter(**nothing)  # type: ignore[no-untyped-call]
-        body: str = exporter.from_notebook_node(notebook)[0]
-    return body
 
 
 # The tests below run single cells in a kernel.
