@@ -9,14 +9,15 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from itertools import cycle, islice
-from pathlib import Path
 from queue import SimpleQueue
+from uuid import uuid4
 
 import pytest
 
 import dcos_etcd
 from command_line import cluster_flags
 from dcos_etcd.testing import Cluster
+from etcd_flags import QUICK_START
 from faulty_servers import FaultyHttpProxy
 from object_stores import BUCKET, S3Server
 
@@ -31,13 +32,13 @@ START, PART, COMPLETE, MANIFEST = (
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster(members=1) as cluster:
+    with Cluster(members=1, extra_args=QUICK_START) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def repository(object_store: S3Server, tmp_path: Path) -> dcos_etcd.Repository:
-    return dcos_etcd.Repository(f"{object_store.url}/{tmp_path.name}")
+def repository(object_store: S3Server) -> dcos_etcd.Repository:
+    return dcos_etcd.Repository(f"{object_store.url}/{uuid4()}")
 
 
 def back_up_and_check_list(repository: dcos_etcd.Repository, cluster: Cluster) -> None:

@@ -35,16 +35,17 @@ def test_reads_snapshots(
     assert report.sha256 == dcos_etcd.verify(path).sha256
 
 
-@pytest.mark.parametrize("extension", ["tar.zst", "tar.gz", "tar", "db"])
-def test_backs_up(object_store: ObjectStore, member: Cluster, extension: str) -> None:
-    url = f"{object_store.url}/new/backup.{extension}"
+def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluster) -> None:
+    """The backup of `member` is uploaded in several parts."""
+    for extension, cluster in (("tar.zst", member), ("tar.gz", etcd_state), ("tar", etcd_state), ("db", etcd_state)):
+        url = f"{object_store.url}/new/backup.{extension}"
 
-    report = dcos_etcd.backup(url, **member.access)
+        report = dcos_etcd.backup(url, **cluster.access)
 
-    assert str(report.path) == url
-    assert dcos_etcd.verify(url).sha256 == report.manifest.sha256
-    with pytest.raises(dcos_etcd.ArchiveExistsError):
-        dcos_etcd.backup(url, **member.access)
+        assert str(report.path) == url
+        assert dcos_etcd.verify(url).sha256 == report.manifest.sha256
+        with pytest.raises(dcos_etcd.ArchiveExistsError):
+            dcos_etcd.backup(url, **cluster.access)
 
 
 def test_reads_a_single_key_without_the_rest_of_the_backup(

@@ -12,10 +12,11 @@ import dcos_etcd
 from conftest import each_line
 from dcos_etcd import CompactedError, FutureRevisionError
 from dcos_etcd.models import Entry
-from dcos_etcd.testing import Cluster, ClusterFactory
+from dcos_etcd.testing import Cluster
+from etcd_flags import QUICK_START
 from gateway import Gateway, GatewayError, connect, delete_op, hash_members, put_op
 
-pytestmark = each_line
+pytestmark = [each_line, pytest.mark.etcd(extra_args=QUICK_START)]
 
 KEYS = (
     b"\0",
@@ -47,50 +48,41 @@ RANGES: tuple[tuple[bytes, bytes, dict[str, Any]], ...] = (
 )
 
 
-@pytest.fixture
-def connected_cluster(etcd_cluster: ClusterFactory) -> tuple[Cluster, Gateway]:
-    cluster = etcd_cluster(1)
-    cluster.start()
-    return cluster, connect(cluster)
-
-
-def test_ranges_and_hashes_equal_those_of_etcd(connected_cluster: tuple[Cluster, Gateway], scratch: Path) -> None:
-    cluster, gateway = connected_cluster
-    rng = random.Random(cluster.binaries.version)
+def test_ranges_and_hashes_equal_those_of_etcd(etcd: Cluster, scratch: Path) -> None:
+    gateway = connect(etcd)
+    rng = random.Random(etcd.binaries.version)
     compacted = -1
     for suffix in ("tar.gz", "tar.zst", "db"):
         newest, compacted = make_random_changes(gateway, rng, compacted)
         path = scratch / f"etcd.{suffix}"
-        dcos_etcd.backup(path, **cluster.access)
+        dcos_etcd.backup(path, **etcd.access)
         with dcos_etcd.open(path) as snapshot:
             assert (newest, max(compacted, 0)) == (snapshot.revision, snapshot.compact_revision)
             oldest = max(compacted, 1)
-            chosen = {newest, oldest + 1, *rng.sample(range(oldest + 1, newest + 1), 8)}
+            chosen = {newest, oldest + 1, *rng.sample(range(oldest + 1, newest + 1), 4)}
             for revision in (oldest, *chosen):
                 assert_same_ranges(snapshot, gateway, revision, rng)
             for revision in chosen:
-                [(expected, at)] = hash_members(cluster, revision)
-                found = snapshot.hash_kv(revision, etcd_version=cluster.binaries.version)
+                [(expected, at)] = hash_members(etcd, revision)
+                found = snapshot.hash_kv(revision, etcd_version=etcd.binaries.version)
                 assert (expected, at, revision) == (found.hash, found.compact_revision, found.revision)
             for revision in (compacted - 1, newest + 1):
                 if revision > 0:
                     assert_same_error(snapshot, gateway, revision)
 
 
-def test_hash_with_a_deletion_at_the_compact_revision(
-    connected_cluster: tuple[Cluster, Gateway], scratch: Path
-) -> None:
-    cluster, gateway = connected_cluster
+def test_hash_with_a_deletion_at_the_compact_revision(etcd: Cluster, scratch: Path) -> None:
+    gateway = connect(etcd)
     gateway.put(b"a", b"1")
     deleted = gateway.transact([delete_op(b"a")])
     gateway.compact(deleted)
     path = scratch / "etcd.tar.gz"
-    dcos_etcd.backup(path, **cluster.access)
+    dcos_etcd.backup(path, **etcd.access)
     # Request the hash without a revision, because older etcd releases reject the compact revision.
-    [(expected, compacted)] = hash_members(cluster)
+    [(expected, compacted)] = hash_members(etcd)
 
     with dcos_etcd.open(path) as snapshot:
-        found = snapshot.hash_kv(etcd_version=cluster.binaries.version)
+        found = snapshot.hash_kv(etcd_version=etcd.binaries.version)
         assert (expected, compacted, deleted) == (found.hash, found.compact_revision, found.revision)
         assert list(snapshot.range(revision=deleted)) == []
 

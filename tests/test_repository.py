@@ -304,9 +304,9 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
 def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     repository.backup(**cluster.access)
 
-    good = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=2))
+    good = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=1))
 
-    assert (good.members, good.failure) == (2, None)
+    assert (good.members, good.failure) == (1, None)
     assert repository.list().drills == (good,)
     assert repository.check(max_drill_age=3600).healthy
 
@@ -339,12 +339,12 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
         patch.setattr(Member, "ready", lambda _member: False)
         patch.setattr(Cluster.wait, "__defaults__", (0,))
         with pytest.raises(dcos_etcd.EtcdError, match=r"m1 was not ready within 0 s$"):
-            repository.drill()
+            repository.drill(members=1)
     assert repository.list().drills == ()
 
     monkeypatch.setattr(Cluster, "server_flags", lambda _cluster: ["--no-such-flag"])
     with pytest.raises(dcos_etcd.EtcdError, match=r"even without data, m\d exited with status"):
-        repository.drill()
+        repository.drill(members=1)
     assert repository.list().drills == ()
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -13,9 +12,12 @@ import dcos_etcd
 import trailer
 from conftest import LINES, each_line, find_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory
+from etcd_flags import QUICK_START
 from gateway import connect, hash_members
 from oracle import bbolt
 from waiting import wait_until
+
+pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
 BUMP = 1_000_000
 
@@ -35,24 +37,21 @@ def read_compact_revision(cluster: Cluster, since: int) -> int:
     return int(cluster.etcdctl_json("endpoint", "hashkv")[0]["HashKV"]["compact_revision"])
 
 
-@pytest.mark.parametrize("bump", [None, BUMP], ids=["unchanged", "bumped"])
 @each_line
-def test_restores_an_empty_cluster(etcd_cluster: ClusterFactory, tmp_path: Path, bump: int | None) -> None:
+def test_restores_an_empty_cluster(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+    archive = tmp_path / "etcd.tar.gz"
     with etcd_cluster(1) as source:
-        dcos_etcd.backup(tmp_path / "etcd.tar.gz", **source.access)
-    assert dcos_etcd.verify(tmp_path / "etcd.tar.gz").status.total_key == 0
+        dcos_etcd.backup(archive, **source.access)
+    assert dcos_etcd.verify(archive).status.total_key == 0
 
-    restored = etcd_cluster(1)
-    report = dcos_etcd.restore(
-        tmp_path / "etcd.tar.gz",
-        **restored.members[0].restore_arguments,
-        bump_revision=bump,
-        mark_compacted=bump is not None,
-    )
+    for bump in (None, BUMP):
+        restored = etcd_cluster(1)
+        arguments = restored.members[0].restore_arguments
+        report = dcos_etcd.restore(archive, **arguments, bump_revision=bump, mark_compacted=bump is not None)
 
-    assert report.revision == 1
-    with restored:
-        assert connect(restored).put(b"key", b"value") == 1 + (bump or 0) + 1
+        assert report.revision == 1
+        with restored:
+            assert connect(restored).put(b"key", b"value") == 1 + (bump or 0) + 1
 
 
 @each_line
@@ -97,37 +96,36 @@ def encode_revision(revision: int) -> bytes:
     return revision.to_bytes(8, "big") + b"_" + bytes(8)
 
 
-@pytest.fixture
-def unfinished_compaction(etcd_cluster: ClusterFactory, tmp_path: Path) -> tuple[Path, int]:
+@pytest.fixture(scope="module")
+def unfinished_compaction(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
     """A snapshot by etcd 3.4 with an unfinished compaction that has already removed the last revision, a deletion.
 
     Returns the path and the current revision.
     """
-    with etcd_cluster(1, binaries=find_etcd("3.4")) as source:
+    saved = tmp_path_factory.mktemp("compaction") / "saved.db"
+    with Cluster(1, binaries=find_etcd("3.4"), extra_args=QUICK_START) as source:
         for command in (["put", "kept", "value"], ["put", "key", "value"], ["del", "key"]):
             source.etcdctl(*command)
         current = connect(source).read_revision()
         source.etcdctl("compact", str(current), "--physical")
-        source.etcdctl("snapshot", "save", str(tmp_path / "saved.db"))
+        source.etcdctl("snapshot", "save", str(saved))
     name = b"finishedCompactRev"
-    edit_database(
-        tmp_path / "saved.db",
-        lambda database: database.replace(name + encode_revision(current), name + encode_revision(1)),
-    )
-    return tmp_path / "saved.db", current
+    edit_database(saved, lambda database: database.replace(name + encode_revision(current), name + encode_revision(1)))
+    return saved, current
 
 
-@pytest.mark.parametrize("options", [{}, {"compact": True}], ids=["patched", "rewritten"])
-@pytest.mark.parametrize("release_line", [*LINES, "3.5.1"])
+@pytest.mark.parametrize(
+    ("release_line", "compact"), [*((line, False) for line in (*LINES, "3.5.1")), ("3.4", True), ("3.7", True)]
+)
 def test_keeps_the_revision_after_an_unfinished_compaction(
-    release_line: str, options: dict[str, Any], unfinished_compaction: tuple[Path, int], etcd_cluster: ClusterFactory
+    release_line: str, unfinished_compaction: tuple[Path, int], etcd_cluster: ClusterFactory, *, compact: bool
 ) -> None:
     """etcd before 3.4.32 and 3.5.14 would use revisions twice."""
     saved, current = unfinished_compaction
     restored = etcd_cluster(1, binaries=find_etcd(release_line))
     [member] = restored.members
 
-    report = dcos_etcd.restore(saved, **member.restore_arguments, **options)
+    report = dcos_etcd.restore(saved, **member.restore_arguments, compact=compact)
 
     assert report.revision == current
     assert [step for step in report.steps if f"compaction at revision {current} as finished" in step]

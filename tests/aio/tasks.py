@@ -14,6 +14,9 @@ R = TypeVar("R")
 # A test fails if an operation takes so many seconds. Normally it takes less than one second.
 TIMEOUT = 120
 
+SLOW_RATE = 100_000
+"""Bytes per second at which a backup of `member` takes more than a minute, so that a test can cancel it."""
+
 
 async def expect_cancelled(work: Awaitable[object]) -> None:
     """Wait for a task and check that it ends with `CancelledError`."""

@@ -14,9 +14,11 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from aio.tasks import TIMEOUT, expect_cancelled, list_names, start_task
+from aio.tasks import SLOW_RATE, TIMEOUT, expect_cancelled, list_names, start_task
+from command_line import run_program
 from dcos_etcd import aio
-from dcos_etcd.testing import Cluster, Member
+from dcos_etcd.testing import Cluster, Member, make_snapshot
+from etcd_flags import QUICK_START
 from faulty_servers import SilentServer, StallingProxy
 from processes import list_open_files
 
@@ -72,10 +74,10 @@ def test_cancelling_works_if_the_server_does_not_answer(
 
 
 def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) -> None:
+    path = tmp_path / "etcd.tar.gz"
+    make_snapshot(path, {f"/{number}": b"x" * 300_000 for number in range(20)})
+
     async def check(cluster: Cluster) -> None:
-        path = tmp_path / "etcd.tar.gz"
-        await aio.backup(path, **cluster.access)
-        cluster.etcdctl("del", "/", "--prefix")
         with StallingProxy(cluster.endpoints[0], limit=3_000_000) as server:
             plan = await aio.plan_put_back(path, server.url, prefix="/", command_timeout=600)
             task = asyncio.ensure_future(aio.apply(plan))
@@ -85,15 +87,13 @@ def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) ->
         await aio.put_back(path, cluster.endpoints, prefix="/")
         assert (await aio.compare(path, cluster.endpoints, ignore_rewritten=True, only_keys=True)).equal
 
-    with Cluster(members=1) as cluster:
-        for number in range(20):
-            cluster.etcdctl("put", f"/{number}", stdin=b"x" * 300_000)
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         asyncio.run(check(cluster))
 
 
 def test_cancelling_again_does_not_skip_the_cleanup(member: Cluster, tmp_path: Path) -> None:
     async def check() -> None:
-        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=1 << 20, **member.access)
+        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=SLOW_RATE, **member.access)
         assert len(list_open_files(os.getpid(), tmp_path)) == 1
         for _ in range(5):
             task.cancel()
@@ -109,7 +109,7 @@ def test_closing_a_coroutine_stops_its_work(member: Cluster, tmp_path: Path) -> 
     """A closed coroutine can't wait for the cleanup, which then ends shortly after."""
 
     async def check() -> None:
-        work = aio.backup(tmp_path / "etcd.tar.gz", max_rate=1 << 20, **member.access)
+        work = aio.backup(tmp_path / "etcd.tar.gz", max_rate=SLOW_RATE, **member.access)
         work.send(None)
         while not list_open_files(os.getpid(), tmp_path):  # noqa: ASYNC110 - there is no event for open files
             await asyncio.sleep(0.01)
@@ -128,9 +128,9 @@ from dcos_etcd import aio
 def report(progress):
     if progress.done:
         print("started", flush=True)
-asyncio.run(aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=1 << 20, progress=report))
+asyncio.run(aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]), progress=report))
 """
-    arguments = [str(tmp_path / "etcd.tar.gz"), member.endpoints[0]]
+    arguments = [str(tmp_path / "etcd.tar.gz"), member.endpoints[0], str(SLOW_RATE)]
     with subprocess.Popen(
         [sys.executable, "-c", program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:
@@ -149,14 +149,11 @@ def test_an_interpreter_that_exits_during_a_backup_prints_no_error(member: Clust
 import asyncio, sys, threading
 from dcos_etcd import aio
 started = threading.Event()
-work = aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=1 << 20, progress=lambda _: started.set())
+work = aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]), progress=lambda _: started.set())
 threading.Thread(target=asyncio.run, args=(work,), daemon=True).start()
 started.wait()
 """
-    arguments = [str(tmp_path / "etcd.tar.gz"), member.endpoints[0]]
-    ran = subprocess.run(
-        [sys.executable, "-c", program, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False
-    )
+    ran = run_program(program, tmp_path / "etcd.tar.gz", member.endpoints[0], SLOW_RATE)
 
     assert (ran.returncode, ran.stderr) == (0, "")
     assert not (tmp_path / "etcd.tar.gz").exists()

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from aio.tasks import expect_cancelled, list_names, start_task
+from aio.tasks import SLOW_RATE, expect_cancelled, list_names, start_task
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
 
@@ -67,7 +67,7 @@ def test_uvloop_calls_progress_and_cancels(member: Cluster, tmp_path: Path) -> N
             tmp_path / "etcd.tar.gz", **member.access, progress=lambda _: threads.append(threading.get_ident())
         )
         assert {*threads} == {threading.get_ident()}
-        task = await start_task(aio.backup, tmp_path / "b.tar.gz", max_rate=1 << 20, **member.access)
+        task = await start_task(aio.backup, tmp_path / "b.tar.gz", max_rate=SLOW_RATE, **member.access)
         task.cancel()
         await expect_cancelled(task)
         assert list_names(tmp_path) == ["etcd.tar.gz"]

@@ -68,7 +68,7 @@ def test_workers_of_multiprocessing_can_use_the_package(member: Cluster, archive
 
 def test_a_fork_during_a_backup_does_not_affect_the_backup(member: Cluster, tmp_path: Path) -> None:
     async def check() -> BaseProcess:
-        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=20 << 20, **member.access)
+        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=8 << 20, **member.access)
         child = multiprocessing.get_context("fork").Process(target=list_members, args=(member.endpoints,))
         child.start()
         await task
