@@ -25,7 +25,7 @@ def call_main(*arguments: str | os.PathLike[str]) -> subprocess.CompletedProcess
     """Run `dcos-etcdctl` in this process, which is much faster than `run`."""
     stdout, stderr = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
     with redirect_stdout(stdout), redirect_stderr(stderr), mock.patch.dict(os.environ, environment(), clear=True):
-        status = cli.main([*map(os.fspath, arguments)])
+        status = cli.main([os.fspath(argument) for argument in arguments])
     stdout.seek(0)
     stderr.seek(0)
     return subprocess.CompletedProcess(arguments, status, stdout.read(), stderr.read())

@@ -226,8 +226,10 @@ def test_watches_while_repository_fails(scratch: Path) -> None:
         # The recorder reads a key for each file, and once a second. After five files, its queue is full. If it then
         # waited for the repository, it would neither read nor watch.
         for _ in range(9):
-            reads, end = count_reads(cluster), gateway.put(b"key", b"")
+            reads = count_reads(cluster)
+            gateway.put(b"key", b"")
             wait_until(lambda: count_reads(cluster) > reads)  # noqa: B023 - called immediately
+        end = gateway.read_revision()
         gateway.compact(end - 1)
         set_directory_available(repository, available=True)
         recorder.wait_for(end)
