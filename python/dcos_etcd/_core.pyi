@@ -96,7 +96,14 @@ class SnapshotReader:
     ) -> StartableTask: ...
 
 def add_drill_result(
-    path: str, *, backup: str | None, revision: int | None, seconds: float, members: int, failure: str | None
+    path: str,
+    *,
+    backup: str | None,
+    revision: int | None,
+    seconds: float,
+    members: int,
+    failure: str | None,
+    warnings: list[str],
 ) -> StartableTask: ...
 def back_up_cluster(
     path: str,

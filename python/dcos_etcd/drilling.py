@@ -10,7 +10,7 @@ import shutil
 import tempfile
 import time
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -163,7 +163,9 @@ def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
     if found is None:
         return False
     repository, name = found
-    core_task = _core.add_drill_result(repository, backup=name, revision=None, seconds=0, members=0, failure=failure)
+    core_task = _core.add_drill_result(
+        repository, backup=name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
+    )
     run_core_task_without_progress(DrillResult, core_task)
     return True
 
@@ -193,10 +195,11 @@ async def run_drill(drill: Drill) -> DrillResult:
         "members": drill.members,
     }
     if repository is not None:
-        core_task = _core.add_drill_result(convert_snapshot_path(repository), failure=failure, **result)
+        core_task = _core.add_drill_result(
+            convert_snapshot_path(repository), failure=failure, warnings=drill.warnings, **result
+        )
         try:
-            stored = await drill.run_task(make_model_task(DrillResult, core_task))
-            return replace(stored, warnings=tuple(drill.warnings))
+            return await drill.run_task(make_model_task(DrillResult, core_task))
         except OSError as error:
             if repository == drill.path:
                 raise

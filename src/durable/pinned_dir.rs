@@ -34,7 +34,7 @@
 //!
 //! | what | where | why |
 //! |---|---|---|
-//! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file), `cli/_backup.py` | The path can be a pipe of the caller. The size is limited, and the content is never written to a file or a message. |
+//! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file), `cli/_backup.py` | The path can be a pipe of the caller. The size is limited, and the content is never written to a disk or a message. |
 //! | renames and deletions of `initial-nodes` and `initial-state`, the lock of their directory | `dcos/_files.py`, `dcos/_lock.py` | Only root can replace the directory, and a rename or deletion follows no link at the end of a path. |
 //! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `data_dir/inspect.rs` | They read no content and change nothing. |
 //! | the etcd that `drill` runs | `testing/_binaries.py` | Root's own environment selects it, for example `PATH`. |

@@ -57,7 +57,7 @@ pub(super) fn prune_backups(path: PathBuf, rules: KeepRulesFromPython, dry_run: 
 
 /// Creates a task that stores the result of a test restore that has just ended.
 #[pyfunction]
-#[pyo3(signature = (path, *, backup, revision, seconds, members, failure))]
+#[pyo3(signature = (path, *, backup, revision, seconds, members, failure, warnings))]
 pub(super) fn add_drill_result(
     path: PathBuf,
     backup: Option<String>,
@@ -65,8 +65,10 @@ pub(super) fn add_drill_result(
     seconds: f64,
     members: u32,
     failure: Option<String>,
+    warnings: Vec<String>,
 ) -> PyStartableTask {
-    let result = DrillResult { backup, revision, finished_at: current_unix_seconds(), seconds, members, failure };
+    let result =
+        DrillResult { backup, revision, finished_at: current_unix_seconds(), seconds, members, failure, warnings };
     PyStartableTask::from_blocking_function(move |_| {
         Repository::at_path_or_url(&path)?.add_drill_result(&result).map(|()| result)
     })

@@ -38,6 +38,9 @@ pub struct DrillResult {
     pub members: u32,
     /// Reason why the data can't be restored. `None` if the test was successful.
     pub failure: Option<String>,
+    /// The steps that were skipped, each with the reason.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// Returns the names of the backups whose last test restore has failed. `results` must be sorted oldest first.
@@ -145,7 +148,15 @@ mod tests {
         let results = [("kept", false), ("deleted", false), ("kept", true), ("deleted", false), ("deleted", true)];
         for (finished_at, (backup, has_failed)) in (1..).zip(results) {
             let (backup, failure) = (Some(backup.to_owned()), has_failed.then(|| "damaged".to_owned()));
-            let result = DrillResult { backup, revision: None, finished_at, seconds: 1.0, members: 3, failure };
+            let result = DrillResult {
+                backup,
+                revision: None,
+                finished_at,
+                seconds: 1.0,
+                members: 3,
+                failure,
+                warnings: Vec::new(),
+            };
             repository.add_drill_result(&result).unwrap();
         }
         let delete_and_list = |now| -> Vec<u64> {

@@ -225,7 +225,7 @@ mod tests {
 
     fn make_failed_drill(backup: &str, finished_at: u64) -> DrillResult {
         let (backup, failure) = (Some(backup.to_owned()), Some("damaged".to_owned()));
-        DrillResult { backup, revision: None, finished_at, seconds: 1.0, members: 3, failure }
+        DrillResult { backup, revision: None, finished_at, seconds: 1.0, members: 3, failure, warnings: Vec::new() }
     }
 
     #[test]
