@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import dcos_etcd
-from conftest import QUICK_START
 from diagnosing import ALLOW_EARLY_RECONFIG, SLOW_READ, list_commands, run_until_accepted
+from etcd_flags import QUICK_START
 from gateway import connect, put_op, wait_until_writes_are_applied
 from waiting import repeat_until
 

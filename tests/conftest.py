@@ -41,9 +41,6 @@ each_line = pytest.mark.etcd(version=[AT_LEAST.get(release_line, release_line) f
 oldest_and_newest = pytest.mark.etcd(version=[LINES[0], LINES[-1]])
 """Marks a test that runs against the oldest and the newest release line."""
 
-QUICK_START = ["--heartbeat-interval=20", "--election-timeout=100"]
-"""Flags for a cluster that never has a second member. At its start, a member waits up to the election timeout."""
-
 
 def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.

@@ -18,9 +18,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from advice_tester import AdviceTester, put_keys
-from conftest import QUICK_START, find_etcd
+from conftest import find_etcd
 from dcos_etcd.testing import CommandFailedError
 from diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands
+from etcd_flags import QUICK_START
 from faulty_servers import put_proxies_between_members
 from gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
 from waiting import wait_until

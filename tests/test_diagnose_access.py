@@ -12,9 +12,10 @@ import pytest
 
 import dcos_etcd
 from command_line import cluster_flags, environment, run
-from conftest import LINES, QUICK_START, each_line, find_etcd
+from conftest import LINES, each_line, find_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
 from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
+from etcd_flags import QUICK_START
 from gateway import wait_until_writes_are_applied
 
 PASSWORD = "open-sesame-4711"
@@ -26,7 +27,7 @@ FAST_PASSWORDS = "--bcrypt-cost=4"
 def secured_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A member with client certificates and authentication. The common name of the certificate is `root`."""
     binaries, directory = find_etcd(getattr(request, "param", LINES[-1])), tmp_path_factory.mktemp("guarded")
-    flags = [*QUICK_START, FAST_PASSWORDS]
+    flags = QUICK_START
     with Cluster(1, binaries=binaries, tls=True, auth=ROOT, extra_args=flags, directory=directory) as cluster:
         cluster.etcdctl("put", "secret-key-name", "secret-value-8150")
         cluster.etcdctl("user", "add", f"nobody:{PASSWORD}")

@@ -8,7 +8,7 @@ import pyrage  # type: ignore[import-untyped]
 import pytest
 
 import dcos_etcd
-from command_line import call_main, cluster_flags
+from command_line import call_main, cluster_flags, run
 from dcos_etcd.testing import Cluster, make_snapshot
 from etcd_flags import QUICK_START
 

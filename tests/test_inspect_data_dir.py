@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from conftest import QUICK_START, oldest_and_newest
+from conftest import oldest_and_newest
 from dcos_etcd import _core
 from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import ClusterFactory
 from diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids
+from etcd_flags import QUICK_START
 from gateway import connect, wait_until_writes_are_applied
 
 

@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from conftest import LINES, QUICK_START, find_etcd
+from conftest import LINES, find_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError
 from diagnosing import ALLOW_EARLY_RECONFIG
+from etcd_flags import QUICK_START
 from gateway import ClusterState, GatewayError, connect, hash_members
 from oracle import bbolt
 from sample_cluster import ALICE, ROOT, SampleSnapshot, wait_for_versions

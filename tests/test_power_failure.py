@@ -6,11 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from conftest import QUICK_START, each_line, oldest_and_newest
+from conftest import each_line, oldest_and_newest
 from dcos_etcd.dcos import _diagnostic, _local_master
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
 from dcos_profile.master import FakeMaster
+from etcd_flags import QUICK_START
 from gateway import connect
 from test_inspect_data_dir import inspect_data_dir
 from waiting import wait_until

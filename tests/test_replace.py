@@ -14,8 +14,8 @@ import pytest
 
 import dcos_etcd
 from command_line import run
-from conftest import QUICK_START
 from dcos_etcd.testing import Cluster, ClusterFactory
+from etcd_flags import QUICK_START
 from small_disk import mount_tmpfs
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)

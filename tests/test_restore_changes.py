@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from conftest import LINES, QUICK_START, find_etcd
+from conftest import LINES, find_etcd
 from dcos_etcd import Entry
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries
 from diagnosing import LONG_TIMEOUTS
+from etcd_flags import QUICK_START
 from gateway import GatewayError, connect, delete_op, hash_members, put_op
 from oracle import bbolt
 from processes import wait_until_stopped

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from conftest import QUICK_START, find_etcd, oldest_and_newest
+from conftest import find_etcd, oldest_and_newest
 from dcos_etcd import testing
 from dcos_etcd.testing import (
     BinariesNotFoundError,
@@ -24,6 +24,7 @@ from dcos_etcd.testing import (
     NotReadyError,
     PortTakenError,
 )
+from etcd_flags import QUICK_START
 from processes import is_running, wait_until_ended, wait_until_stopped
 
 PROGRAM_TO_KILL = """

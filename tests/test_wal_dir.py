@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from conftest import QUICK_START
 from dcos_etcd.testing import ClusterFactory, NotReadyError
+from etcd_flags import QUICK_START
 from test_replace import FailingHooks, HookError, read_tree
 
 UNFINISHED = ".restore-unfinished.wal"
