@@ -40,7 +40,7 @@ from dcos_etcd.exceptions import (
     RequestRefusedError,
     RestoredDataError,
 )
-from dcos_etcd.models import BackupList, DrillResult, HashKv
+from dcos_etcd.models import BackupList, DrillResult, HashKv, StoredBackup
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
@@ -157,17 +157,23 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     return _run_blocking_coroutine(run_drill(Drill(path, members, at, revision, identity, progress)))
 
 
-def mark_backup_as_bad(archive: StrPath, failure: str) -> bool:
-    """Store a failed test restore for a damaged archive. Return `False` if the file is not a backup in a repository."""
-    found = _run_blocking_coroutine(_find_repository_and_name_of_backup(Drill(archive)))
+def mark_backup_as_bad(archive: StrPath, failure: str) -> None:
+    """Store a failed test restore for a damaged archive.
+
+    Raises:
+        InvalidArgumentError: The archive is not a complete backup in a repository.
+    """
+    found = _run_blocking_coroutine(_find_repository_and_backup(Drill(archive)))
     if found is None:
-        return False
-    repository, name = found
+        raise InvalidArgumentError("it is not a backup in a repository")
+    repository, backup = found
+    # `prune` deletes a marked backup, but protects an incomplete one.
+    if backup.problem == "incomplete":
+        raise InvalidArgumentError("it is incomplete, and another program may still be copying it")
     core_task = _core.add_drill_result(
-        repository, backup=name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
+        repository, backup=backup.name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
     )
     run_core_task_without_progress(DrillResult, core_task)
-    return True
 
 
 def _run_blocking_coroutine(coroutine: Coroutine[Any, Any, R]) -> R:
@@ -251,9 +257,9 @@ async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _
     if at == "random":
         raise InvalidArgumentError(f"--at random needs a repository, but {path} is a single file")
     try:
-        if revision is None and (found := await _find_repository_and_name_of_backup(drill)):
-            repository, name = found
-            return repository, _DrillSource(path, name, at)
+        if revision is None and (found := await _find_repository_and_backup(drill)):
+            repository, backup = found
+            return repository, _DrillSource(path, backup.name, at)
     except OSError as error:  # for example, the user may only read this archive
         drill.warnings.append(_RESULT_NOT_STORED.format(error))
     return None, _DrillSource(path, Path(path).name, at, revision)
@@ -264,15 +270,15 @@ async def _list_backups(drill: Drill, repository: StrPath) -> BackupList:
     return await drill.run_task(make_model_task(BackupList, core_task))
 
 
-async def _find_repository_and_name_of_backup(drill: Drill) -> tuple[str, str] | None:
-    """Return the repository that lists `drill.path`, and the name of the backup. Return `None` for other files."""
+async def _find_repository_and_backup(drill: Drill) -> tuple[str, StoredBackup] | None:
+    """Return the repository that lists `drill.path`, and the listed backup. Return `None` for other files."""
     local_path = get_local_path(drill.path)
     directory, _, file_name = os.fspath(local_path.absolute() if local_path else drill.path).rpartition("/")
     if not directory.endswith("/snapshots"):
         return None
     repository = directory.removesuffix("snapshots")
     listed = await _list_backups(drill, repository)
-    return next(((repository, backup.name) for backup in listed.snapshots if backup.path.name == file_name), None)
+    return next(((repository, backup) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
 def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, revision: int | None) -> _DrillSource:

@@ -63,12 +63,18 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
 
 
 def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
-    if not flags.mark_bad:
+    # A newer release of this program may have written the manifest, and the backup may be good.
+    is_newer_format = isinstance(error, CorruptSnapshotError) and any(
+        defect.code == "manifest-version" for defect in error.defects
+    )
+    if not flags.mark_bad or is_newer_format:
         return
     from dcos_etcd.drilling import mark_backup_as_bad  # noqa: PLC0415 - rarely needed, and `verify` starts faster
 
-    if not mark_backup_as_bad(error.path, error.message):
-        print_to_stderr("warning", f"{error.path} was not marked as bad, because it is not a backup in a repository")
+    try:
+        mark_backup_as_bad(error.path, error.message)
+    except (EtcdError, OSError) as reason:
+        print_to_stderr("warning", f"{error.path} was not marked as bad: {reason}")
 
 
 def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
