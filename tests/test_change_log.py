@@ -228,12 +228,13 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
     part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefixes=["/1"])
 
     assert (report.path, report.sha256) == (repository, dcos_etcd.verify(repository).sha256)
+    assert re.fullmatch(rf".*-{report.sha256}-r{last}-[0-9a-f]{{8}}", report.initial_cluster_token)
     assert (simulated.revision, simulated.cluster_id) == (last, report.cluster_id)
     assert len({report.cluster_id, older.cluster_id, part.cluster_id}) == 3
     for name, key_count in {"all": 10, "older": 1, "part": 1}.items():
         database = dcos_etcd.verify(scratch / name / "member/snap/db", skip_hash_check=True)
         assert database.status.total_key == key_count
-    # The backup and the two WAL segments fit, but not the changes.
+    # The two WAL segments fit, but not together with all changes.
     with mount_tmpfs(scratch / "small", "132m") as small:
         with pytest.raises(dcos_etcd.NoDiskSpaceError):
             dcos_etcd.restore(repository, revision=last, data_dir=small / "data")

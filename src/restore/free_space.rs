@@ -27,12 +27,12 @@ const WAL_SIZE: u64 = 2 * SEGMENT_SIZE;
 /// If options such as `--prefix` need a new database, an archive is first unpacked into a temporary file, which needs
 /// the size of the database again. A dry run checks the space for a real restore, and for its own temporary files.
 ///
-/// The size of a database with recorded changes is not known yet. So the size of its backup is used, and the caller
-/// must call [`check_space_for_member`] after it has built the database.
+/// The size of a database with recorded changes is not known yet. It can be much smaller than its backup. So the
+/// caller must call [`check_space_for_member`] after it has built the database.
 pub(super) fn check_free_space(inputs: &CheckedRestoreInputs<'_>) -> Result<()> {
     let CheckedRestoreInputs { snapshot_path, changes, options, .. } = *inputs;
-    if let Some(changes) = changes {
-        return check_space_for_member(inputs, changes.backup.database_size());
+    if changes.is_some() {
+        return check_space_for_member(inputs, 0);
     }
     let snapshot = SnapshotFile::open(snapshot_path, &options.identities)?;
     let database = snapshot.snapshot_len_or_lower_limit();

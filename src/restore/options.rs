@@ -50,10 +50,11 @@ pub struct RestoreOptions {
     /// Name of the restored member, and the members and the token of the new cluster.
     pub bootstrap: BootstrapConfig,
     /// If true, a suffix is appended to the cluster token: the SHA-256 of the snapshot, and a digest of the options
-    /// that change the content.
+    /// that change the content. With recorded changes, the revision and the CRC of all entries follow.
     ///
-    /// The cluster id is calculated from the token. So members with the same snapshot and options get the same cluster
-    /// id. A member with different data gets a different cluster id, and can't join the cluster by mistake.
+    /// The cluster id is calculated from the token, including this suffix. So members with the same snapshot and
+    /// options get the same cluster id. A member with different data gets a different cluster id, and can't join the
+    /// cluster by mistake.
     pub derive_token: bool,
     /// `--bump-revision`: number that is added to the restored revision, so that clients don't see lower revisions than
     /// before the restore.

@@ -86,7 +86,8 @@ impl<'p> RestorePlan<'p> {
         if !self.options.rewrite.needs_new_database() {
             return Ok(None);
         }
-        with_temp_file_elsewhere_if_full(self.path, |file, dir| self.rewrite_database(file, dir, progress)).map(Some)
+        let file_path = self.inputs.changes.map_or(self.path, |changes| changes.backup_path);
+        with_temp_file_elsewhere_if_full(file_path, |file, dir| self.rewrite_database(file, dir, progress)).map(Some)
     }
 
     /// Writes a new database into `empty_file`, then reads and checks the written database, and syncs the file.

@@ -1,6 +1,7 @@
 //! Gets the verified database that is restored: from a snapshot file, or from a backup and recorded changes.
 
 use std::fs::File;
+use std::io::ErrorKind;
 
 use super::free_space::check_space_for_member;
 use super::inputs::CheckedRestoreInputs;
@@ -25,10 +26,16 @@ pub(super) fn verify_snapshot_and_copy_if_needed(
         let options = build_verify_options(inputs);
         return VerifiedSnapshot::extract_database_and_verify(inputs.snapshot_path, file, &options, progress);
     };
-    let (snapshot, synced) = run_while_repeatedly_syncing_file(file, || build_and_verify(changes, file, progress));
-    synced.map_err(Error::io("syncing the database in", &inputs.options.data_dir))?;
-    let snapshot = snapshot?;
-    // The first check could only guess the size of the database. Now only the other files need space.
+    let (built, synced) = run_while_repeatedly_syncing_file(file, || build_and_verify(inputs, changes, file, progress));
+    let data_dir = &inputs.options.data_dir;
+    synced.map_err(Error::io("syncing the database in", data_dir))?;
+    let snapshot = built.map_err(|error| match error {
+        Error::Io { source, .. } if source.kind() == ErrorKind::StorageFull => {
+            Error::io("writing the database in", data_dir)(source)
+        }
+        error => error,
+    })?;
+    // The database is written, so only the other files need space.
     check_space_for_member(inputs, 0)?;
     Ok(snapshot)
 }
@@ -41,19 +48,25 @@ pub(super) fn verify_snapshot_without_copy(
     let Some(changes) = inputs.changes else {
         return VerifiedSnapshot::open_and_verify(inputs.snapshot_path, &build_verify_options(inputs), progress);
     };
-    let snapshot =
-        with_temp_file_elsewhere_if_full(changes.backup_path, |file, _| build_and_verify(changes, file, progress))?;
+    let snapshot = with_temp_file_elsewhere_if_full(changes.backup_path, |file, _| {
+        build_and_verify(inputs, changes, file, progress)
+    })?;
     check_space_for_member(inputs, snapshot.database_size())?;
     Ok(snapshot)
 }
 
 fn build_and_verify(
+    inputs: &CheckedRestoreInputs<'_>,
     changes: &BackupWithChanges<'_>,
     empty_file: &File,
     progress: &dyn Progress,
 ) -> Result<VerifiedSnapshot> {
     changes.write_database(empty_file, progress)?;
-    changes.backup.verify_database_with_changes(empty_file, progress)
+    changes.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
+        // The backup was verified before, so these defects are not its fault.
+        Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
+        error => error,
+    })
 }
 
 fn build_verify_options(inputs: &CheckedRestoreInputs<'_>) -> VerifyOptions {

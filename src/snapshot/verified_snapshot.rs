@@ -188,7 +188,8 @@ impl VerifiedSnapshot {
         self.extracted.database_len
     }
 
-    /// Returns the SHA-256 of the database as a hexadecimal string.
+    /// Returns the SHA-256 of the database as a hexadecimal string. For a database with recorded changes, returns that
+    /// of its backup.
     #[must_use]
     pub fn database_sha256(&self) -> String {
         hex(&self.sha256)
