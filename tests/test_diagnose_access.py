@@ -27,8 +27,7 @@ FAST_PASSWORDS = "--bcrypt-cost=4"
 def secured_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A member with client certificates and authentication. The common name of the certificate is `root`."""
     binaries, directory = find_etcd(getattr(request, "param", LINES[-1])), tmp_path_factory.mktemp("guarded")
-    flags = QUICK_START
-    with Cluster(1, binaries=binaries, tls=True, auth=ROOT, extra_args=flags, directory=directory) as cluster:
+    with Cluster(1, binaries=binaries, tls=True, auth=ROOT, extra_args=QUICK_START, directory=directory) as cluster:
         cluster.etcdctl("put", "secret-key-name", "secret-value-8150")
         cluster.etcdctl("user", "add", f"nobody:{PASSWORD}")
         yield cluster

@@ -474,7 +474,7 @@ def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool
         make_table(
             "other differences",
             ("PART", "NAME", "A", "B"),
-            [(one.part, one.name, *map(_format_state_as_json, (one.a, one.b))) for one in comparison.state],
+            [(one.part, one.name, *map(_format_metadata_item_as_json, (one.a, one.b))) for one in comparison.state],
             has_borders=False,
         ),
     )
@@ -490,7 +490,7 @@ def format_key_difference_cells(difference: models.KeyDifference) -> tuple[str, 
     return (difference.change, *cells, escape_as_text_or_base64(difference.key))
 
 
-def _format_state_as_json(state: State | None) -> str | None:
+def _format_metadata_item_as_json(state: State | None) -> str | None:
     """Format a member, lease, user, role, alarm or version as JSON. The id of a lease is left out."""
     if state is None:
         return None

@@ -173,7 +173,7 @@ impl BlockIndex {
 
     /// Returns the offset in the snapshot at which a block starts. Returns `None` if the block contains no part of the
     /// snapshot.
-    pub(super) fn block_offset_if_in_snapshot(&self, block_number: usize) -> Option<u64> {
+    pub(super) fn snapshot_offset_of_block(&self, block_number: usize) -> Option<u64> {
         let number = block_number as u64;
         let snapshot_blocks = 1..self.count_compressed_blocks(self.snapshot_len());
         snapshot_blocks.contains(&number).then(|| (number - 1) * self.table.size)

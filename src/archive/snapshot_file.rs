@@ -185,7 +185,7 @@ impl SnapshotFile {
         hashable_len: &Sender<u64>,
         progress: &dyn Progress,
     ) -> Result<SnapshotFileInfo> {
-        self.source.announce_full_read();
+        self.source.hint_full_sequential_read();
         let SnapshotLenAndManifest { snapshot_len, manifest } = match &self.blocks {
             Some((manifest, index)) => {
                 self.extract_blocks_in_parallel(index, target, progress)?;
@@ -312,7 +312,7 @@ fn extract_next_blocks(
         }
         let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
         let extracted = read.map_err(|error| convert_read_error(error, path)).and_then(|()| {
-            if let Some(offset) = index.block_offset_if_in_snapshot(number) {
+            if let Some(offset) = index.snapshot_offset_of_block(number) {
                 target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
             }
             Ok(index.compressed_block_len(number))

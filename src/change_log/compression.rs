@@ -38,12 +38,12 @@ const MAX_REVISION: i64 = 1 << 62;
 impl ChangeFile {
     /// Returns the bytes of the stored file.
     pub fn compress(&self) -> io::Result<Vec<u8>> {
-        join_header_and_revisions(&self.header, &[&zstd::bulk::compress(&self.encoded_revisions, ZSTD_LEVEL)?])
+        encode_change_file(&self.header, &[&zstd::bulk::compress(&self.encoded_revisions, ZSTD_LEVEL)?])
     }
 }
 
 /// Returns the bytes of a stored file. `frame_parts` are the parts of the zstd frame with the revisions.
-fn join_header_and_revisions(header: &ChangeFileHeader, frame_parts: &[&[u8]]) -> io::Result<Vec<u8>> {
+fn encode_change_file(header: &ChangeFileHeader, frame_parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     let mut hasher = blake3::Hasher::new();
     for part in frame_parts {
         hasher.update(part);
@@ -98,7 +98,7 @@ impl MergedChangeFile {
     /// Returns the bytes of a stored file with all changes so far.
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         // Only the copy of the frame is ended, so that more changes can be appended.
-        join_header_and_revisions(&self.header, &[self.encoder.get_ref(), &ZSTD_FRAME_END])
+        encode_change_file(&self.header, &[self.encoder.get_ref(), &ZSTD_FRAME_END])
     }
 }
 
@@ -142,8 +142,8 @@ impl CompressedChangeFile {
         self.visit_revisions_with_context(&mut DCtx::create(), last_revision, visit)
     }
 
-    /// Does the same as [`visit_revisions`](Self::visit_revisions). `zstd_context` can be used for the next file, if all
-    /// revisions of this file were visited. This is faster, because its buffer has 32 MiB.
+    /// Does the same as [`visit_revisions`](Self::visit_revisions). It is faster to use one `zstd_context` for many
+    /// files, because its buffer has 32 MiB.
     pub(super) fn visit_revisions_with_context(
         &self,
         zstd_context: &mut DCtx<'static>,

@@ -102,9 +102,9 @@ impl BackupWithChanges<'_> {
         header_values.hash.map_or(Ok(()), |expected| self.compare_hash(&expected, empty_file, progress))
     }
 
-    /// Checks that the backup contains the last recorded changes up to `self.revision`. The backup must not end before
-    /// this revision. If the check fails, the backup and the changes come from different clusters, or the cluster was
-    /// restored in the meantime.
+    /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
+    /// `self.revision`. Call this only for a backup that reaches this revision. The histories differ if they come from
+    /// different clusters, or if the cluster was restored in between.
     ///
     /// # Errors
     /// The errors of [`write_database`](Self::write_database).

@@ -224,8 +224,8 @@ impl ChangeFileList {
     /// Returns the file that contains a revision. After a restore, a cluster uses old revisions again for other
     /// changes. Then the file with the changes since the restore is returned.
     ///
-    /// The start times of the recordings are compared, and not the times of the files. So the result is right even if
-    /// the clock was ahead before the restore.
+    /// Of several files, the one whose sequence of files without a gap began last is chosen. The time of the file
+    /// itself is not used, because the clock may have been ahead before the cluster was restored.
     #[must_use]
     pub fn find_newest_file_with_revision(&self, revision: i64) -> Option<ChangeFileName> {
         let files_with_revision = self.files.values().filter(|file| file.contains_revision(revision)).copied();

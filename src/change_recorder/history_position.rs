@@ -220,7 +220,7 @@ impl HistoryPosition {
 
     /// Returns whether the cluster has other changes with this revision than those that were recorded. Returns false if
     /// the recorded changes are not known any more.
-    pub(super) fn has_other_changes(&self, revision: i64, encoded_changes: &[u8]) -> bool {
+    pub(super) fn differs_from_recorded_changes(&self, revision: i64, encoded_changes: &[u8]) -> bool {
         self.recent_hashes.get(&revision).is_some_and(|recorded| *recorded != crc32c(encoded_changes))
     }
 }

@@ -432,7 +432,7 @@ impl Recorder {
         let problem = if revision > expected {
             let message = format!("the server left out the revisions {expected} to {}", revision - 1);
             Some((GapReason::ServerSkippedRevisions, message))
-        } else if position.has_other_changes(revision, &encoded) {
+        } else if position.differs_from_recorded_changes(revision, &encoded) {
             let message = format!("the cluster was restored: its revision {revision} differs from the recorded one");
             Some((GapReason::ClusterRestored, message))
         } else {

@@ -48,8 +48,8 @@ pub fn read_small_file(path: &Path) -> Result<FileContentAndAttributes> {
 
 /// Reads a file with keys or certificates, of at most 16 MiB.
 ///
-/// The file can be a pipe, as in `--identity <(COMMAND)`, and all symbolic links are followed. So the caller must not
-/// write the content to a file or a message.
+/// The file can be a pipe, as in `--identity <(COMMAND)`. All symbolic links are followed, so another user's link could
+/// point to any secret file. Therefore the caller must not copy the content to a disk or into a message.
 pub fn read_key_file(path: &Path) -> io::Result<Vec<u8>> {
     read_at_most(&File::open(path)?, MAX_KEY_FILE_LEN)
 }

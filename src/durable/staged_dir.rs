@@ -63,8 +63,8 @@ pub struct StagedDir {
     is_kept: bool,
 }
 
-/// A file or directory in the destination or its parent (`public_dir`), which can be moved to the private directory of
-/// the restore. Another user may replace the entry, so its device and inode number are recorded in `id`.
+/// A file or directory that the restore can move from `public_dir` to its private directory. `public_dir` is the
+/// destination or its parent. `id` has the device and inode number, to detect that another user has replaced the entry.
 #[derive(Debug)]
 struct MovableEntry {
     /// Name of the file or directory after it was moved to the private directory.

@@ -165,8 +165,8 @@ impl ReadAt for DecryptedSource {
         self.len
     }
 
-    fn announce_full_read(&self) {
-        self.encrypted.announce_full_read();
+    fn hint_full_sequential_read(&self) {
+        self.encrypted.hint_full_sequential_read();
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {

@@ -80,7 +80,7 @@ pub(super) fn compare_key_spaces(
     let options = ComparisonOptions {
         range: KeyRange::with_prefix(prefix),
         with_values,
-        // With a prefix, only keys are compared.
+        // With a prefix, metadata such as leases, users and roles is not compared.
         with_metadata: with_metadata && prefix.is_empty(),
         ignore_rewritten,
         max_differences,

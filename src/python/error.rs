@@ -130,7 +130,7 @@ fn build_os_error(py: Python<'_>, failed_action: &str, path: &Path, io_error: &i
         return Ok(PyOSError::new_err((errno, strerror)));
     }
     let exception = py.get_type::<PyOSError>().call1((errno, strerror, path.as_os_str()))?;
-    // Exceptions of Python 3.10 have no method `add_note`, so the failed action is omitted there.
+    // Python 3.10 has no `add_note`, so there the exception does not say which action failed.
     if exception.hasattr("add_note")? {
         exception.call_method1("add_note", (format!("while {failed_action}"),))?;
     }

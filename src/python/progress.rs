@@ -22,11 +22,11 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A value that a task passes to Python: its result, or the tuple of arguments for the handler of an event. The task
 /// does not have the GIL, so the thread that receives the value converts it.
 pub(super) trait ValueForPython: Send + 'static {
-    fn convert(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
+    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
 }
 
 impl<T: for<'py> IntoPyObject<'py> + Send + 'static> ValueForPython for T {
-    fn convert(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
+    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
         (*self).into_py_any(py)
     }
 }

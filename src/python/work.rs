@@ -161,7 +161,7 @@ impl PyStartableTask {
         });
         let Ok(event) = event else { return Ok(None) };
         queue.unhandled = Some(event.unhandled);
-        Ok(Some((event.handler_name, event.arguments.convert(py)?)))
+        Ok(Some((event.handler_name, event.arguments.into_python_object(py)?)))
     }
 
     /// Cancels the task. A cancelled task may continue for a short time, for example to delete temporary files.
@@ -179,7 +179,7 @@ impl PyStartableTask {
     /// Waits until the task has ended, and returns its result.
     fn wait_for_result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let result = self.join_thread_if_any(py).ok_or_else(|| PyRuntimeError::new_err("this task has no result"))?;
-        result?.convert(py)
+        result?.into_python_object(py)
     }
 }
 

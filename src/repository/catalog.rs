@@ -101,7 +101,7 @@ struct FilesOfOneBackup<'a> {
     is_encrypted: bool,
 }
 
-/// Finds the backups and the manifests without an archive among the files of a repository. Other files are ignored.
+/// Finds the backups among the files of a repository, and each manifest whose archive is missing. Ignores other files.
 ///
 /// `path_or_url_of` returns the path or URL of a file.
 pub(super) fn find_backups_and_orphaned_manifests(

@@ -38,7 +38,7 @@ pub struct DrillResult {
     pub members: u32,
     /// Reason why the data can't be restored. `None` if the test was successful.
     pub failure: Option<String>,
-    /// The steps that were skipped, each with the reason.
+    /// The checks that were skipped, each with the reason.
     #[serde(default)]
     pub warnings: Vec<String>,
 }

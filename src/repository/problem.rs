@@ -72,7 +72,7 @@ impl Repository {
 
     /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed. Files that
     /// can't be read are ignored, because they must not prevent a restore.
-    pub fn describe_problem_of_backup(&self, backup: &StoredBackup) -> Option<&'static str> {
+    pub fn find_reason_not_to_restore(&self, backup: &StoredBackup) -> Option<&'static str> {
         let drills = self.read_drill_files_since(backup.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
         let mut checked = backup.clone();
         let results = drills.iter().flatten().map(|(_, result)| result);

@@ -131,7 +131,7 @@ fn find_deletable_superseded_files(
 ///
 /// A file is kept if its times or its revisions are in this range. So no needed file is deleted if a clock was wrong.
 fn find_unneeded_change_files(files: &ChangeFileList, decisions: &[PruneDecision]) -> Vec<ChangeFileName> {
-    let kept_time_ranges = find_kept_time_ranges(decisions);
+    let kept_time_ranges = find_time_ranges_of_changes_to_keep(decisions);
     if kept_time_ranges.is_empty() {
         return Vec::new();
     }
@@ -145,7 +145,7 @@ fn find_unneeded_change_files(files: &ChangeFileList, decisions: &[PruneDecision
 
 /// Returns the time from each kept backup to the next one without a problem, as Unix times in seconds. Both ends are
 /// extended by [`MAX_CLOCK_DIFFERENCE`].
-fn find_kept_time_ranges(decisions: &[PruneDecision]) -> Vec<(u64, u64)> {
+fn find_time_ranges_of_changes_to_keep(decisions: &[PruneDecision]) -> Vec<(u64, u64)> {
     let mut kept_time_ranges = Vec::new();
     let mut next_good_backup = u64::MAX;
     for PruneDecision { backup, keep } in decisions.iter().rev() {
@@ -188,7 +188,8 @@ fn find_files_in_kept_revision_ranges(files: &ChangeFileList, decisions: &[Prune
             })
             .collect();
         backups.sort_by_key(|(decision, _)| decision.backup.revision);
-        // A backup with a wrong clock may belong to another history. So it does not end the range of other backups.
+        // Changes are kept from each kept backup to the next good one. A backup with a wrong time may belong to another
+        // history, so it counts as the next one only for backups whose time is also wrong.
         let (mut next_good_revision, mut next_good_revision_of_any_time) = (i64::MAX, i64::MAX);
         for (PruneDecision { backup, keep }, is_clock_wrong) in backups.into_iter().rev() {
             if !keep.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::revision::{FileOrResult, find_snapshot_or_use_changes};
+use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{RecordedRevisionRange, Repository, StoredBackup};
 use crate::change_log::BackupWithChanges;
 use crate::clock::format_rfc3339;
@@ -27,9 +27,9 @@ pub fn restore_from_file_or_repository(
         Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, move_hooks)
     };
     let snapshot =
-        match find_snapshot_or_use_changes(path, at, revision, &options.identities, progress, &restore_changes)? {
-            FileOrResult::File(snapshot) => snapshot,
-            FileOrResult::Result(report) => return Ok(report),
+        match find_snapshot_or_call_build(path, at, revision, &options.identities, progress, &restore_changes)? {
+            ExistingOrBuilt::Existing(snapshot) => snapshot,
+            ExistingOrBuilt::Built(report) => return Ok(report),
         };
     let Some(backup) = &snapshot.backup else {
         return restore_with_changes_and_hooks(path, None, options, progress, move_hooks);
@@ -51,7 +51,7 @@ impl Repository {
         move_hooks: &dyn MoveHooks,
     ) -> Result<RestoreReport> {
         let has_revision = options.rewrite.revision.is_some();
-        let problem = self.describe_problem_of_backup(backup);
+        let problem = self.find_reason_not_to_restore(backup);
         if let Some(problem) = problem.filter(|_| !has_revision) {
             return Err(self.bad_backup_error(backup, problem, at));
         }
@@ -82,7 +82,7 @@ impl Repository {
         progress: &dyn Progress,
         move_hooks: &dyn MoveHooks,
     ) -> Result<RestoreReport> {
-        let problem = self.describe_problem_of_backup(backup);
+        let problem = self.find_reason_not_to_restore(backup);
         let mut options = options.clone();
         // The built database ends at the wanted revision.
         options.rewrite.revision = None;

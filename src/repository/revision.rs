@@ -59,27 +59,26 @@ pub struct SnapshotFileAtRevision {
     pub revision: Option<i64>,
     /// The backup in a repository that is used. `None` if a snapshot file was given.
     pub backup: Option<StoredBackup>,
-    /// The temporary file, if the snapshot was built from the backup and the recorded changes. It has no SHA-256 at its
-    /// end.
-    pub built_file: Option<File>,
+    /// Keeps the temporary file open, if the snapshot was built from the backup and the recorded changes.
+    _built_file: Option<File>,
 }
 
 impl SnapshotFileAtRevision {
     fn in_backup(backup: StoredBackup, revision: Option<i64>) -> Self {
-        Self { path: backup.path.clone(), revision, backup: Some(backup), built_file: None }
+        Self { path: backup.path.clone(), revision, backup: Some(backup), _built_file: None }
     }
 }
 
-/// Result of [`find_snapshot_or_use_changes`].
-pub(super) enum FileOrResult<T> {
+/// Result of [`find_snapshot_or_call_build`].
+pub(super) enum ExistingOrBuilt<T> {
     /// An existing file contains the revision.
-    File(SnapshotFileAtRevision),
-    /// The revision needs recorded changes. The value is the result of the function that has used them.
-    Result(T),
+    Existing(SnapshotFileAtRevision),
+    /// The revision needs recorded changes. The value is the result of the [`BuildFunction`].
+    Built(T),
 }
 
-/// Function that builds a database from a backup and recorded changes, and may do more with it.
-pub(super) type UseChanges<'a, T> = &'a dyn Fn(&StoredBackup, &BackupWithChanges<'_>) -> Result<T>;
+/// Function that builds a database from a backup and recorded changes: in a temporary file, or in a new member.
+pub(super) type BuildFunction<'a, T> = &'a dyn Fn(&StoredBackup, &BackupWithChanges<'_>) -> Result<T>;
 
 /// Finds the snapshot file for a time (`at`, Unix time in seconds) or a revision. `path` is a snapshot file, or a
 /// repository. Without a time and a revision, the newest backup of a repository is used.
@@ -98,22 +97,22 @@ pub fn find_or_build_snapshot(
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
     let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
-    let (FileOrResult::File(snapshot) | FileOrResult::Result(snapshot)) =
-        find_snapshot_or_use_changes(path, at, revision, identities, progress, &build)?;
+    let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot)) =
+        find_snapshot_or_call_build(path, at, revision, identities, progress, &build)?;
     Ok(snapshot)
 }
 
-/// Does the same as [`find_or_build_snapshot`], but calls `use_changes` instead of building a temporary file.
+/// Does the same as [`find_or_build_snapshot`], but calls `build` instead of building a temporary file.
 ///
-/// If `use_changes` finds that the changes do not belong to the backup, it is called again with the next best backup.
-pub(super) fn find_snapshot_or_use_changes<T>(
+/// If `build` finds that the changes do not belong to the backup, it is called again with the next best backup.
+pub(super) fn find_snapshot_or_call_build<T>(
     path: &Path,
     at: Option<u64>,
     revision: Option<i64>,
     identities: &Identities,
     progress: &dyn Progress,
-    use_changes: UseChanges<'_, T>,
-) -> Result<FileOrResult<T>> {
+    build: BuildFunction<'_, T>,
+) -> Result<ExistingOrBuilt<T>> {
     let Some(repository) = Repository::at_path_if_repository(path)? else {
         if at.is_some() {
             let path = path.display();
@@ -121,12 +120,11 @@ pub(super) fn find_snapshot_or_use_changes<T>(
                 format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
-        let file = SnapshotFileAtRevision { path: path.to_owned(), revision, backup: None, built_file: None };
-        return Ok(FileOrResult::File(file));
+        let file = SnapshotFileAtRevision { path: path.to_owned(), revision, backup: None, _built_file: None };
+        return Ok(ExistingOrBuilt::Existing(file));
     };
     if (at.is_some() || revision.is_some())
-        && let Some(snapshot) =
-            repository.build_snapshot_if_recorded(at, revision, identities, progress, use_changes)?
+        && let Some(snapshot) = repository.build_snapshot_if_recorded(at, revision, identities, progress, build)?
     {
         return Ok(snapshot);
     }
@@ -137,7 +135,7 @@ pub(super) fn find_snapshot_or_use_changes<T>(
         let resolved = reader.resolve_revision(Some(revision));
         resolved.map_err(|error| repository.explain_missing_revision(error, at, revision))?;
     }
-    Ok(FileOrResult::File(SnapshotFileAtRevision::in_backup(backup, revision)))
+    Ok(ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(backup, revision)))
 }
 
 impl Repository {
@@ -176,8 +174,8 @@ impl Repository {
         revision: Option<i64>,
         identities: &Identities,
         progress: &dyn Progress,
-        use_changes: UseChanges<'_, T>,
-    ) -> Result<Option<FileOrResult<T>>> {
+        build: BuildFunction<'_, T>,
+    ) -> Result<Option<ExistingOrBuilt<T>>> {
         let change_log = ChangeLog::at_path_or_url(&self.path)?;
         let (files, backups, until) =
             (change_log.list_files()?, self.list_unchecked_backups()?, at.unwrap_or(u64::MAX));
@@ -229,7 +227,15 @@ impl Repository {
         let recording_start = files.last().map_or(0, |first_file| first_file.first_arrival);
         let mut first_error = None;
         for backup in backups {
-            match build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, use_changes) {
+            match use_backup_or_build_snapshot(
+                &backup,
+                &change_log,
+                &files,
+                chosen_revision,
+                identities,
+                progress,
+                build,
+            ) {
                 Err(error) if can_other_backup_be_used(&error, &backup) => {
                     first_error.get_or_insert(error);
                 }
@@ -254,7 +260,7 @@ impl Repository {
                 if backup.revision < chosen_revision {
                     return Ok(None);
                 }
-                build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, use_changes)
+                use_backup_or_build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, build)
                     .map(Some)
                     .map_err(|error| self.add_nearest_revisions(error, chosen_revision))
             }
@@ -283,7 +289,8 @@ impl Repository {
             return Ok(false);
         }
         let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
-        match build_snapshot(&backup, change_log, recorded_files, revision, identities, progress, &build) {
+        match use_backup_or_build_snapshot(&backup, change_log, recorded_files, revision, identities, progress, &build)
+        {
             Err(Error::Corrupt { defects, .. }) => Ok(defects.iter().any(|defect| defect.code == OTHER_HISTORY)),
             Err(Error::Interrupted) => Err(Error::Interrupted),
             // Without the revision, the backup can't be compared.
@@ -383,16 +390,17 @@ fn can_other_backup_be_used(error: &Error, backup: &StoredBackup) -> bool {
     }
 }
 
-/// Builds the snapshot at a revision from a backup, and from the change files up to this revision, which have no gap.
-fn build_snapshot<T>(
+/// Returns the backup if it contains the revision. Otherwise calls `build` with the backup and the change files up to
+/// this revision, which have no gap.
+fn use_backup_or_build_snapshot<T>(
     stored_backup: &StoredBackup,
     change_log: &ChangeLog,
     files_newest_first: &[ChangeFileName],
     revision: i64,
     identities: &Identities,
     progress: &dyn Progress,
-    use_changes: UseChanges<'_, T>,
-) -> Result<FileOrResult<T>> {
+    build: BuildFunction<'_, T>,
+) -> Result<ExistingOrBuilt<T>> {
     let backup_path = stored_backup.path.as_path();
     let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
     let backup = VerifiedSnapshot::open_and_verify(backup_path, &options, progress)?;
@@ -415,9 +423,9 @@ fn build_snapshot<T>(
             return Err(Error::Compacted { revision, compact_revision });
         }
         with_changes.check_that_backup_contains_changes(progress)?;
-        return Ok(FileOrResult::File(SnapshotFileAtRevision::in_backup(stored_backup.clone(), Some(revision))));
+        return Ok(ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(stored_backup.clone(), Some(revision))));
     }
-    use_changes(stored_backup, &with_changes).map(FileOrResult::Result)
+    build(stored_backup, &with_changes).map(ExistingOrBuilt::Built)
 }
 
 /// Writes the database of a backup with recorded changes into a temporary file.
@@ -431,7 +439,7 @@ fn build_temp_file(
         file.try_clone().map_err(Error::io("opening", &backup.path))
     })?;
     let path = proc_fd_path(&file);
-    Ok(SnapshotFileAtRevision { path, revision: None, backup: Some(backup.clone()), built_file: Some(file) })
+    Ok(SnapshotFileAtRevision { path, revision: None, backup: Some(backup.clone()), _built_file: Some(file) })
 }
 
 #[cfg(test)]

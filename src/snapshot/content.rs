@@ -17,7 +17,7 @@ use super::live_key_counter::{HashedKeyOperation, KeyHasherAndLeaseChecker, Live
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
 
-/// Maximum number of operations (puts and deletions) that a [`KeyEntryAccumulator`] collects. It limits the memory that
+/// Maximum number of operations (puts and deletions) that a [`KeyEntryBatchChecker`] collects. It limits the memory that
 /// the check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
 
@@ -270,7 +270,7 @@ impl EntryChecker {
 }
 
 impl DatabaseVisitor for EntryChecker {
-    type Accumulator = KeyEntryAccumulator;
+    type Accumulator = KeyEntryBatchChecker;
 
     fn enter_top_level_bucket(&mut self, name: &[u8]) {
         self.contents.hash = crc32c::crc32c_append(self.contents.hash, name);
@@ -310,8 +310,8 @@ impl DatabaseVisitor for EntryChecker {
         }
     }
 
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<KeyEntryAccumulator> {
-        (self.bucket_name == buckets::KEY).then(|| KeyEntryAccumulator {
+    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<KeyEntryBatchChecker> {
+        (self.bucket_name == buckets::KEY).then(|| KeyEntryBatchChecker {
             hasher: self.counter.hasher().clone(),
             key_bucket: KeyBucketChecker::default(),
             crc: 0,
@@ -322,7 +322,7 @@ impl DatabaseVisitor for EntryChecker {
 
     fn add_accumulated_entries(
         &mut self,
-        accumulator: KeyEntryAccumulator,
+        accumulator: KeyEntryBatchChecker,
     ) -> std::result::Result<(), BatchRejectedError> {
         let KeyBucketChecker { first: Some(first), last, revisions, wrong_mod_revisions } = accumulator.key_bucket
         else {
@@ -343,7 +343,7 @@ impl DatabaseVisitor for EntryChecker {
 /// Checks and counts consecutive entries of bucket `key` on a worker thread. If an entry is invalid, the accumulator is
 /// discarded. [`EntryChecker`] then receives its entries one by one, and finds the defects.
 #[derive(Debug)]
-struct KeyEntryAccumulator {
+struct KeyEntryBatchChecker {
     hasher: KeyHasherAndLeaseChecker,
     key_bucket: KeyBucketChecker,
     crc: u32,
@@ -351,7 +351,7 @@ struct KeyEntryAccumulator {
     operations: Vec<HashedKeyOperation>,
 }
 
-impl EntryAccumulator for KeyEntryAccumulator {
+impl EntryAccumulator for KeyEntryBatchChecker {
     fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), BatchRejectedError> {
         if self.operations.len() >= MAX_OPERATIONS {
             return Err(BatchRejectedError);

@@ -31,7 +31,7 @@ const PARTS_KEPT: u64 = 4;
 /// An object in an object store that can be read at any offset. Several threads can read it at the same time.
 ///
 /// The start and the end of the object are kept in memory. Each read of another part is one request. If the whole
-/// object is read, its parts are requested ahead: see [`ReadAt::announce_full_read`]. If the object is replaced while
+/// object is read, its parts are requested ahead: see [`ReadAt::hint_full_sequential_read`]. If the object is replaced while
 /// it is read, later reads return an error.
 pub struct ObjectSource {
     client: ObjectClient,
@@ -134,7 +134,7 @@ impl ReadAt for ObjectSource {
         self.len
     }
 
-    fn announce_full_read(&self) {
+    fn hint_full_sequential_read(&self) {
         self.will_be_fully_read.store(true, Ordering::Relaxed);
     }
 

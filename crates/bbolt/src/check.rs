@@ -98,12 +98,12 @@ pub(crate) fn visit_entries_and_defects_with_threads<R: ReadAt, V: DatabaseVisit
     if threads < 2 {
         return DatabaseChecker::new(db, visitor, progress, None).check_all_pages(db);
     }
-    let of_all_threads = &Mutex::default();
+    let all_claimed_pages = &Mutex::default();
     let run_tasks = |queue: &SubtreeTaskQueue<V::Accumulator>| {
         let mut visitor = AccumulatingVisitor(None);
         let mut checker = DatabaseChecker::new(db, &mut visitor, &|_, _| true, None);
         while let Some((task, answer)) = queue.receive_task() {
-            checker.claimed_pages = Some(ClaimedPages { of_all_threads, of_task: Vec::new() });
+            checker.claimed_pages = Some(ClaimedPages { of_all_threads: all_claimed_pages, of_task: Vec::new() });
             // Sending the result fails only if the check of the database was cancelled. So the error is ignored.
             let _ = answer.send(checker.check_subtree_on_worker_thread(task));
         }
@@ -435,7 +435,8 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
             self.report_defect(defect);
         }
         if let Some(claimed) = &mut self.claimed_pages {
-            // The main thread marks the pages of a worker thread when it merges the subtree.
+            // The main thread marks the pages of a worker thread when it merges the subtree. If the claim fails, the
+            // worker cancels its task, and the main thread checks the subtree itself.
             claimed.try_claim_page(page_id, found.page_count, self.page_size).ok_or(CheckAbortedError::Cancelled)?;
             return Ok(Some(found));
         }
@@ -489,7 +490,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
 
 impl<R: ReadAt, A: EntryAccumulator> DatabaseChecker<'_, R, AccumulatingVisitor<A>> {
     fn check_subtree_on_worker_thread(&mut self, task: SubtreeCheckTask<A>) -> SubtreeCheckResult<A> {
-        // At this depth, no page below the leaves is read. So a worker thread has only one branch page in memory.
+        // At this depth, no page below the leaves is read. So a worker thread has at most two pages in memory.
         let branch_depth = MAX_DEPTH - 2;
         let SubtreeCheckTask { page_id, first_key, max, accumulator } = task;
         self.checker.visitor.0 = Some(accumulator);

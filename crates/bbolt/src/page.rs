@@ -179,7 +179,7 @@ impl<'a> Page<'a> {
     /// Decodes element `element_index` of a leaf page. Returns `None` if the page has no such element, and a defect if
     /// the element is damaged.
     pub(crate) fn decode_leaf_element(&self, element_index: usize) -> Option<Result<LeafElement<'a>, Defect>> {
-        let (at, element) = self.table_entry_offset_and_bytes(element_index)?;
+        let (at, element) = self.element_header_offset_and_bytes(element_index)?;
         let flags = read_u32_at(element, LEAF_FLAGS)?;
         let (pos, ksize) = (read_u32_at(element, LEAF_POS)?, read_u32_at(element, LEAF_KSIZE)?);
         let start = at.saturating_add(pos as usize);
@@ -195,7 +195,7 @@ impl<'a> Page<'a> {
     /// Decodes element `element_index` of a branch page. Returns `None` if the page has no such element, and a defect
     /// if the element is damaged.
     pub(crate) fn decode_branch_element(&self, element_index: usize) -> Option<Result<BranchElement<'a>, Defect>> {
-        let (at, element) = self.table_entry_offset_and_bytes(element_index)?;
+        let (at, element) = self.element_header_offset_and_bytes(element_index)?;
         let (pos, ksize) = (read_u32_at(element, BRANCH_POS)?, read_u32_at(element, BRANCH_KSIZE)?);
         let (start, pgid) = (at.saturating_add(pos as usize), read_u64_at(element, BRANCH_PGID)?);
         let key_and_value = self.read_key_and_value(element_index, start, ksize, 0);
@@ -204,7 +204,7 @@ impl<'a> Page<'a> {
 
     /// Returns the page id of a child of a branch page, even if the key of the child is damaged.
     pub(crate) fn child_page_id(&self, child_index: usize) -> Option<u64> {
-        read_u64_at(self.table_entry_offset_and_bytes(child_index)?.1, BRANCH_PGID)
+        read_u64_at(self.element_header_offset_and_bytes(child_index)?.1, BRANCH_PGID)
     }
 
     /// Iterates over the elements of a leaf page. Returns a defect for an element that overlaps the previous element.
@@ -264,7 +264,7 @@ impl<'a> Page<'a> {
 
     /// Returns the offset and the bytes of one entry of the element table. Returns `None` if the page has no such
     /// entry.
-    fn table_entry_offset_and_bytes(&self, element_index: usize) -> Option<(usize, &'a [u8])> {
+    fn element_header_offset_and_bytes(&self, element_index: usize) -> Option<(usize, &'a [u8])> {
         if element_index >= self.element_count() {
             return None;
         }

@@ -21,7 +21,7 @@ pub trait ReadAt: Send + Sync {
 
     /// Announces that the whole source will be read, roughly from its start to its end. A source with slow requests can
     /// then read ahead.
-    fn announce_full_read(&self) {}
+    fn hint_full_sequential_read(&self) {}
 
     /// Fills `buf` with the bytes that begin at `offset`.
     ///

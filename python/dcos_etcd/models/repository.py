@@ -42,7 +42,7 @@ class DrillResult(ReportDisplay):
         seconds: The duration of the test.
         members: The number of etcd servers in the test. It is 0 in a result of `dcos-etcdctl verify --mark-bad`.
         failure: The reason why the data can't be restored, or `None` if the test was successful.
-        warnings: The steps that were skipped, each with the reason.
+        warnings: Checks that were skipped, and a failure to store the result, each with the reason.
     """
 
     backup: str | None
