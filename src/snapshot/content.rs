@@ -17,8 +17,8 @@ use super::live_key_counter::{HashedKeyOperation, KeyHasherAndLeaseChecker, Live
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
 
-/// Maximum number of operations (puts and deletions) that a [`KeyEntryBatchChecker`] collects. It limits the memory that
-/// the check of a database needs.
+/// Maximum number of operations (puts and deletions) that a [`KeyEntryBatchChecker`] collects. It limits the memory
+/// that the check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
 
 /// Counts and metadata of the entries in an etcd database.

@@ -31,8 +31,8 @@ const PARTS_KEPT: u64 = 4;
 /// An object in an object store that can be read at any offset. Several threads can read it at the same time.
 ///
 /// The start and the end of the object are kept in memory. Each read of another part is one request. If the whole
-/// object is read, its parts are requested ahead: see [`ReadAt::hint_full_sequential_read`]. If the object is replaced while
-/// it is read, later reads return an error.
+/// object is read, its parts are requested ahead: see [`ReadAt::hint_full_sequential_read`]. If the object is
+/// replaced while it is read, later reads return an error.
 pub struct ObjectSource {
     client: ObjectClient,
     url: ObjectUrl,
