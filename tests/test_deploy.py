@@ -87,6 +87,16 @@ def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
     assert re.search(r"_alarms\{.*\} [1-9]", (tmp_path / "etcd.prom").read_text())
 
 
+def test_systemd_service_does_not_mark_a_backup_that_is_still_copied(tmp_path: Path, etcd_state: Cluster) -> None:
+    backup, verify, *_ = read_commands("backup-etcd.service", tmp_path)
+    assert run(*backup, env=environment(ETCDCTL_ENDPOINTS=etcd_state.endpoints[0])).returncode == 0
+    [archive] = tmp_path.glob("snapshots/*.tar.zst")
+    archive.write_bytes(archive.read_bytes()[:300])
+
+    assert "was not marked as bad: it is incomplete" in run(*verify).stderr
+    assert not list(tmp_path.glob("drills/*"))
+
+
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
     [arguments] = read_commands("archive-etcd.service", tmp_path)
 
