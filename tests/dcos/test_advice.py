@@ -6,8 +6,8 @@ words. Afterwards the cluster must be healthy and contain all its data.
 
 from __future__ import annotations
 
-import ast
 import inspect
+import re
 import os
 from functools import partial
 from typing import TYPE_CHECKING
@@ -272,11 +272,7 @@ On DC/OS, their commands are the same apart from endpoints and certificates, or 
 
 def test_each_finding_has_a_scenario() -> None:
     """A new finding needs a scenario or an entry in one of the sets above."""
-    of_dcos = set()
-    for node in ast.walk(ast.parse(inspect.getsource(_diagnostic))):
-        match node:
-            case ast.Call(func=ast.Name("_make_finding"), args=[ast.Constant(str(name)), *_]):
-                of_dcos.add(name)
+    of_dcos = set(re.findall(r'\bid="([a-z-]+)"', inspect.getsource(_diagnostic)))
 
     followed = SCENARIOS.finding_ids | FOLLOWED_BY_OTHER_TESTS
     assert of_dcos <= followed
