@@ -7,8 +7,8 @@ words. Afterwards the cluster must be healthy and contain all its data.
 from __future__ import annotations
 
 import inspect
-import re
 import os
+import re
 from functools import partial
 from typing import TYPE_CHECKING
 
