@@ -58,7 +58,7 @@ RUST_LAYERS: tuple[dict[str, set[str]], ...] = (
         "compose": set(),
         "data_dir": {"snapshot"},
         "change_log": {"snapshot", "history"},
-        "restore": {"change_log", "data_dir", "snapshot"},
+        "restore": {"data_dir", "snapshot"},
         "repository": {"change_log", "history", "restore", "snapshot"},
         "backup": {"repository"},
         "change_recorder": {"backup", "change_log", "repository"},

@@ -8,7 +8,7 @@ use crate::change_log::BackupWithChanges;
 use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::restore::{MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks};
+use crate::restore::{DatabaseWithChanges, MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks};
 
 /// Restores a snapshot file, or the data of a repository. `at` (Unix time in seconds) and the revision in `options`
 /// select the data as in [`find_or_build_snapshot`](super::find_or_build_snapshot).
@@ -88,7 +88,12 @@ impl Repository {
         options.rewrite.revision = None;
         // No single file has this data, so only a derived token can keep members with different data apart.
         options.derive_token |= has_several_members(&options);
-        let mut report = restore_with_changes_and_hooks(&self.path, Some(changes), &options, progress, move_hooks)?;
+        let database = DatabaseWithChanges {
+            backup: changes.backup,
+            backup_path: changes.backup_path,
+            write_database: &|file| changes.write_database(file, progress),
+        };
+        let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
         report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
         let change = format!(
             "add the recorded changes after {} up to revision {}; users and roles are those of this backup",

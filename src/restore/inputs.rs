@@ -6,8 +6,7 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use bbolt::Defect;
 
-use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions};
-use crate::change_log::BackupWithChanges;
+use super::options::{DEFAULT_WAL_DIR, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions};
 use crate::data_dir::find_member_lock;
 use crate::durable::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 use crate::error::{Error, Result};
@@ -22,7 +21,7 @@ pub(super) struct CheckedRestoreInputs<'o> {
     /// Path of the snapshot, as the caller wrote it.
     pub(super) snapshot_path: &'o Path,
     /// The backup and the recorded changes, if `snapshot_path` is a repository from which the database is built.
-    pub(super) changes: Option<&'o BackupWithChanges<'o>>,
+    pub(super) changes: Option<&'o DatabaseWithChanges<'o>>,
     pub(super) options: &'o RestoreOptions,
     pub(super) data_dir: DirDestination,
     pub(super) wal_dir: WalDestination,
@@ -42,7 +41,7 @@ impl<'o> CheckedRestoreInputs<'o> {
     /// Checks the options, and the data and WAL directories. The snapshot is not read, and nothing is changed.
     pub(super) fn check_options_and_dirs(
         snapshot_path: &'o Path,
-        changes: Option<&'o BackupWithChanges<'o>>,
+        changes: Option<&'o DatabaseWithChanges<'o>>,
         options: &'o RestoreOptions,
     ) -> Result<Self> {
         options.check_restore_options()?;

@@ -25,7 +25,9 @@ mod run;
 mod source;
 mod staged_member;
 
-pub use options::{ClusterMemberInRestoreReport, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
+pub use options::{
+    ClusterMemberInRestoreReport, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport,
+};
 pub use rewrite::{AuthAndLeaseOptions, NewDatabaseReport, RewriteOptions};
 pub use run::{restore, restore_with_changes_and_hooks};
 pub use staged_member::{MoveHooks, NoMoveHooks};

@@ -1,5 +1,6 @@
 //! Options and report of a restore.
 
+use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
 use serde::Serialize;
@@ -9,6 +10,7 @@ use crate::error::{Error, Result};
 use crate::hex::hex_id;
 use crate::raft::BootstrapConfig;
 use crate::schema::StoredMember;
+use crate::snapshot::VerifiedSnapshot;
 
 use super::rewrite::{NewDatabaseReport, RewriteOptions};
 
@@ -70,6 +72,16 @@ pub struct RestoreOptions {
     pub rewrite: RewriteOptions,
     /// If true, the restore is only simulated, and the destination is not changed.
     pub dry_run: bool,
+}
+
+/// A database that does not exist yet. The restore builds it from a backup and the recorded changes after it.
+pub struct DatabaseWithChanges<'a> {
+    /// The verified backup.
+    pub backup: &'a VerifiedSnapshot,
+    /// Path or URL of the backup.
+    pub backup_path: &'a Path,
+    /// Writes the database into an empty file.
+    pub write_database: &'a dyn Fn(&File) -> Result<()>,
 }
 
 impl RestoreOptions {

@@ -4,13 +4,12 @@ use std::path::Path;
 
 use super::free_space::check_free_space;
 use super::inputs::CheckedRestoreInputs;
-use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
+use super::options::{DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
 use super::plan::RestorePlan;
 use super::report::build_restore_report;
 use super::rewrite::RewriteOutcome;
 use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
 use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
-use crate::change_log::BackupWithChanges;
 use crate::data_dir::{find_member_lock, verify_raft_files_and_membership};
 use crate::durable::{OldDirDeletionError, StagedDir};
 use crate::error::Result;
@@ -31,7 +30,7 @@ pub fn restore(snapshot_path: &Path, options: &RestoreOptions, progress: &dyn Pr
 /// With `changes`, the database is built from a backup and recorded changes. `snapshot_path` is then their repository.
 pub fn restore_with_changes_and_hooks(
     snapshot_path: &Path,
-    changes: Option<&BackupWithChanges<'_>>,
+    changes: Option<&DatabaseWithChanges<'_>>,
     options: &RestoreOptions,
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,

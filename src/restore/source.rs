@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 
 use super::free_space::check_space_for_member;
 use super::inputs::CheckedRestoreInputs;
+use super::options::DatabaseWithChanges;
 use super::staged_member::StagedMember;
-use crate::change_log::BackupWithChanges;
 use crate::durable::run_while_repeatedly_syncing_file;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -57,11 +57,11 @@ pub(super) fn verify_snapshot_without_copy(
 
 fn build_and_verify(
     inputs: &CheckedRestoreInputs<'_>,
-    changes: &BackupWithChanges<'_>,
+    changes: &DatabaseWithChanges<'_>,
     empty_file: &File,
     progress: &dyn Progress,
 ) -> Result<VerifiedSnapshot> {
-    changes.write_database(empty_file, progress)?;
+    (changes.write_database)(empty_file)?;
     changes.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
         // The backup was verified before, so these defects are not its fault.
         Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
