@@ -157,7 +157,7 @@ fn write_archive<W: io::Write>(out: W, compression: Codec, snapshot: &[u8]) -> W
     unwrap_result(archive.finish(&create_sample_manifest(size - HASH_LEN)))
 }
 
-fn use_backup_or_build_snapshot() -> Vec<u8> {
+fn build_snapshot() -> Vec<u8> {
     let mut bytes = build_database();
     bytes.extend([0; 32]);
     bytes
@@ -165,7 +165,7 @@ fn use_backup_or_build_snapshot() -> Vec<u8> {
 
 #[divan::bench(args = COMPRESSIONS, sample_count = 5)]
 fn compress_blocks(bencher: Bencher<'_, '_>, compression: Codec) {
-    let bytes = use_backup_or_build_snapshot();
+    let bytes = build_snapshot();
     bencher.counter(BytesCount::new(bytes.len())).bench_local(|| write_archive(io::sink(), compression, &bytes));
 }
 
@@ -179,7 +179,7 @@ fn create_archive_file(compression: Codec, snapshot: &[u8]) -> (TempDir, PathBuf
 
 #[divan::bench(args = COMPRESSIONS, sample_count = 10)]
 fn inflate_blocks(bencher: Bencher<'_, '_>, compression: Codec) {
-    let bytes = use_backup_or_build_snapshot();
+    let bytes = build_snapshot();
     let (_dir, path) = create_archive_file(compression, &bytes);
     let archive = unwrap_result(SnapshotFile::open(&path, &Identities::default()));
     bencher.counter(BytesCount::new(bytes.len())).bench_local(|| {
