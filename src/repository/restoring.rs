@@ -40,8 +40,8 @@ pub fn restore_from_file_or_repository(
 }
 
 impl Repository {
-    /// Restores a backup that was chosen for the time `at` or the revision in `options`. A bad backup is refused, unless
-    /// it was chosen for a revision.
+    /// Restores a backup that was chosen for the time `at` or the revision in `options`. A bad backup is refused,
+    /// unless it was chosen for a revision.
     fn restore_backup(
         &self,
         backup: &StoredBackup,
