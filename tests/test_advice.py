@@ -87,7 +87,7 @@ def restore_after_the_other_member_lost_its_data(tester: AdviceTester) -> None:
 
 @follows_advice_of("access-denied", "facts-incomplete")
 def diagnose_as_root(tester: AdviceTester) -> None:
-    cluster = tester.start_single_member("--bcrypt-cost=4", binaries=find_etcd("3.5"), auth=("root", "password"))
+    cluster = tester.start_single_member(binaries=find_etcd("3.5"), auth=("root", "password"))
     cluster.etcdctl("user", "add", "nobody:password")
 
     tester.wait_for_advice("access-denied", "a user with the role root (--user)")
