@@ -14,3 +14,9 @@ groups:
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} were not checked for two hours"
           description: "Check the job that runs 'dcos-etcdctl check'"
+      - alert: EtcdBackupServiceFailed
+        expr: node_systemd_unit_state{name="backup-etcd.service", state="failed"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of backup-etcd.service on {{ $labels.instance }} has failed"
+          description: "Run 'journalctl --unit backup-etcd' on this machine"

@@ -97,6 +97,15 @@ def test_systemd_service_does_not_mark_a_backup_that_is_still_copied(tmp_path: P
     assert not list(tmp_path.glob("drills/*"))
 
 
+def test_a_rule_fires_if_the_systemd_service_fails() -> None:
+    rules = (DEPLOY / "backup-etcd.rules.yaml").read_text()
+    [unit] = re.findall(r'node_systemd_unit_state\{name="(\S+)", state="failed"\} == 1', rules)
+
+    # systemd ignores the failure of a command whose path has the prefix "-".
+    commands = re.findall(r"^ExecStart=/\S+ (\w+)", (DEPLOY / unit).read_text(), re.MULTILINE)
+    assert commands == ["backup", "verify", "prune"]
+
+
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
     [arguments] = read_commands("archive-etcd.service", tmp_path)
 
