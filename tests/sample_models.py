@@ -166,6 +166,7 @@ RECORDED_CHANGES = RecordedRevisionRange(
     last_revision=12400,
     started_at=datetime(2026, 12, 17, 5, 59, tzinfo=timezone.utc),
     ended_at=datetime(2026, 12, 17, 6, 5, tzinfo=timezone.utc),
+    backup_names=(STORED_BACKUP.name,),
 )
 
 FAILED_DRILL = DrillResult(

@@ -224,7 +224,9 @@ def test_chooses_random_revision_after_backup() -> None:
             name=str(hour), path=path, created_at=created_at, revision=revision, size=1, encrypted=False, problem=None
         )
 
-    def changes(first_hour: int, last_hour: int, first_revision: int, last_revision: int) -> RecordedRevisionRange:
+    def changes(
+        first_hour: int, last_hour: int, first_revision: int, last_revision: int, *backup_names: str
+    ) -> RecordedRevisionRange:
         started_at, ended_at = (start + timedelta(hours=hour) for hour in (first_hour, last_hour))
         return RecordedRevisionRange(
             start_reason="recorder-started",
@@ -232,10 +234,11 @@ def test_chooses_random_revision_after_backup() -> None:
             last_revision=last_revision,
             started_at=started_at,
             ended_at=ended_at,
+            backup_names=backup_names,
         )
 
-    # The cluster was restored after four hours. It has used the revisions 30 to 50 again.
-    recorded = (changes(0, 4, 10, 60), changes(5, 6, 30, 50))
+    # The cluster was restored after four hours. It has used the revisions 30 to 50 again. The last range has no backup.
+    recorded = (changes(0, 4, 10, 60, "1", "3"), changes(5, 6, 30, 50, "5"), changes(7, 8, 70, 90))
     listed = BackupList(
         snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), spans=recorded, changes_saved_until=None
     )
@@ -243,7 +246,7 @@ def test_chooses_random_revision_after_backup() -> None:
     moments = [choose_drill_source("repository", listed, "random", None) for _ in range(500)]
 
     found = {(moment.revision, moment.at) for moment in moments}
-    old, new = (changes.ended_at + timedelta(seconds=1) for changes in recorded)
+    old, new, _ = (changes.ended_at + timedelta(seconds=1) for changes in recorded)
     assert found <= {*((revision, old) for revision in range(20, 61)), *((revision, new) for revision in range(41, 51))}
     assert {at for _, at in found} == {old, new}
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit --revision"):

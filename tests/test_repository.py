@@ -216,7 +216,8 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     assert len(backups.spans) == 5
     printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
     assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
-    assert list(printed["spans"][0]) == ["first_revision", "last_revision", "started_at", "ended_at", "start_reason"]
+    fields = ["first_revision", "last_revision", "started_at", "ended_at", "start_reason", "backup_names"]
+    assert list(printed["spans"][0]) == fields
     # The cluster was restored before the last range.
     assert re.findall(r"T(\d\d):00:00Z .*T(\d\d):00:00Z +(\d+ to \d+)", str(backups)) == [
         ("01", "07", "2 to 95"),

@@ -301,19 +301,11 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
 def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillSource | None:
     """Choose a random revision that was recorded after a backup. Return `None` if there is none."""
     moments: list[tuple[range, datetime]] = []
-    previous_end = datetime.min.replace(tzinfo=timezone.utc)
+    backup_revisions = {backup.name: backup.revision for backup in listed.snapshots}
     for changes in listed.spans:
-        first, last = changes.first_revision, changes.last_revision
-        # A backup must match the recorded range in both revision and time, because a restored cluster reuses revisions.
-        start = min(previous_end, changes.started_at)
-        backup_revisions = [
-            backup.revision
-            for backup in listed.snapshots
-            if first - 1 <= backup.revision <= last and start < backup.created_at <= changes.ended_at
-        ]
-        if backup_revisions:
-            moments.append((range(max(first, min(backup_revisions)), last + 1), changes.ended_at))
-        previous_end = changes.ended_at
+        if changes.backup_names:
+            first = max(changes.first_revision, min(backup_revisions[name] for name in changes.backup_names))
+            moments.append((range(first, changes.last_revision + 1), changes.ended_at))
     if not moments:
         return None
     [(revisions, ended_at)] = random.choices(moments, [len(revisions) for revisions, _ in moments])  # noqa: S311

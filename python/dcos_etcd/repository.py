@@ -143,14 +143,9 @@ def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[Reposi
 def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
     """Return the time of a backup, or the time until which all changes after it are recorded."""
     # If nothing was recorded after the backup, the cluster has not changed until `changes_saved_until`.
-    recorded_later = [changes for changes in listed.spans if changes.ended_at > backup.created_at]
-    if recorded_later:
-        last = recorded_later[-1]
-        # Gaps are detected by time, because a restored cluster reuses revisions. There is a gap if the recording
-        # stopped after the backup, and started again later.
-        has_gap = any(changes.ended_at < last.started_at for changes in recorded_later)
-        if has_gap or not last.first_revision - 1 <= backup.revision <= last.last_revision:
-            return backup.created_at
+    last_range = listed.spans[-1] if listed.spans else None
+    if last_range and last_range.ended_at > backup.created_at and backup.name not in last_range.backup_names:
+        return backup.created_at
     saved_until = max(backup.created_at, listed.changes_saved_until or backup.created_at)
     return min(saved_until, backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
 

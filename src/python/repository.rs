@@ -29,7 +29,7 @@ pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask 
         let (snapshots, drills) = repository.list_backups_and_drill_results()?;
         let status = ChangeLog::at_path_or_url(&path)?.read_status()?;
         let changes_saved_until = status.map(|status| format_rfc3339(status.saved_until));
-        let spans = repository.list_recorded_revision_ranges()?;
+        let spans = repository.list_recorded_revision_ranges(&snapshots)?;
         Ok(RepositoryContents { snapshots, drills, spans, changes_saved_until })
     })
 }

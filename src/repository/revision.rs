@@ -19,7 +19,7 @@ use crate::progress::Progress;
 use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
 
 /// Consecutive revisions whose changes were recorded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RecordedRevisionRange {
     /// First revision.
     pub first_revision: i64,
@@ -33,19 +33,30 @@ pub struct RecordedRevisionRange {
     pub ended_at: u64,
     /// Reason why the range does not continue an earlier one.
     pub start_reason: GapReason,
+    /// Names of the backups to which the changes can be added. Without a backup, the range can't be restored.
+    pub backup_names: Vec<String>,
 }
 
 impl RecordedRevisionRange {
     /// Returns the range of revisions in `files_newest_first`, which must be a part of `all_files` without a gap.
     /// Returns `None` if `files_newest_first` is empty.
-    fn from_gapless_files(files_newest_first: &[ChangeFileName], all_files: &ChangeFileList) -> Option<Self> {
+    fn from_gapless_files(
+        files_newest_first: &[ChangeFileName],
+        all_files: &ChangeFileList,
+        backups: &[StoredBackup],
+    ) -> Option<Self> {
         let (first, last) = files_newest_first.last().zip(files_newest_first.first())?;
+        // If two ranges continue the same file, only one of them contains the files up to it. A restore of either range
+        // uses these files.
+        let usable_files: Vec<_> = all_files.list_files_back_to_gap(*last).collect();
+        let matching_backups = backups.iter().filter(|backup| is_backup_of_recorded_cluster(backup, &usable_files));
         Some(Self {
             first_revision: first.first_revision,
             last_revision: last.last_revision,
             started_at: first.first_arrival,
             ended_at: last.last_arrival,
             start_reason: all_files.find_reason_for_gap_before(first),
+            backup_names: matching_backups.map(|backup| backup.name.clone()).collect(),
         })
     }
 }
@@ -140,14 +151,15 @@ pub(super) fn find_snapshot_or_call_build<T>(
 
 impl Repository {
     /// Lists the ranges of recorded revisions. The oldest range is the first. No revision is missing inside a range. A
-    /// restore of the cluster begins a new range, which can contain the same revisions as an older one.
-    pub fn list_recorded_revision_ranges(&self) -> Result<Vec<RecordedRevisionRange>> {
+    /// restore of the cluster begins a new range, which can contain the same revisions as an older one. Each
+    /// range names those of `backups` that belong to it.
+    pub fn list_recorded_revision_ranges(&self, backups: &[StoredBackup]) -> Result<Vec<RecordedRevisionRange>> {
         let all_files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
         let sequences = all_files.split_at_gaps_newest_first();
         Ok(sequences
             .iter()
             .rev()
-            .filter_map(|files| RecordedRevisionRange::from_gapless_files(files, &all_files))
+            .filter_map(|files| RecordedRevisionRange::from_gapless_files(files, &all_files, backups))
             .collect())
     }
 
@@ -158,9 +170,8 @@ impl Repository {
         let files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
         let Some(newest_file) = files.find_newest_file_started_before(at.unwrap_or(u64::MAX)) else { return Ok(None) };
         let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
-        let has_backup =
-            self.list_unchecked_backups()?.iter().any(|backup| is_backup_of_recorded_cluster(backup, &newest_files));
-        Ok(RecordedRevisionRange::from_gapless_files(&newest_files, &files).filter(|_| has_backup))
+        let range = RecordedRevisionRange::from_gapless_files(&newest_files, &files, &self.list_unchecked_backups()?);
+        Ok(range.filter(|range| !range.backup_names.is_empty()))
     }
 
     /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no

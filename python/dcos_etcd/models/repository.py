@@ -70,6 +70,8 @@ class RecordedRevisionRange:
         ended_at: The time at which the last revision was recorded.
         start_reason: The reason why the range does not continue an earlier one: `recorder-started`, `cluster-restored`,
             `compacted`, `too-far-behind`, `server-skipped-revisions` or `files-deleted`.
+        backup_names: The names of the backups to which the changes can be added. Without a backup, the range can't be
+            restored.
     """
 
     first_revision: int
@@ -77,6 +79,7 @@ class RecordedRevisionRange:
     started_at: datetime
     ended_at: datetime
     start_reason: str
+    backup_names: tuple[str, ...]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

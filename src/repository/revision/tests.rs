@@ -211,6 +211,33 @@ fn uses_an_older_backup_if_the_newest_is_damaged_or_incomplete() {
 }
 
 #[test]
+fn lists_the_backups_of_each_range() {
+    let dir = tempfile::tempdir().unwrap();
+    let changes = make_changes("value", 60);
+    let add_file = |seconds, previous_id, first_revision, last_revision: usize| {
+        let file = make_change_file(first_revision, &changes[..last_revision - 1]);
+        add_change_file(dir.path(), START + seconds, previous_id, file)
+    };
+    add_backup(dir.path(), START, 20, &changes[..19]);
+    // Two recorders have continued the same file.
+    let first_id = add_file(10, ChangeFileId::NONE, 21, 30);
+    add_file(20, first_id, 31, 40);
+    add_file(30, first_id, 31, 60);
+    // The cluster was restored twice. It was backed up only after the first restore.
+    add_backup(dir.path(), START + 3600, 35, &changes[..34]);
+    add_file(3600, ChangeFileId::NONE, 15, 50);
+    add_file(7200, ChangeFileId::NONE, 15, 45);
+    let repository = Repository::at_path_or_url(dir.path()).unwrap();
+    let backups = repository.list_unchecked_backups().unwrap();
+
+    let ranges = repository.list_recorded_revision_ranges(&backups).unwrap();
+
+    let found: Vec<_> = ranges.into_iter().map(|range| (range.last_revision, range.backup_names)).collect();
+    let (old, new) = (vec![backups[0].name.clone()], vec![backups[1].name.clone()]);
+    assert_eq!(found, [(40, old.clone()), (60, old), (50, new), (45, Vec::new())]);
+}
+
+#[test]
 fn prefers_changes_that_continue_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let changes = make_changes("value", 90);
