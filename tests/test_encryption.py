@@ -107,6 +107,7 @@ def test_commands_read_the_identity_from_a_pipe(cluster: Cluster, tmp_path: Path
         ("get", "key"),
         ("put-back", "--prefix=", "--yes", *cluster_flags(cluster.access)),
         ("diff", repository.path),
+        ("verify", repository.path),
         ("drill", "--members=1"),
     ):
         done = run(command, repository.path, *arguments, "--identity=/dev/stdin", input=pair.private_key)

@@ -3,13 +3,13 @@
 import math
 import operator
 import os
-from collections.abc import Callable, Generator, Iterable
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TypeAlias, TypeGuard
 
+from dcos_etcd import _core
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
 
@@ -55,27 +55,14 @@ def convert_snapshot_path(path_or_url: StrPath) -> str:
     return unquote(path)
 
 
-def convert_identity_path(identity: StrPath | None) -> str | None:
-    return None if identity is None else os.fspath(identity)
+def read_identities(identity: StrPath | _core.Identities | None) -> _core.Identities:
+    """Read the private keys in a file. Keys that were already read are returned unchanged.
 
-
-@contextmanager
-def make_identity_rereadable(identity: StrPath | None) -> Generator[StrPath | None]:
-    """Yield a path from which the private keys can be read several times, also if `identity` is a pipe.
-
-    The keys of a pipe are copied to an unnamed file in memory, which only this user can read.
+    A pipe can be read only once. So a function that needs the keys several times passes the result on as `identity`.
     """
-    # Unlike the methods of `Path`, these functions raise no error that would print a key that was passed as the path.
-    if identity is None or not os.path.exists(identity) or os.path.isfile(identity):  # noqa: PTH110, PTH113
-        yield identity
-        return
-    import tempfile  # noqa: PLC0415 - rarely needed, and the command line starts faster
-
-    with Path(identity).open("rb") as pipe, tempfile.TemporaryFile(dir="/dev/shm") as copy:
-        # The core rejects a copy that is too long.
-        copy.write(pipe.read(MAX_KEY_FILE_LEN + 1))
-        copy.flush()
-        yield f"/proc/self/fd/{copy.fileno()}"
+    if isinstance(identity, _core.Identities):
+        return identity
+    return _core.read_identities(None if identity is None else os.fspath(identity))
 
 
 def get_local_path(path_or_url: StrPath) -> Path | None:

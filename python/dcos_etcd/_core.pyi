@@ -8,6 +8,7 @@ from typing import Any, TypeAlias, final
 from dcos_etcd._arguments import ClusterAccess
 
 __all__ = [
+    "Identities",
     "KeyCursor",
     "PutBackPlan",
     "SnapshotReader",
@@ -27,6 +28,7 @@ __all__ = [
     "open_snapshot",
     "plan_and_optionally_put_back",
     "prune_backups",
+    "read_identities",
     "read_small_file",
     "record_changes_and_back_up",
     "replace_file",
@@ -40,7 +42,10 @@ __version__: str
 
 _EntryFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 _KeyRange: TypeAlias = dict[str, bytes | None]
-_PathTimeAndIdentity: TypeAlias = tuple[str, int | None, str | None]
+_PathTimeAndIdentities: TypeAlias = tuple[str, int | None, Identities]
+
+@final
+class Identities: ...
 
 @final
 class StartableTask:
@@ -115,10 +120,10 @@ def back_up_cluster(
     recipients: list[str],
     allow_other_cluster: bool,
 ) -> StartableTask: ...
-def check_database_and_get_status(path: str, *, identity: str | None) -> StartableTask: ...
+def check_database_and_get_status(path: str, *, identities: Identities) -> StartableTask: ...
 def compare_key_spaces(
-    a: SnapshotReader | _PathTimeAndIdentity | ClusterAccess,
-    b: SnapshotReader | _PathTimeAndIdentity | ClusterAccess,
+    a: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
+    b: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
     *,
     prefix: bytes,
     revision_a: int | None,
@@ -129,7 +134,7 @@ def compare_key_spaces(
     max_differences: int,
 ) -> StartableTask: ...
 def plan_and_optionally_put_back(
-    snapshot: SnapshotReader | _PathTimeAndIdentity,
+    snapshot: SnapshotReader | _PathTimeAndIdentities,
     *,
     access: ClusterAccess,
     prefix: bytes,
@@ -139,7 +144,7 @@ def plan_and_optionally_put_back(
     apply_plan: bool,
 ) -> StartableTask: ...
 def diagnose_cluster(*, access: ClusterAccess, expected_members: list[str]) -> StartableTask: ...
-def find_approximate_revision_at(path: str, *, unix_seconds: int, identity: str | None) -> StartableTask: ...
+def find_approximate_revision_at(path: str, *, unix_seconds: int, identities: Identities) -> StartableTask: ...
 def find_lock_holder(data_dir: str, *, wal_dir: str | None) -> str | None: ...
 def inspect_member_dir(data_dir: str, *, wal_dir: str | None, check_pages: bool) -> StartableTask: ...
 def list_backups_drills_and_changes(path: str) -> StartableTask: ...
@@ -147,9 +152,10 @@ def make_snapshot(path: str, changes: list[tuple[bytes, bytes | None]]) -> int: 
 def report_result(url: str, *, failure: str | None) -> StartableTask: ...
 def request_member_list(*, access: ClusterAccess) -> StartableTask: ...
 def open_snapshot(
-    path: str, *, at_unix_seconds: int | None, revision: int | None, identity: str | None
+    path: str, *, at_unix_seconds: int | None, revision: int | None, identities: Identities
 ) -> StartableTask: ...
 def prune_backups(path: str, rules: dict[str, int], *, dry_run: bool) -> StartableTask: ...
+def read_identities(path: str | None) -> Identities: ...
 def read_small_file(path: str) -> tuple[bytes, int, tuple[int, int]]: ...
 def record_changes_and_back_up(
     path: str,
@@ -164,4 +170,4 @@ def record_changes_and_back_up(
 ) -> StartableTask: ...
 def replace_file(path: str, content: bytes, *, mode: int, owner: tuple[int, int] | None) -> None: ...
 def restore_snapshot(path: str, options: dict[str, object], *, calls_hooks_around_move: bool) -> StartableTask: ...
-def verify_snapshot(path: str, *, identity: str | None, skip_hash_check: bool) -> StartableTask: ...
+def verify_snapshot(path: str, *, identities: Identities, skip_hash_check: bool) -> StartableTask: ...

@@ -42,12 +42,12 @@ from dcos_etcd._arguments import (
     build_cluster_access,
     check_integer,
     check_revision,
-    convert_identity_path,
     convert_snapshot_path,
     convert_timeout_to_seconds,
     convert_to_string_list,
     convert_to_unix_seconds,
     encode_keys,
+    read_identities,
 )
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -148,7 +148,7 @@ def verify(
         MissingHashError: The snapshot has no SHA-256.
     """
     core_task = _core.verify_snapshot(
-        convert_snapshot_path(path), identity=convert_identity_path(identity), skip_hash_check=skip_hash_check
+        convert_snapshot_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
     )
     return make_model_task(VerifyReport, core_task, progress)
 
@@ -172,9 +172,7 @@ def status(
         issue_snapshot_warnings(core_result["warnings"])
         return build_model(SnapshotStatus, core_result)
 
-    core_task = _core.check_database_and_get_status(
-        convert_snapshot_path(path), identity=convert_identity_path(identity)
-    )
+    core_task = _core.check_database_and_get_status(convert_snapshot_path(path), identities=read_identities(identity))
     return StartableTask(core_task, build_status_and_issue_warnings, progress)
 
 
@@ -285,7 +283,7 @@ def restore(
         "disable_auth": disable_auth,
         "drop_leases": drop_leases,
         "skip_hash_check": skip_hash_check,
-        "identity": convert_identity_path(identity),
+        "identities": read_identities(identity),
         "dry_run": dry_run,
     }
     hooks = (

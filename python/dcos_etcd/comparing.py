@@ -22,7 +22,7 @@ from dcos_etcd._arguments import (
     build_cluster_access,
     check_integer,
     encode_key,
-    make_identity_rereadable,
+    read_identities,
 )
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -142,26 +142,29 @@ def compare(
             equal=not counts.total_different and not state,
         )
 
-    # The core reads the private keys once for each side, when it creates the task.
-    with make_identity_rereadable(identity) as rereadable_identity:
-        core_task = _core.compare_key_spaces(
-            _convert_compared_side_for_core(a, "at_a", at_a, rereadable_identity, build_access),
-            _convert_compared_side_for_core(b, "at_b", at_b, rereadable_identity, build_access),
-            prefix=encode_key("prefix", prefix),
-            revision_a=resolve_revision_argument("revision_a", revision_a, a),
-            revision_b=resolve_revision_argument("revision_b", revision_b, b),
-            with_values=values,
-            with_metadata=not only_keys,
-            ignore_rewritten=ignore_rewritten,
-            max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
-        )
+    identities = read_identities(identity)
+    core_task = _core.compare_key_spaces(
+        _convert_compared_side_for_core(a, "at_a", at_a, identities, build_access),
+        _convert_compared_side_for_core(b, "at_b", at_b, identities, build_access),
+        prefix=encode_key("prefix", prefix),
+        revision_a=resolve_revision_argument("revision_a", revision_a, a),
+        revision_b=resolve_revision_argument("revision_b", revision_b, b),
+        with_values=values,
+        with_metadata=not only_keys,
+        ignore_rewritten=ignore_rewritten,
+        max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
+    )
     handlers = {"found": convert_and_report_differences}
     return StartableTask(core_task, build_comparison_and_issue_warnings, progress, handlers=handlers)
 
 
 def _convert_compared_side_for_core(
-    side: Side, at_name: str, at: datetime | None, identity: StrPath | None, build_access: Callable[..., ClusterAccess]
-) -> _core.SnapshotReader | tuple[str, int | None, str | None] | ClusterAccess:
+    side: Side,
+    at_name: str,
+    at: datetime | None,
+    identities: _core.Identities,
+    build_access: Callable[..., ClusterAccess],
+) -> _core.SnapshotReader | tuple[str, int | None, _core.Identities] | ClusterAccess:
     """Convert a side to a snapshot for the core, or to the connection arguments of a cluster."""
     if is_live_cluster(side):
         if at is not None:
@@ -175,7 +178,7 @@ def _convert_compared_side_for_core(
             raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
     elif not isinstance(side, SnapshotAtRevision):
         raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
-    return convert_snapshot_for_core(side, at, identity, at_name)
+    return convert_snapshot_for_core(side, at, identities, at_name)
 
 
 def is_live_cluster(side: object) -> bool:

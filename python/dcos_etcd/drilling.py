@@ -19,12 +19,11 @@ from typing import TYPE_CHECKING, TypeVar
 from dcos_etcd import _core, api, reader
 from dcos_etcd._arguments import (
     check_integer,
-    convert_identity_path,
     convert_snapshot_path,
     convert_to_unix_seconds,
     get_local_path,
     is_directory_path,
-    make_identity_rereadable,
+    read_identities,
 )
 from dcos_etcd._formats import to_json_value
 from dcos_etcd._tasks import StartableTask, get_task_creator, make_model_task, run_core_task_without_progress, run_task
@@ -80,7 +79,7 @@ class Drill:
     members: int = 3
     at: TimeOrRandom = None
     revision: int | None = None
-    identity: StrPath | None = None
+    identity: StrPath | _core.Identities | None = None
     progress: ProgressArgument = None
     warnings: list[str] = field(default_factory=list[str])
 
@@ -190,9 +189,9 @@ async def run_drill(drill: Drill) -> DrillResult:
     """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
     check_integer("members", drill.members, minimum=1)
     repository, source = await _choose_repository_and_source(drill)
-    with make_identity_rereadable(drill.identity) as identity:
-        drill.identity, started = identity, time.monotonic()
-        revision, failure = await _find_revision_and_failure(drill, source)
+    drill.identity = read_identities(drill.identity)
+    started = time.monotonic()
+    revision, failure = await _find_revision_and_failure(drill, source)
     seconds = round(time.monotonic() - started, 3)
     result: dict[str, Any] = {
         "backup": source.backup,
@@ -317,7 +316,7 @@ async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
     core_task = _core.find_approximate_revision_at(
         convert_snapshot_path(source.path),
         unix_seconds=convert_to_unix_seconds("at", source.at) or 0,
-        identity=convert_identity_path(drill.identity),
+        identities=read_identities(drill.identity),
     )
     return await drill.run_task(StartableTask(core_task, int))
 

@@ -18,11 +18,11 @@ from dcos_etcd import _core, _html, display
 from dcos_etcd._arguments import (
     check_integer,
     check_revision,
-    convert_identity_path,
     convert_snapshot_path,
     convert_to_unix_seconds,
     encode_key,
     has_key_type,
+    read_identities,
 )
 from dcos_etcd._formats import escape_as_text_or_base64
 from dcos_etcd._printable import PrintableReport, make_field_list
@@ -100,7 +100,7 @@ def open(  # noqa: A001 - like `gzip.open`
         snapshot_path,
         at_unix_seconds=convert_to_unix_seconds("at", at),
         revision=None if revision is None else check_revision(revision),
-        identity=convert_identity_path(identity),
+        identities=read_identities(identity),
     )
     return StartableTask(core_task, build_snapshot_and_issue_warnings, progress)
 
@@ -460,15 +460,18 @@ class Snapshot(SnapshotAtRevision):
 
 
 def convert_snapshot_for_core(
-    snapshot: StrPath | SnapshotAtRevision, at: datetime | None, identity: StrPath | None, at_name: str = "at"
-) -> _core.SnapshotReader | tuple[str, int | None, str | None]:
+    snapshot: StrPath | SnapshotAtRevision,
+    at: datetime | None,
+    identity: StrPath | _core.Identities | None,
+    at_name: str = "at",
+) -> _core.SnapshotReader | tuple[str, int | None, _core.Identities]:
     """Convert a snapshot argument for the Rust core.
 
-    An open snapshot becomes its core reader. A path becomes the tuple (path, Unix time, identity file).
+    An open snapshot becomes its core reader. A path becomes the tuple (path, Unix time, private keys).
     Error messages call the argument `at` by the name `at_name`.
     """
     if not isinstance(snapshot, SnapshotAtRevision):
-        return convert_snapshot_path(snapshot), convert_to_unix_seconds(at_name, at), convert_identity_path(identity)
+        return convert_snapshot_path(snapshot), convert_to_unix_seconds(at_name, at), read_identities(identity)
     if at is not None:
         raise InvalidArgumentError(f"{at_name}: the snapshot is already open; pass the time to `open`")
     return snapshot._core

@@ -1,9 +1,9 @@
-//! Converts the Python options for connecting to a cluster to Rust types.
+//! Converts the Python options for connecting to a cluster, and for decrypting snapshots, to Rust types.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pyo3::FromPyObject;
+use pyo3::prelude::*;
 
 use crate::client::{ClusterAccess, TlsOptions};
 use crate::encryption::Identities;
@@ -47,9 +47,15 @@ impl ClusterAccessFromPython {
     }
 }
 
-/// Reads the private keys for an encrypted snapshot. Without a file there are no keys.
-pub(super) fn read_identities(identity_path: Option<PathBuf>) -> Result<Identities> {
-    identity_path.map_or_else(|| Ok(Identities::default()), |path| Identities::read_file(&path))
+/// Private keys for encrypted snapshots. Python passes them to tasks, but can't read them.
+#[pyclass(name = "Identities", module = "dcos_etcd._core", frozen, from_py_object)]
+#[derive(Clone)]
+pub(super) struct PyIdentities(pub(super) Identities);
+
+/// Reads the private keys in a file or a pipe. Without a path there are no keys.
+#[pyfunction]
+pub(super) fn read_identities(py: Python<'_>, path: Option<PathBuf>) -> Result<PyIdentities> {
+    py.detach(|| path.map_or_else(|| Ok(Identities::default()), |path| Identities::read_file(&path))).map(PyIdentities)
 }
 
 /// Converts seconds to a [`Duration`]. If the number is not valid, the error contains the name of the option.

@@ -28,6 +28,8 @@ mod work;
 #[pyo3::pymodule(gil_used = false)]
 mod _core {
     #[pymodule_export]
+    use super::access::{PyIdentities, read_identities};
+    #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
     use super::cluster::{

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use super::access::read_identities;
+use super::access::PyIdentities;
 use super::arrow::PySnapshotTable;
 use super::error::snapshot_closed_error;
 use super::progress::ValueForPython;
@@ -58,13 +58,12 @@ pub(super) struct PySnapshotReader {
 #[pyclass(name = "KeyCursor", module = "dcos_etcd._core")]
 pub(super) struct PyKeyCursor(KeyCursor);
 
-/// A snapshot argument from Python: either an open snapshot or a tuple `(path, at, identity)`. `path` names a file or
-/// repository, `at` is an optional Unix time in seconds, and `identity` is the optional path of a file with private
-/// keys.
+/// A snapshot argument from Python: either an open snapshot or a tuple `(path, at, identities)`. `path` names a file or
+/// repository, and `at` is an optional Unix time in seconds.
 #[derive(FromPyObject)]
 pub(super) enum SnapshotInputFromPython<'py> {
     Reader(Bound<'py, PySnapshotReader>),
-    Path(PathBuf, Option<u64>, Option<PathBuf>),
+    Path(PathBuf, Option<u64>, PyIdentities),
 }
 
 /// A snapshot that is either open already, or is opened from its path on first use.
@@ -92,9 +91,7 @@ impl SnapshotInputFromPython<'_> {
     pub(super) fn into_lazy_reader(self, py: Python<'_>) -> PyResult<LazySnapshotReader> {
         match self {
             Self::Reader(reader) => reader.get().get_open_snapshot(py).map(LazySnapshotReader::Reader),
-            Self::Path(path, at, identity) => {
-                Ok(LazySnapshotReader::Path { path, at, identities: read_identities(identity)? })
-            }
+            Self::Path(path, at, PyIdentities(identities)) => Ok(LazySnapshotReader::Path { path, at, identities }),
         }
     }
 }
@@ -155,19 +152,19 @@ impl PySnapshotReader {
 }
 
 #[pyfunction]
-#[pyo3(signature = (path, *, at_unix_seconds, revision, identity))]
+#[pyo3(signature = (path, *, at_unix_seconds, revision, identities))]
 pub(super) fn open_snapshot(
     path: PathBuf,
     at_unix_seconds: Option<u64>,
     revision: Option<i64>,
-    identity: Option<PathBuf>,
-) -> Result<PyStartableTask> {
-    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: read_identities(identity)? };
-    Ok(PyStartableTask::from_blocking_function(move |reporter| {
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: identities.0 };
+    PyStartableTask::from_blocking_function(move |reporter| {
         let OpenSnapshotAtRevision { reader, revision, .. } = snapshot.get_or_open_snapshot(revision, reporter)?;
         let path = reader.path().to_owned();
         Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
-    }))
+    })
 }
 
 #[pymethods]

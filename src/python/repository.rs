@@ -4,11 +4,10 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
-use super::access::read_identities;
+use super::access::PyIdentities;
 use super::work::PyStartableTask;
 use crate::change_log::ChangeLog;
 use crate::clock::{current_unix_seconds, format_rfc3339};
-use crate::error::Result;
 use crate::repository::{DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup};
 
 /// The backups of a repository, the results of its test restores, and its recorded changes.
@@ -76,14 +75,13 @@ pub(super) fn add_drill_result(
 
 /// Creates a task that finds the last recorded revision that a cluster had at a time.
 #[pyfunction]
-#[pyo3(signature = (path, *, unix_seconds, identity))]
+#[pyo3(signature = (path, *, unix_seconds, identities))]
 pub(super) fn find_approximate_revision_at(
     path: PathBuf,
     unix_seconds: u64,
-    identity: Option<PathBuf>,
-) -> Result<PyStartableTask> {
-    let identities = read_identities(identity)?;
-    Ok(PyStartableTask::from_blocking_function(move |_| {
-        Repository::at_path_or_url(&path)?.find_approximate_revision_at(unix_seconds, &identities)
-    }))
+    identities: PyIdentities,
+) -> PyStartableTask {
+    PyStartableTask::from_blocking_function(move |_| {
+        Repository::at_path_or_url(&path)?.find_approximate_revision_at(unix_seconds, &identities.0)
+    })
 }

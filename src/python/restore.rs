@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
-use super::access::read_identities;
+use super::access::PyIdentities;
 use super::progress::TaskReporter;
 use super::work::PyStartableTask;
 use crate::error::{Error, Result};
@@ -39,7 +39,7 @@ pub(super) struct RestoreOptionsFromPython {
     disable_auth: bool,
     drop_leases: bool,
     skip_hash_check: bool,
-    identity: Option<PathBuf>,
+    identities: PyIdentities,
     dry_run: bool,
 }
 
@@ -62,7 +62,7 @@ impl RestoreOptionsFromPython {
             bump_revision: self.bump_revision,
             mark_compacted: self.mark_compacted,
             skip_hash_check: self.skip_hash_check,
-            identities: read_identities(self.identity)?,
+            identities: self.identities.0,
             rewrite: RewriteOptions {
                 revision: self.revision,
                 prefixes: self.prefixes,

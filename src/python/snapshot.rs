@@ -6,37 +6,31 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 
-use super::access::read_identities;
+use super::access::PyIdentities;
 use super::work::PyStartableTask;
 use crate::compose::KeyChange;
-use crate::error::Result;
 use crate::repository::find_or_build_snapshot;
 use crate::snapshot::VerifyOptions;
 
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
-#[pyo3(signature = (path, *, identity))]
-pub(super) fn check_database_and_get_status(path: PathBuf, identity: Option<PathBuf>) -> Result<PyStartableTask> {
-    let identities = read_identities(identity)?;
-    Ok(PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&path, None, None, &identities, reporter)?;
-        crate::snapshot::check_database_and_get_status(&snapshot.path, &identities, reporter)
-    }))
+#[pyo3(signature = (path, *, identities))]
+pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
+    PyStartableTask::from_blocking_function(move |reporter| {
+        let snapshot = find_or_build_snapshot(&path, None, None, &identities.0, reporter)?;
+        crate::snapshot::check_database_and_get_status(&snapshot.path, &identities.0, reporter)
+    })
 }
 
 /// Creates a task that checks whether a snapshot file is damaged.
 #[pyfunction]
-#[pyo3(signature = (path, *, identity, skip_hash_check))]
-pub(super) fn verify_snapshot(
-    path: PathBuf,
-    identity: Option<PathBuf>,
-    skip_hash_check: bool,
-) -> Result<PyStartableTask> {
-    let options = VerifyOptions { identities: read_identities(identity)?, skip_hash_check };
-    Ok(PyStartableTask::from_blocking_function(move |reporter| {
+#[pyo3(signature = (path, *, identities, skip_hash_check))]
+pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
+    let options = VerifyOptions { identities: identities.0, skip_hash_check };
+    PyStartableTask::from_blocking_function(move |reporter| {
         let snapshot = find_or_build_snapshot(&path, None, None, &options.identities, reporter)?;
         crate::snapshot::verify(&snapshot.path, &options, reporter)
-    }))
+    })
 }
 
 /// Creates a snapshot for tests from changes of keys, and returns the revision of the snapshot. Each change is a key

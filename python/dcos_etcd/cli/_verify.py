@@ -3,6 +3,7 @@
 import argparse
 
 from dcos_etcd import api
+from dcos_etcd._arguments import read_identities
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import (
@@ -28,6 +29,7 @@ def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_verify(flags: argparse.Namespace) -> int:
+    flags.identity = read_identities(flags.identity)
     return max([_verify_snapshot_and_report(path, flags) for path in flags.paths])
 
 
