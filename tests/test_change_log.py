@@ -242,6 +242,26 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
         assert dcos_etcd.restore(repository, revision=first, data_dir=small / "data").revision == first
 
 
+def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> None:
+    repository = dcos_etcd.Repository(scratch / "backups")
+    with (
+        Cluster(1, binaries=find_etcd("3.5.1"), extra_args=QUICK_START) as cluster,
+        repository.record_in_background(**cluster.access),
+    ):
+        revision = connect(cluster).put(b"key", b"value")
+    [backup] = repository.list().snapshots
+    # An empty skippable frame of zstd hides the footer.
+    backup.path.write_bytes(backup.path.read_bytes() + b"\x50\x2a\x4d\x18" + bytes(4))
+    lost_footer, bad_release = dcos_etcd.verify(backup.path).warnings
+
+    report = repository.restore(revision=revision, data_dir=scratch / "data", dry_run=True)
+
+    assert lost_footer.startswith("the end of the archive is damaged")
+    assert bad_release.startswith("taken from etcd 3.5.1")
+    assert report.changes[0].startswith("add the recorded changes")
+    assert report.warnings == (lost_footer, bad_release)
+
+
 def test_records_changes_while_backups_fail(scratch: Path) -> None:
     repository = scratch / "backups"
     set_directory_available(repository / "snapshots", available=True)

@@ -42,8 +42,8 @@ pub struct VerifiedSnapshot {
     hash_checked: bool,
     /// Inode and last transaction id of an uncompressed database before it was verified. `None` for an archive.
     inode_and_txid: Option<InodeAndTxid>,
-    /// Warning that the file is the database of a member and not a snapshot.
-    not_a_snapshot_warning: Option<String>,
+    /// Warnings about the file and the server that wrote it. They also apply to a database that is built from the file.
+    file_warnings: Vec<String>,
 }
 
 impl VerifiedSnapshot {
@@ -97,7 +97,8 @@ impl VerifiedSnapshot {
     }
 
     /// Verifies the pages and entries of the database in `file`, which this process has built from this snapshot and
-    /// later changes. etcd has never hashed this database, so the result has the SHA-256 of this snapshot.
+    /// later changes. etcd has never hashed this database, so the result has the SHA-256 of this snapshot. It has no
+    /// manifest, because the size and the revision in the manifest are those of the snapshot.
     pub fn verify_database_with_changes(&self, file: &File, progress: &dyn Progress) -> Result<Self> {
         let extracted = read_database_lengths_and_trailer(&self.path, file)?;
         let checked = DatabaseAndDefects::open_and_collect_defects(&self.path, file, extracted.database_len, progress)?;
@@ -112,7 +113,7 @@ impl VerifiedSnapshot {
             page_usage,
             hash_checked: self.hash_checked,
             inode_and_txid: None,
-            not_a_snapshot_warning: None,
+            file_warnings: self.file_warnings.clone(),
         })
     }
 
@@ -146,10 +147,14 @@ impl VerifiedSnapshot {
         if extracted.trailer.is_none() && !options.skip_hash_check {
             return Err(Error::MissingHash { path: path.to_owned() });
         }
-        let not_a_snapshot_warning = match extracted.format {
-            SnapshotFileFormat::DATABASE => warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &database),
-            _ => None,
-        };
+        let mut file_warnings = Vec::new();
+        if extracted.format == SnapshotFileFormat::DATABASE {
+            file_warnings.extend(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &database));
+        }
+        file_warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+        if let Some(manifest) = &extracted.manifest {
+            file_warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
+        }
         let hash_checked = extracted.trailer.is_some() && !options.skip_hash_check;
         Ok(Self {
             path: path.to_owned(),
@@ -160,7 +165,7 @@ impl VerifiedSnapshot {
             page_usage,
             hash_checked,
             inode_and_txid: None,
-            not_a_snapshot_warning,
+            file_warnings,
         })
     }
 
@@ -204,14 +209,12 @@ impl VerifiedSnapshot {
     /// Returns the results of the verification with all warnings.
     #[must_use]
     pub fn report(&self) -> VerifyReport {
-        let mut warnings = Vec::from_iter(self.not_a_snapshot_warning.clone());
-        warnings.extend(self.extracted.warn_if_footer_is_missing().map(str::to_owned));
+        let mut warnings = self.file_warnings.clone();
         warnings.extend(self.contents.warnings());
         if !self.hash_checked {
             warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
         }
         if let Some(manifest) = &self.extracted.manifest {
-            warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
             let last_revision = self.contents.current_revision();
             if manifest.revision > last_revision {
                 warnings.push(format!(
