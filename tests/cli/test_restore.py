@@ -1,11 +1,14 @@
 from __future__ import annotations
 
 import dataclasses
+from pathlib import Path
 
 import pytest
 
 from cli.conftest import FakeApiFunction, replace_api_function
+from command_line import run_program
 from dcos_etcd import cli
+from dcos_etcd.testing import make_snapshot
 from sample_models import REPORTS
 
 
@@ -117,3 +120,18 @@ def test_restore_report_lists_only_the_changes(
     plain = capsys.readouterr().out.splitlines()
     assert len(plain) == len(lines) - 2
     assert "write m1.etcd" not in "".join(plain)
+
+
+def test_restore_with_a_data_dir_does_not_import_slow_modules(tmp_path: Path) -> None:
+    make_snapshot(tmp_path / "etcd.db", {"key": "value"})
+    program = """
+        import sys
+        from dcos_etcd import cli
+        assert cli.main(sys.argv[1:]) == 0
+        slow = {"dcos_etcd.dcos", "asyncio", "http.client", "logging", "socket", "ssl", "subprocess", "urllib.request"}
+        sys.exit(sorted(slow & set(sys.modules)))
+    """
+
+    result = run_program(program, "restore", tmp_path / "etcd.db", "--data-dir", tmp_path / "data")
+
+    assert result.stderr == "[]\n"

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from dcos_etcd import api, dcos
+from dcos_etcd import api
 from dcos_etcd._arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
 from dcos_etcd._formats import dump_json
 from dcos_etcd.cli import _flags
@@ -122,6 +122,8 @@ def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> B
     master = get_dcos_master_arguments(flags, list_given_connection_flags(connection))
     if master is None:
         return api.backup(path, **options, **connection)
+    from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
     if (local_path := get_local_path(path)) and not is_directory_path(path):
         _check_new_archive_path(local_path)
     timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}

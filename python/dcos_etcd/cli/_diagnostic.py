@@ -6,7 +6,7 @@ import shlex
 from dataclasses import replace
 from typing import Any
 
-from dcos_etcd import api, dcos
+from dcos_etcd import api
 from dcos_etcd._formats import add_connection_variables, dump_json, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
@@ -41,6 +41,8 @@ def run_diagnostic(flags: argparse.Namespace) -> int:
         diagnosis = _add_connection_variables_to_advice(diagnosis, flags)
         report, dcos_fields = diagnosis._build_printable_report(), {}
     else:
+        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
         timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
         found = dcos.diagnostic(**timeouts, **master)
         diagnosis, report = found.diagnosis, found._build_printable_report()

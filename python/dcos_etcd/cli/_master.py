@@ -4,7 +4,6 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
-from dcos_etcd import dcos
 from dcos_etcd.cli._output import UsageError
 
 
@@ -52,4 +51,8 @@ def get_dcos_master_arguments(
             f"{dcos_flag} cannot be used with {other_flag}",
             f"{dcos_flag} is for DC/OS masters, where {other_flag} is not needed",
         )
-    return arguments if arguments or (not given_conflicting_flags and dcos.is_master()) else None
+    if given_conflicting_flags:
+        return None
+    from dcos_etcd import dcos  # noqa: PLC0415 - slow, because it imports modules for HTTP and TLS
+
+    return arguments if arguments or dcos.is_master() else None

@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
-from dcos_etcd import api, dcos
+from dcos_etcd import api
 from dcos_etcd._arguments import get_local_path
 from dcos_etcd._formats import dump_json, to_json_value
 from dcos_etcd._printable import FieldList
@@ -124,6 +124,8 @@ def run_restore(flags: argparse.Namespace) -> int:
         member["existing"] = "discard" if flags.discard_old else "keep" if flags.replace else "refuse"
         report = api.restore(flags.path, owner=flags.owner, progress=flags.progress, **member, **data)
     else:
+        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
         if flags.owner is not None:
             raise UsageError(
                 "--owner needs --data-dir on a DC/OS master", "without --data-dir the files belong to dcos_etcd"
