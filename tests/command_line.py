@@ -45,7 +45,11 @@ def environment(**variables: str) -> dict[str, str]:
 
 def cluster_flags(access: dict[str, Any]) -> list[str]:
     """Return the command-line flags for `Cluster.access`."""
-    flags = [f"--endpoints={','.join(access['endpoints'])}"]
+    flags = [
+        f"--endpoints={','.join(access['endpoints'])}",
+        f"--dial-timeout={access['dial_timeout']}s",
+        f"--command-timeout={access['command_timeout']}s",
+    ]
     if tls := access["tls"]:
         flags += [f"--cacert={tls.cacert}", f"--cert={tls.cert}", f"--key={tls.key}"]
     if user := access["user"]:

@@ -17,7 +17,7 @@ ALLOW_EARLY_RECONFIG = ["--strict-reconfig-check=false"]
 """Flags that let a cluster add members in its first seconds."""
 
 LONG_TIMEOUTS: dict[str, Any] = {"dial_timeout": TIMEOUT, "command_timeout": TIMEOUT}
-"""Timeouts for a call that is not repeated, so that it succeeds on a busy machine."""
+"""Timeouts for a call without `Cluster.access`, so that it succeeds on a busy machine."""
 
 LONG_TIMEOUT_FLAGS = [f"--dial-timeout={TIMEOUT}s", f"--command-timeout={TIMEOUT}s"]
 
@@ -53,7 +53,7 @@ def get_finding(diagnosis: Diagnosis, finding_id: str) -> Finding:
 
 def diagnose_cluster(cluster: Cluster, **options: Any) -> Diagnosis:
     """Diagnoses a cluster through its first running member. Checks that `healthy` agrees with the findings."""
-    options = {**cluster.access, **LONG_TIMEOUTS, "endpoints": cluster.endpoints[:1], **options}
+    options = {**cluster.access, "endpoints": cluster.endpoints[:1], **options}
     diagnosis = dcos_etcd.diagnose(**options)
     assert diagnosis.healthy is all(finding.severity != "critical" for finding in diagnosis.findings)
     return diagnosis

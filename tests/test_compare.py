@@ -111,7 +111,7 @@ def test_finds_all_differences_of_random_changes(etcd_cluster: ClusterFactory, t
 
 
 def credentials(cluster: Cluster) -> dict[str, Any]:
-    """Returns the keyword arguments for user and TLS, without the endpoints."""
+    """Returns `Cluster.access` without the endpoints."""
     return {name: value for name, value in cluster.access.items() if name != "endpoints"}
 
 

@@ -102,8 +102,7 @@ def test_compares_the_members_with_the_expected_ones(etcd_state: Cluster) -> Non
     ]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no member") as caught:
         diagnose_cluster(etcd_state, expected_members=["10.9.9.9"])
-    flags = [*cluster_flags(etcd_state.access), *LONG_TIMEOUT_FLAGS]
-    result = run("diagnostic", *flags, "--expect", "10.9.9.9", env=environment())
+    result = run("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9", env=environment())
 
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == f"dcos-etcdctl: error: {caught.value.message}\n"

@@ -6,7 +6,6 @@ import dataclasses
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,7 +13,7 @@ import dcos_etcd
 from command_line import cluster_flags, environment, run
 from conftest import LINES, each_line, find_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
-from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
+from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
 from etcd_flags import QUICK_START
 from gateway import wait_until_writes_are_applied
 
@@ -73,8 +72,8 @@ def test_lost_quorum_is_not_reported_as_access_denied(etcd_cluster: ClusterFacto
 @pytest.mark.parametrize("login", ["user and password", "name in the certificate"])
 def test_root_gets_a_complete_diagnosis(secured_cluster: Cluster, login: str) -> None:
     access = secured_cluster.access if login == "user and password" else {**secured_cluster.access, "user": None}
-    diagnosis = dcos_etcd.diagnose(**access, **LONG_TIMEOUTS)
-    members = dcos_etcd.member_list(**access, **LONG_TIMEOUTS)
+    diagnosis = dcos_etcd.diagnose(**access)
+    members = dcos_etcd.member_list(**access)
 
     assert finding_ids(diagnosis) == []
     assert [member.name for member in members.members] == ["m1"]
@@ -86,7 +85,7 @@ def test_root_gets_a_complete_diagnosis(secured_cluster: Cluster, login: str) ->
 @each_secured_line
 @pytest.mark.parametrize("cause", ["wrong password", "no role", "name without a user", "no certificate", "another CA"])
 def test_reports_why_access_was_denied(secured_cluster: Cluster, tmp_path: Path, cause: str) -> None:
-    access: dict[str, Any] = {**secured_cluster.access, **LONG_TIMEOUTS}
+    access = secured_cluster.access
     tls = access["tls"]
     if cause == "wrong password":
         access["user"] = ("root", f"{PASSWORD}-wrong")
@@ -124,7 +123,7 @@ def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Clust
     warnings = {}
     for mode in (0o600, 0o640, 0o644):
         key.chmod(mode)
-        result = run("diagnostic", *flags, *LONG_TIMEOUT_FLAGS, env=environment())
+        result = run("diagnostic", *flags, env=environment())
         assert result.returncode == 0
         warnings[mode] = result.stderr
 
@@ -142,7 +141,7 @@ def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) ->
             ["backup", str(tmp_path / f"{len(outputs)}.tar.gz")],
             ["backup", str(tmp_path / f"{len(outputs)}.tar.gz"), "-w", "json"],
         ):
-            result = run(*command, *flags, *LONG_TIMEOUT_FLAGS, env=environment())
+            result = run(*command, *flags, env=environment())
             outputs.append(result.stdout + result.stderr)
         variables = environment(ETCDCTL_USER="root", ETCDCTL_PASSWORD=password)
         result = run("diagnostic", *cluster_flags({**secured_cluster.access, "user": None}), env=variables)

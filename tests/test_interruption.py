@@ -14,7 +14,6 @@ import dcos_etcd
 from command_line import cluster_flags
 from dcos_etcd._notes import get_notes
 from dcos_etcd.testing import Cluster
-from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from kill_points import TracedCommand
 from small_disk import mount_tmpfs
 
@@ -22,7 +21,7 @@ from small_disk import mount_tmpfs
 @pytest.fixture(scope="module")
 def large_archive(member: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("archive") / "etcd.tar.zst"
-    dcos_etcd.backup(path, **member.access, **LONG_TIMEOUTS)
+    dcos_etcd.backup(path, **member.access)
     return path
 
 
@@ -31,7 +30,7 @@ def trace_command(directory: Path, *arguments: str | Path) -> TracedCommand:
 
 
 def trace_backup(cluster: Cluster, directory: Path, *arguments: str | Path) -> TracedCommand:
-    return trace_command(directory, "backup", *arguments, *cluster_flags(cluster.access), *LONG_TIMEOUT_FLAGS)
+    return trace_command(directory, "backup", *arguments, *cluster_flags(cluster.access))
 
 
 def test_killed_backup_leaves_no_partial_file(etcd_state: Cluster, tmp_path: Path) -> None:
@@ -52,7 +51,7 @@ def test_killed_backup_to_a_repository_is_complete_or_not_listed(etcd_state: Clu
         for path in listed:
             dcos_etcd.verify(path)
 
-        new = repository.backup(**etcd_state.access, **LONG_TIMEOUTS)
+        new = repository.backup(**etcd_state.access)
 
         assert {backup.path for backup in repository.list().snapshots} == {*listed, new.path}
         shutil.rmtree(tmp_path / "snapshots")
@@ -170,7 +169,7 @@ def test_exception_of_a_progress_callback_leaves_no_files(member: Cluster, large
             raise CallbackError
 
     with pytest.raises(CallbackError) as caught:
-        dcos_etcd.backup(tmp_path / "etcd.tar.gz", **member.access, **LONG_TIMEOUTS, progress=raise_error)
+        dcos_etcd.backup(tmp_path / "etcd.tar.gz", **member.access, progress=raise_error)
     assert get_notes(caught.value) == ()
     with pytest.raises(CallbackError):
         dcos_etcd.restore(large_archive, data_dir=tmp_path / "m.etcd", progress=raise_error)
@@ -189,7 +188,7 @@ class TestDiskFull:
 
     def test_disk_full_during_a_backup(self, member: Cluster, small_disk: Path) -> None:
         with pytest.raises(OSError, match="No space left") as caught:
-            dcos_etcd.backup(small_disk / "etcd.tar.zst", **member.access, **LONG_TIMEOUTS)
+            dcos_etcd.backup(small_disk / "etcd.tar.zst", **member.access)
 
         assert caught.value.errno == 28
         assert str(small_disk) in str(caught.value.filename)

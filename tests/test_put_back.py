@@ -253,7 +253,7 @@ def test_fails_without_a_quorum_or_a_server(etcd: Cluster, tmp_path: Path) -> No
     plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **etcd.access)
     etcd.etcdctl("member", "add", "never-started", "--peer-urls=http://127.0.0.1:1")
     with pytest.raises(NoEndpointAvailableError, match=r"no answer to a linearizable read within 0.5 s|no leader"):
-        dcos_etcd.put_back(archive, prefix="/a/", command_timeout=0.5, **etcd.access)
+        dcos_etcd.put_back(archive, prefix="/a/", **{**etcd.access, "command_timeout": 0.5})
     etcd.members[0].kill()
     with pytest.raises(NoEndpointAvailableError, match="refused"):
         plan.apply()

@@ -22,7 +22,7 @@ from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy, RequestHoldingProxy
 from gateway import connect, put_op
 from sample_cluster import CAROL, add_user_carol
-from waiting import TIMEOUT, wait_until
+from waiting import wait_until
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
@@ -150,7 +150,8 @@ def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFa
     with etcd_cluster(3, tls=True, auth=True, extra_args=["--bcrypt-cost=4"]) as cluster:
         leader = cluster.leader()
         others = [member.client_url for member in cluster.members if member is not leader]
-        access = {**cluster.access, "endpoints": [leader.client_url, *others]}
+        # A write that a member forwards to the killed leader is repeated only after the timeout.
+        access = {**cluster.access, "endpoints": [leader.client_url, *others], "command_timeout": 5}
         plan = dcos_etcd.plan_put_back(snapshot, prefix="/a/", **access)
 
         def kill_leader(progress: Progress) -> None:
@@ -266,8 +267,7 @@ def test_renews_signed_tokens_after_role_changes(etcd_cluster: ClusterFactory, t
                 cluster.etcdctl("role", "add", roles[-1])
 
         with InterceptingProxy(cluster.endpoints[0], b"/a/", add_role) as proxy:
-            # The time of `etcdctl` counts for the intercepted request.
-            access = {**cluster.access, "endpoints": [proxy.url], "command_timeout": TIMEOUT}
+            access = {**cluster.access, "endpoints": [proxy.url]}
             most = 2
             plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **access)
             assert len(roles) == 2

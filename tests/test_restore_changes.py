@@ -14,7 +14,6 @@ import dcos_etcd
 from conftest import LINES, find_etcd
 from dcos_etcd import Entry
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries
-from diagnosing import LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from gateway import GatewayError, connect, delete_op, hash_members, put_op
 from oracle import bbolt
@@ -66,7 +65,7 @@ def make_history(binaries: EtcdBinaries, directory: Path) -> ClusterHistory:
         # Some release lines return no hash for the compact revision.
         hashes = {revision: hash_members(cluster, revision) for revision in revisions[1:]}
         archive, db = directory / "history.tar.zst", directory / "history.db"
-        dcos_etcd.backup(archive, **cluster.access, **LONG_TIMEOUTS)
+        dcos_etcd.backup(archive, **cluster.access)
         cluster.etcdctl("snapshot", "save", str(db))
         return ClusterHistory(archive, db, compacted, last, keys, hashes, lease, leased_at, deleted_at)
 
@@ -270,7 +269,7 @@ def test_restores_a_revision_without_changes(
 ) -> None:
     old = history_of_etcd_3_5
     cluster, _ = restore_cluster("3.5", old.archive, prefixes="/app/")
-    dcos_etcd.backup(scratch / "part.tar.gz", **cluster.access, **LONG_TIMEOUTS)
+    dcos_etcd.backup(scratch / "part.tar.gz", **cluster.access)
     gap = old.deleted_at
     assert connect(cluster).read_keys(gap) == connect(cluster).read_keys(gap - 1)
 

@@ -37,8 +37,8 @@ POLL_INTERVAL = 0.02
 RESET_ATTEMPTS = 3
 """Number of attempts to reset the keys while another client writes."""
 
-RESET_TIMEOUT = 60.0
-"""Timeout in seconds for one request of `Cluster.reset`. Only a server that hangs reaches it."""
+ACCESS_TIMEOUT = 60.0
+"""Timeout in seconds for a connection or a request with `Cluster.access`. Only a server that hangs reaches it."""
 
 GATEWAY_TIMEOUT = 10.0
 """Seconds for one request to the JSON gateway of a member."""
@@ -320,9 +320,18 @@ class Cluster:
 
     @property
     def access(self) -> dict[str, Any]:
-        """The arguments `endpoints`, `tls` and `user` for functions that connect to a cluster, such as `backup`."""
-        tls = self.certificates.tls if self.certificates else None
-        return {"endpoints": self.endpoints, "tls": tls, "user": self.user}
+        """The arguments for functions that connect to a cluster, such as `backup`.
+
+        They are `endpoints`, `tls`, `user`, `dial_timeout` and `command_timeout`. The timeouts are one minute, so that
+        tests pass on a busy machine.
+        """
+        return {
+            "endpoints": self.endpoints,
+            "tls": self.certificates.tls if self.certificates else None,
+            "user": self.user,
+            "dial_timeout": ACCESS_TIMEOUT,
+            "command_timeout": ACCESS_TIMEOUT,
+        }
 
     def etcdctl(
         self,
@@ -472,10 +481,9 @@ class Cluster:
         # so a lease that is revoked later would delete such keys.
         for lease in self._call_json_gateway("lease/leases").get("leases", []):
             self._revoke_lease(lease["ID"])
-        timeouts: dict[str, Any] = {"dial_timeout": RESET_TIMEOUT, "command_timeout": RESET_TIMEOUT}
         with get_or_create_snapshot_file(snapshot) as path:
             for _ in range(RESET_ATTEMPTS):
-                if not put_back(path, prefix="", delete_extra=True, **timeouts, **self.access).conflicts:
+                if not put_back(path, prefix="", delete_extra=True, **self.access).conflicts:
                     return
         raise RuntimeError("another client writes to the cluster while it is reset")
 
