@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -20,6 +21,7 @@ from dcos_etcd.testing import (
     BinariesNotFoundError,
     Cluster,
     ClusterFactory,
+    CommandFailedError,
     EtcdBinaries,
     NotReadyError,
     PortTakenError,
@@ -56,6 +58,18 @@ def test_put_and_get(etcd_state: Cluster) -> None:
     etcd_state.put(b"--empty", "")
 
     assert [etcd_state.get(key) for key in ("/a", b"--empty", "/b")] == ["1\n", "", None]
+
+
+def test_etcdctl_repeats_a_command_only_after_an_election(etcd_state: Cluster) -> None:
+    """The errors are simulated, because etcd reports a write that was lost in an election only after seven seconds."""
+    timeout = "Error: etcdserver: request timed out"
+    election = CommandFailedError("etcdctl", 1, "", f"{timeout}, possibly due to previous leader failure")
+    no_quorum = CommandFailedError("etcdctl", 1, "", timeout)
+
+    with mock.patch("dcos_etcd.testing._cluster.run_program", side_effect=[election, "OK\n", no_quorum]):
+        assert etcd_state.etcdctl("put", "/a", "1") == "OK\n"
+        with pytest.raises(CommandFailedError, match="timed out"):
+            etcd_state.etcdctl("put", "/a", "2")
 
 
 def test_closing_a_cluster_stops_its_server() -> None:

@@ -11,6 +11,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -39,6 +40,9 @@ RESET_ATTEMPTS = 3
 
 ACCESS_TIMEOUT = 60.0
 """Timeout in seconds for a connection or a request with `Cluster.access`. Only a server that hangs reaches it."""
+
+ELECTION_ERRORS = ("etcdserver: leader changed", "possibly due to previous leader failure")
+"""Errors of a request that an election has interrupted. A cluster without a quorum fails with other errors."""
 
 GATEWAY_TIMEOUT = 10.0
 """Seconds for one request to the JSON gateway of a member."""
@@ -342,6 +346,8 @@ class Cluster:
     ) -> str:
         """Run etcdctl with this cluster and return its output.
 
+        If an election interrupts the command, it runs a second time. In rare cases, a write is then applied twice.
+
         Args:
             args: The command and its arguments; `bytes` are passed unchanged.
             endpoints: The endpoints to use instead of all running members.
@@ -366,7 +372,13 @@ class Cluster:
         if user := user or self.user:
             command.append(f"--user={user[0]}:{user[1]}")
         shown = " ".join(a if isinstance(a, str) else repr(a) for a in args)
-        return run_program([*command, *args], command_in_errors=f"etcdctl {shown[:200]}", stdin=stdin)
+        run = partial(run_program, [*command, *args], command_in_errors=f"etcdctl {shown[:200]}", stdin=stdin)
+        try:
+            return run()
+        except CommandFailedError as error:
+            if not any(text in error.stderr for text in ELECTION_ERRORS):
+                raise
+        return run()
 
     def put(self, key: str | bytes, value: str | bytes) -> None:
         """Write a key."""
