@@ -36,7 +36,7 @@ def test_failed_fsync_leaves_no_partial_member_and_a_retry_works(archive: Path, 
 
         assert not (directory / "data").exists(), points[number - 1]
         assert not (directory / "wal" / SEGMENT).exists(), points[number - 1]
-        restore.list_points()
+        dcos_etcd.restore(archive, data_dir=directory / "data", wal_dir=directory / "wal", existing="keep")
         assert (directory / "wal" / SEGMENT).exists()
         with pytest.warns(dcos_etcd.SnapshotWarning), dcos_etcd.open(directory / "data/member/snap/db") as snapshot:
             assert snapshot["key"].value == b"restored"
