@@ -21,11 +21,6 @@ use crate::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_th
 /// Time limit for the check whether the repository contains backups of another cluster.
 const MAX_CLUSTER_CHECK_TIME: Duration = Duration::from_secs(10);
 
-/// Pause before a failed backup is repeated. It is doubled after each failure, up to the maximum. The first pauses are
-/// short, because a new history can't be restored without its backup.
-const BACKUP_RETRY_PAUSE: Duration = Duration::from_secs(5);
-const MAX_BACKUP_RETRY_PAUSE: Duration = Duration::from_mins(1);
-
 /// Result of [`back_up_if_due`].
 pub(super) enum ScheduledBackupOutcome {
     /// A new backup.
@@ -58,11 +53,6 @@ fn find_time_until_next_backup(
     newest.map_or(Duration::ZERO, |newest| {
         interval.saturating_sub(Duration::from_secs(now.saturating_sub(newest.created_at)))
     })
-}
-
-/// Returns the pause after a failed backup. `earlier_failures` is the number of failures directly before it.
-pub(super) fn choose_backup_retry_pause(earlier_failures: u32) -> Duration {
-    BACKUP_RETRY_PAUSE.saturating_mul(1 << earlier_failures.min(8)).min(MAX_BACKUP_RETRY_PAUSE)
 }
 
 /// Progress of a backup thread. It also cancels the backup when the recorder no longer waits for it.
@@ -180,11 +170,6 @@ mod tests {
             let found = find_time_until_next_backup(Duration::from_secs(100), now - 50, &backups, now);
             assert_eq!(found.as_secs(), seconds, "{backups:?}");
         }
-    }
-
-    #[test]
-    fn repeats_failed_backup_soon_at_first() {
-        assert_eq!([0, 1, 3, 4, 1000].map(|failed| choose_backup_retry_pause(failed).as_secs()), [5, 10, 40, 60, 60]);
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::background_work::{BackgroundWork, wait_for_background_work};
+use super::history_position::HistoryPosition;
 use crate::change_log::MemberHash;
 use crate::client::{ClusterAccess, EndpointConnector};
 use crate::facts::HashKv;
@@ -12,18 +14,90 @@ use crate::hex::hex_id;
 /// Time limit for the hash of all keys. Large databases need several seconds.
 const HASH_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Time between two hashes if there is no compaction.
+const HASH_INTERVAL: Duration = Duration::from_mins(5);
+
+/// Pause after a request for which no member has computed a hash. It is doubled after each failure, up to
+/// [`HASH_INTERVAL`]. The first pauses are short, because a follower may only be a moment behind.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Minimum ratio of the pause after a request to its duration. It is high, because hashing delays a member's writes.
+const PAUSE_FACTOR: u32 = 1000;
+
+/// The running request for a hash, the time of the next one, and the hashes that were not written to a file yet.
+pub(super) struct HashSchedule {
+    running: BackgroundWork<HashRequestResult>,
+    /// Time at which the next hash is wanted.
+    due_at: Instant,
+    /// End of the pause that follows from [`PAUSE_FACTOR`].
+    allowed_at: Instant,
+    retry_pause: Duration,
+    /// Revision of the last hash, or 0.
+    hashed_revision: i64,
+    new_hashes: Vec<MemberHash>,
+}
+
+impl HashSchedule {
+    /// Creates a schedule whose first hash is due now.
+    pub(super) fn new() -> Self {
+        let now = Instant::now();
+        let (retry_pause, new_hashes) = (RETRY_PAUSE, Vec::new());
+        Self { running: None, due_at: now, allowed_at: now, retry_pause, hashed_revision: 0, new_hashes }
+    }
+
+    /// Makes a hash due now. Call this after a compaction, because earlier hashes don't apply to the compacted data.
+    pub(super) fn require_hash(&mut self) {
+        self.due_at = Instant::now();
+    }
+
+    /// Cancels the running request, and forgets all hashes. Call this if the hashed revisions are no longer recorded.
+    pub(super) fn discard_hashes(&mut self) {
+        *self = Self { allowed_at: self.allowed_at, ..Self::new() };
+    }
+
+    /// Requests the hash at the last recorded revision, if a hash is due and this revision has none yet.
+    pub(super) fn start_request_if_due(&mut self, position: &HistoryPosition, access: &ClusterAccess) {
+        let (revision, compact_revision) = (position.last_revision, position.compaction.revision);
+        let is_due = self.running.is_none() && Instant::now() >= self.due_at.max(self.allowed_at);
+        // For the revision of a compaction, etcd returns a hash that it has computed before the compaction.
+        if is_due && revision > compact_revision.max(self.hashed_revision) {
+            self.due_at = Instant::now() + HASH_INTERVAL;
+            let (access, cluster_id) = (access.clone(), position.cluster_id.clone());
+            self.running = Some(Box::pin(request_hash(access, cluster_id, revision, compact_revision)));
+        }
+    }
+
+    /// Waits for the end of the running request, and stores its hash. Waits forever if no request is running.
+    pub(super) async fn wait_for_answer(&mut self) {
+        let HashRequestResult { hash, duration } = wait_for_background_work(&mut self.running).await;
+        self.allowed_at = Instant::now() + duration.saturating_mul(PAUSE_FACTOR);
+        if let Some(hash) = hash {
+            (self.hashed_revision, self.retry_pause) = (hash.revision, RETRY_PAUSE);
+            self.new_hashes.push(hash);
+        } else {
+            self.due_at = Instant::now() + self.retry_pause;
+            self.retry_pause = (2 * self.retry_pause).min(HASH_INTERVAL);
+        }
+    }
+
+    /// Removes and returns the hashes that were not written to a file yet.
+    pub(super) fn take_new_hashes(&mut self) -> Vec<MemberHash> {
+        std::mem::take(&mut self.new_hashes)
+    }
+}
+
 /// Result of [`request_hash`].
 #[derive(Default)]
-pub(super) struct HashRequestResult {
+struct HashRequestResult {
     /// `None` if no member has computed the hash.
-    pub(super) hash: Option<MemberHash>,
+    hash: Option<MemberHash>,
     /// Time that the member needed.
-    pub(super) duration: Duration,
+    duration: Duration,
 }
 
 /// Requests the hash of all keys at `revision` from a follower, because the request delays writes. The leader is used
 /// only if it is the only member.
-pub(super) async fn request_hash(
+async fn request_hash(
     access: ClusterAccess,
     cluster_id: String,
     revision: i64,

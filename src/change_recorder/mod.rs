@@ -8,6 +8,8 @@
 //! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
 //! again later. So the servers never keep changes for the recorder.
 
+mod background_work;
+mod backup_schedule;
 mod backup_thread;
 mod connection_end;
 mod delayed_cancellation;

@@ -1,26 +1,23 @@
 //! Watches a cluster, and passes the changes to the thread that writes them.
 
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::backup_thread::{
-    ScheduledBackupOutcome, back_up_if_due, choose_backup_retry_pause, refuse_repository_of_other_cluster,
-};
+use super::backup_schedule::BackupSchedule;
+use super::backup_thread::{ScheduledBackupOutcome, refuse_repository_of_other_cluster};
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::history_position::{GapReasonAndMessage, HistoryPosition};
-use super::member_hash::{HashRequestResult, request_hash};
+use super::member_hash::HashSchedule;
 use super::writer::{ChangeFileWriter, UnwrittenFile};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions, RecordingReport};
 use crate::change_log::{
-    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, MemberHash,
-    RecordedChange, RevisionsWrittenWhileDisconnected, encode_revision,
+    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, RecordedChange,
+    RevisionsWrittenWhileDisconnected, encode_revision,
 };
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, ReceivedRevision, WatchMessage, all_endpoints_failed_error,
@@ -45,24 +42,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two writes of the recording status.
 const STATUS_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Maximum time between two checks whether a backup is due. A backup can be due early, because another program may have
-/// deleted changes that the newest ones need.
-const MAX_BACKUP_CHECK_INTERVAL: Duration = Duration::from_mins(10);
-
 /// Maximum wait for room in the queue of files. After it, the watch is ended until the queue has room again.
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(5);
 
 /// Time in which the last changes can be written after an error that ends the recorder.
 const MAX_WRITE_TIME_AFTER_ERROR: Duration = Duration::from_secs(10);
-
-/// Time in which a cancelled backup can delete its incomplete files.
-const MAX_BACKUP_CLEANUP_TIME: Duration = Duration::from_secs(10);
-
-/// Ratio of the pause after a hash request to its duration. It is high, because hashing delays a member's writes.
-const HASH_PAUSE_FACTOR: u32 = 1000;
-
-/// Work that runs while the watch receives changes.
-type BackgroundWork<T> = Option<Pin<Box<dyn Future<Output = T>>>>;
 
 /// The change file to which the received changes are added.
 struct UnfinishedFile {
@@ -100,13 +84,7 @@ pub(super) struct Recorder {
     /// Leases whose time to live could not be requested yet.
     lease_ids_without_ttl: BTreeSet<i64>,
     before_watch: RevisionsToCatchUp,
-    backup: BackgroundWork<Result<ScheduledBackupOutcome>>,
-    /// Time at which the next backup is due, or at which the recorder checks this again.
-    next_backup: Instant,
-    /// True if the history needs a backup that was not started yet.
-    needs_backup: bool,
-    /// Number of backups, or checks whether one is due, that have failed since the last successful one.
-    failed_backups: u32,
+    backups: BackupSchedule,
     /// Time at which the next recording status is due.
     next_status: Instant,
     /// True if changes can be restored. Until then, an error stops the recorder, so that the user sees it at once.
@@ -115,11 +93,7 @@ pub(super) struct Recorder {
     failed_connections: usize,
     /// Time of the last message about a failed connection. `None` if a connection has worked since then.
     failure_notice_at: Option<Instant>,
-    hash: BackgroundWork<HashRequestResult>,
-    /// Earliest time of the next request for a hash.
-    next_hash: Instant,
-    /// Hashes that were not written to a file yet.
-    new_hashes: Vec<MemberHash>,
+    hashes: HashSchedule,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision_to_record: Option<i64>,
 }
@@ -139,12 +113,15 @@ impl Recorder {
                 notify(format!("the recorded changes can't be continued: {error}"));
                 None
             });
+        let mut backups = BackupSchedule::new();
         if let Some(position) = &mut position {
             // The first backup of an earlier recorder may have failed.
             let restorable = Repository::at_path_or_url(path)?.find_newest_range_if_restorable(None);
             position.has_backup = restorable.is_ok_and(|changes| changes.is_some());
+            if !position.has_backup {
+                backups.require_backup();
+            }
         }
-        let needs_backup = position.as_ref().is_some_and(|position| !position.has_backup);
         Ok(Self {
             path: path.to_owned(),
             options: options.clone(),
@@ -158,17 +135,12 @@ impl Recorder {
             unqueued_file: None,
             lease_ids_without_ttl: BTreeSet::new(),
             before_watch: RevisionsToCatchUp::default(),
-            backup: None,
-            next_backup: Instant::now(),
-            needs_backup,
-            failed_backups: 0,
+            backups,
             next_status: Instant::now(),
             has_started: false,
             failed_connections: 0,
             failure_notice_at: None,
-            hash: None,
-            next_hash: Instant::now(),
-            new_hashes: Vec::new(),
+            hashes: HashSchedule::new(),
             final_revision_to_record: None,
         })
     }
@@ -184,9 +156,7 @@ impl Recorder {
             return Err(error);
         }
         let report = self.writer.finish(self.unqueued_file).await?;
-        if let Some(backup) = self.backup {
-            let _ = timeout(MAX_BACKUP_CLEANUP_TIME, backup).await;
-        }
+        self.backups.wait_for_cleanup().await;
         Ok(report)
     }
 
@@ -295,7 +265,7 @@ impl Recorder {
                     }
                     // A history without a backup can't be restored. So a due backup is started even if the recorder was
                     // just cancelled.
-                    self.start_backup_if_due();
+                    self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
                     let written = self.writer.report().size;
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
@@ -303,6 +273,9 @@ impl Recorder {
                     {
                         self.complete_and_queue_unfinished_file(Some(&connection)).await?;
                         return Ok(());
+                    }
+                    if let Some(position) = self.position.as_ref().filter(|position| position.has_backup) {
+                        self.hashes.start_request_if_due(position, &self.options.backup.access);
                     }
                     let is_due = |open: &UnfinishedFile| open.started_at.elapsed() >= self.options.max_delay;
                     // While the queue is full, the file stays open, because a long wait for room would end the watch.
@@ -329,11 +302,8 @@ impl Recorder {
                         }
                     }
                 }
-                result = wait_for_background_work(&mut self.backup) => self.handle_backup_result(result)?,
-                result = wait_for_background_work(&mut self.hash) => {
-                    self.new_hashes.extend(result.hash);
-                    self.next_hash = Instant::now() + result.duration.saturating_mul(HASH_PAUSE_FACTOR);
-                }
+                result = self.backups.wait_for_result() => self.handle_backup_result(result)?,
+                () = self.hashes.wait_for_answer() => {}
             }
         }
     }
@@ -385,12 +355,9 @@ impl Recorder {
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
                 Some(HistoryPosition::start_new_history(cluster_id, last_revision, compact_revision, reason));
-            self.new_hashes.clear();
             self.lease_ids_without_ttl.clear();
-            self.hash = None;
-            // A running backup is not cancelled. Otherwise, no backup would ever be complete if new histories begin
-            // often.
-            (self.next_backup, self.needs_backup) = (Instant::now(), true);
+            self.hashes.discard_hashes();
+            self.backups.require_backup();
         } else if let Some(position) = &mut self.position {
             if !self.has_started {
                 (self.notify)(format!("recording continues after revision {}", position.last_revision));
@@ -490,7 +457,7 @@ impl Recorder {
             if can_lack_deletions && last_compaction.is_none() {
                 // The changes can't be checked now, so the next connection receives them again.
                 position.go_back_to(position_before);
-                (self.new_hashes, self.hash) = (Vec::new(), None);
+                self.hashes.discard_hashes();
                 return Err(ConnectionEndReason::Reconnect("the last compaction is unknown; reconnecting".to_owned()));
             }
             if can_lack_deletions && last_compaction >= Some(late.first) {
@@ -498,12 +465,11 @@ impl Recorder {
                 return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
             }
         }
-        let mut needs_hash = false;
         if position.set_compaction_if_newer(last_compaction.unwrap_or_default()) {
             header.compactions.push(position.compaction);
-            needs_hash = true;
+            self.hashes.require_hash();
         }
-        header.hashes = std::mem::take(&mut self.new_hashes);
+        header.hashes = self.hashes.take_new_hashes();
         let first_arrival = header.arrivals.first().map_or(last_arrival, |(_, arrival)| *arrival);
         let name = ChangeFileName {
             last_arrival: last_arrival / 1000,
@@ -516,9 +482,6 @@ impl Recorder {
         };
         position.last_file_id = name.id;
         self.unqueued_file = Some(UnwrittenFile { name, file });
-        if needs_hash {
-            self.start_hash_request_if_due();
-        }
         match timeout(MAX_QUEUE_WAIT, self.writer.queue_file(&mut self.unqueued_file)).await {
             Ok(queued) => Ok(queued?),
             Err(_) => {
@@ -542,69 +505,26 @@ impl Recorder {
         Ok(())
     }
 
-    /// Starts the next backup in the background, if it is due.
-    fn start_backup_if_due(&mut self) {
-        if self.backup.is_some() || Instant::now() < self.next_backup {
-            return;
-        }
-        let min_interval =
-            if std::mem::take(&mut self.needs_backup) { None } else { Some(self.options.backup_interval) };
-        let (path, options) = (self.path.clone(), self.options.backup.clone());
-        let progress: Arc<dyn Progress> = self.progress.clone();
-        self.backup = Some(Box::pin(back_up_if_due(path, options, min_interval, progress)));
-    }
-
     fn handle_backup_result(&mut self, result: Result<ScheduledBackupOutcome>) -> RecordingResult<()> {
-        let has_new_history_begun = self.needs_backup;
-        if result.is_ok() {
-            self.failed_backups = 0;
-        }
-        let pause = match result {
-            Ok(ScheduledBackupOutcome::NotDue(remaining)) => remaining,
+        match result {
+            Ok(ScheduledBackupOutcome::NotDue(remaining)) => self.backups.schedule_after_success(remaining),
             Ok(ScheduledBackupOutcome::Complete(report)) => {
                 (self.notify)(format!("backup: {}", report.path.display()));
                 report.warnings.iter().for_each(|warning| (self.notify)(format!("warning: {warning}")));
                 self.has_started = true;
-                self.start_hash_request_if_due();
-                self.options.backup_interval
+                self.backups.schedule_after_success(self.options.backup_interval);
             }
             Err(Error::Interrupted) => return Err(ConnectionEndReason::Cancelled),
             Err(error) if !self.has_started => return Err(ConnectionEndReason::Failed(error)),
             Err(error) => {
-                let pause = choose_backup_retry_pause(self.failed_backups);
+                let has_backup = self.position.as_ref().is_none_or(|position| position.has_backup);
+                let pause = self.backups.schedule_after_failure(has_backup);
                 (self.notify)(format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
-                self.failed_backups += 1;
-                // A history without a backup can't be restored. So the next attempt does not check whether a backup is
-                // due.
-                self.needs_backup |= self.position.as_ref().is_some_and(|position| !position.has_backup);
-                pause
             }
-        };
-        if let Some(position) = self.position.as_mut().filter(|_| !self.needs_backup) {
+        }
+        if let Some(position) = self.position.as_mut().filter(|_| !self.backups.is_backup_required()) {
             position.has_backup = true;
         }
-        // A history that has begun during this backup needs another one at once.
-        let pause = if has_new_history_begun { Duration::ZERO } else { pause.min(MAX_BACKUP_CHECK_INTERVAL) };
-        self.next_backup = Instant::now() + pause;
         Ok(())
     }
-
-    /// Requests the hash of all keys at the last recorded revision, unless another request is running or was recent.
-    fn start_hash_request_if_due(&mut self) {
-        let Some(position) = &self.position else { return };
-        let (revision, compact_revision) = (position.last_revision, position.compaction.revision);
-        // For the revision of a compaction, etcd returns a hash that it has computed before the compaction.
-        if self.hash.is_none() && Instant::now() >= self.next_hash && revision > compact_revision {
-            let (access, cluster_id) = (self.options.backup.access.clone(), position.cluster_id.clone());
-            self.hash = Some(Box::pin(request_hash(access, cluster_id, revision, compact_revision)));
-        }
-    }
-}
-
-/// Waits for the result of background work. Waits forever if there is none.
-async fn wait_for_background_work<T>(work: &mut BackgroundWork<T>) -> T {
-    let Some(running) = work else { return pending().await };
-    let result = running.await;
-    *work = None;
-    result
 }
