@@ -1,10 +1,12 @@
 //! Compares the end of a backup with the recorded changes, to find out whether both belong to the same cluster.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
-use bbolt::Defect;
+use bbolt::{Defect, EntryMap};
 
-use crate::schema::{KeyValue, RevisionKey, buckets};
+use super::change_file::RecordedRevision;
+use crate::schema::{KeyValue, buckets};
 use crate::snapshot::VerifiedSnapshot;
 
 /// Compares the last revisions of a backup with the same revisions in the change files.
@@ -23,32 +25,44 @@ impl<'a> BackupComparison<'a> {
         Self { backup, keys_with_removed_change: BTreeSet::new(), has_common_change: false }
     }
 
-    /// Compares the next recorded change with the backup. Each change must be passed once, in order of revision.
-    /// Returns false if the backup has a different change at this revision, or if it lacks a change that is newer than
-    /// its last compaction.
-    pub(super) fn compare_next_change(&mut self, at: RevisionKey, stored_value: &[u8]) -> Result<bool, Defect> {
-        let database = self.backup.database();
-        let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(false) };
-        let value_in_backup = database.get(&bucket, &at.to_bytes())?;
-        let is_in_backup = value_in_backup.as_deref() == Some(stored_value);
-        self.has_common_change |= is_in_backup;
+    /// Compares the next recorded revision with the backup. Each revision must be passed once, in ascending order.
+    /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
+    /// last compaction.
+    pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, Defect> {
+        let mut backup_entries = self.read_backup_entries(recorded.revision)?;
         let compact_revision = self.backup.contents().meta.compact_revision();
-        let is_compacted = compact_revision.is_some_and(|compacted| at.revision.main <= compacted);
-        if !is_compacted {
-            return Ok(is_in_backup);
+        let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
+        for (at, stored_value) in recorded.key_bucket_entries() {
+            let is_in_backup = match backup_entries.remove(&*at.to_bytes()) {
+                Some(value) if value == stored_value => true,
+                None if is_compacted => false,
+                _ => return Ok(false),
+            };
+            self.has_common_change |= is_in_backup;
+            let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
+            if is_in_backup || at.tombstone {
+                self.keys_with_removed_change.remove(kv.key);
+            } else {
+                self.keys_with_removed_change.insert(kv.key.to_vec());
+            }
         }
-        let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
-        if is_in_backup || at.tombstone {
-            self.keys_with_removed_change.remove(kv.key);
-        } else {
-            self.keys_with_removed_change.insert(kv.key.to_vec());
-        }
-        if value_in_backup.is_some() {
-            return Ok(is_in_backup);
-        }
-        // A put and a deletion with the same revision have different database keys.
-        let opposite = RevisionKey { tombstone: !at.tombstone, ..at };
-        Ok(database.get(&bucket, &opposite.to_bytes())?.is_none())
+        Ok(backup_entries.is_empty())
+    }
+
+    /// Reads the entries of bucket `key` that have the main revision `revision`.
+    fn read_backup_entries(&self, revision: i64) -> Result<EntryMap, Defect> {
+        let (database, mut entries) = (self.backup.database(), EntryMap::new());
+        let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(entries) };
+        // Each database key begins with its main revision.
+        let prefix = revision.to_be_bytes();
+        database.for_each_entry_from(&bucket, &prefix, &mut |entry| {
+            if !entry.key.starts_with(&prefix) {
+                return ControlFlow::Break(());
+            }
+            entries.insert(entry.key.to_vec(), entry.value.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        Ok(entries)
     }
 
     /// Returns whether the backup belongs to the recorded history, after all changes up to its end were compared.

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::proto::{append_varint, split_first_varint};
+use crate::schema::{Revision, RevisionKey};
 
 /// Version of the file format. This release reads only this version.
 pub(super) const FORMAT_VERSION: u32 = 2;
@@ -156,6 +157,16 @@ pub struct RecordedRevision<'a> {
     pub changes: Vec<RecordedChange<'a>>,
     /// The changes as they are encoded in the file.
     pub encoded: &'a [u8],
+}
+
+impl<'a> RecordedRevision<'a> {
+    /// Returns the key and the value that etcd stores in bucket `key` for each change.
+    pub(super) fn key_bucket_entries(&self) -> impl Iterator<Item = (RevisionKey, &'a [u8])> {
+        (0..).zip(&self.changes).map(|(sub, change)| {
+            let revision = Revision { main: self.revision, sub };
+            (RevisionKey { revision, tombstone: change.is_deletion }, change.stored_value)
+        })
+    }
 }
 
 /// Encodes all changes of one revision for [`ChangeFile::append_encoded_revision`].

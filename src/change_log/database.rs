@@ -226,16 +226,15 @@ impl BackupWithChanges<'_> {
                     let message = format!("revision {revision}: {reason}");
                     self.corrupt_error(Some(name), Defect::new(OTHER_HISTORY, message))
                 };
-                for (sub, change) in (0..).zip(&recorded.changes) {
-                    let at = RevisionKey { revision: Revision { main: revision, sub }, tombstone: change.is_deletion };
-                    if revision > backup_revision {
-                        visit(&EntryWithSource { at, stored_value: change.stored_value, change_file: Some(name) })?;
-                        continue;
+                if revision > backup_revision {
+                    for (at, stored_value) in recorded.key_bucket_entries() {
+                        visit(&EntryWithSource { at, stored_value, change_file: Some(name) })?;
                     }
-                    let compared = comparison.compare_next_change(at, change.stored_value);
-                    if !compared.map_err(|defect| self.corrupt_backup_error(defect))? {
-                        return Err(other_history("the backup has another change with this revision"));
-                    }
+                } else if !comparison
+                    .compare_next_revision(recorded)
+                    .map_err(|defect| self.corrupt_backup_error(defect))?
+                {
+                    return Err(other_history("the backup has another change with this revision"));
                 }
                 if revision >= last_compared && !comparison.has_same_history(&file.header.cluster_id) {
                     return Err(other_history("the backup comes from another cluster, or from before a restore"));
