@@ -25,6 +25,7 @@ mod file_list;
 mod key_states;
 mod read_ahead;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -226,7 +227,12 @@ impl ChangeLog {
             writer.write_all(compressed)?;
             writer.finish_file()
         };
-        let content = encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?;
+        // A file that is not encrypted is not copied, because it can be large.
+        let content = if recipients.is_empty() {
+            Cow::Borrowed(compressed)
+        } else {
+            Cow::Owned(encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?)
+        };
         match self.dir.create(&name.to_string(), &content) {
             // An earlier attempt to write the file was successful, but its answer was lost.
             Err(Error::ArchiveExists { .. }) => Ok(content.len() as u64),

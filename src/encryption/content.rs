@@ -44,7 +44,7 @@ impl<W: Write> OptionallyEncryptedWriter<W> {
     /// encrypted.
     pub fn start_output_file(mut out: W, recipients: &Recipients) -> io::Result<Self> {
         let mut cipher = None;
-        if !recipients.0.is_empty() {
+        if !recipients.is_empty() {
             let start = create_header_and_cipher(recipients);
             let (header, salt, new_cipher) = start.map_err(|_| io::Error::other("the file can't be encrypted"))?;
             out.write_all(header.as_bytes())?;

@@ -32,6 +32,12 @@ pub(super) type FileKey = [u8; 16];
 pub struct Recipients(pub(super) Vec<[u8; 32]>);
 
 impl Recipients {
+    /// Returns whether there is no public key, so that files are not encrypted.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Parses public keys such as `age1...`.
     ///
     /// # Errors
