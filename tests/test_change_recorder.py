@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -181,6 +183,25 @@ def test_leaves_a_member_without_quorum(scratch: Path) -> None:
 
         recorder.wait_for(gateway.put(b"after", b""))
         recorder.stop()
+
+
+def test_refuses_a_time_at_which_the_recorder_was_stalled(scratch: Path) -> None:
+    """The connection stays open, but the arrival of a change no longer shows when it was written."""
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster, record(repository, cluster.endpoints) as recorder:
+        gateway = connect(cluster)
+        before = gateway.put(b"key", b"before")
+        recorder.wait_for(before)
+        recorder.process.send_signal(signal.SIGSTOP)
+        os.waitpid(recorder.process.pid, os.WUNTRACED)
+        during = gateway.put(b"key", b"during")
+        # The recorder notices a stall of more than three seconds.
+        [stalled_at, *_] = [wait_for_next_second() for _ in range(4)]
+        recorder.process.send_signal(signal.SIGCONT)
+        recorder.wait_for(during)
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"--revision {before} "):
+        dcos_etcd.open(repository, at=stalled_at)
 
 
 def test_recording_status_advances_without_changes(scratch: Path) -> None:

@@ -44,8 +44,8 @@ pub struct ChangeFileHeader {
     /// Pairs of a revision and the Unix time in milliseconds at which it was received. A revision that is not listed
     /// was received less than 100 ms after the previous listed one.
     pub arrivals: Vec<(i64, u64)>,
-    /// Ranges of revisions that were written while the recorder was disconnected. A range can span several files.
-    pub late: Vec<RevisionsWrittenWhileDisconnected>,
+    /// Ranges of revisions that may have been written long before they were received. A range can span several files.
+    pub late: Vec<LateRevisions>,
     /// Leases of the keys in the file: the id, and the granted time to live in seconds. The time is 0 if the lease had
     /// already expired.
     pub leases: BTreeMap<i64, i64>,
@@ -74,6 +74,16 @@ impl ChangeFileHeader {
         self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
+    /// Stores that the last revision was received late, and was written after `written_after` (Unix time in
+    /// milliseconds).
+    pub fn mark_last_revision_as_late(&mut self, written_after: u64) {
+        let revision = self.last_revision;
+        match self.late.last_mut() {
+            Some(late) if (late.last + 1, late.written_after) == (revision, written_after) => late.last = revision,
+            _ => self.late.push(LateRevisions { first: revision, last: revision, written_after }),
+        }
+    }
+
     /// Adds the header of the file that follows this one.
     pub(super) fn append_header(&mut self, next: &Self) {
         self.last_revision = next.last_revision;
@@ -98,9 +108,9 @@ pub(super) fn add_lease_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTr
     }
 }
 
-/// Revisions that were received late, because the recorder was not connected when they were written.
+/// Revisions that were received late, because the recorder was disconnected, or because it or its server was stalled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RevisionsWrittenWhileDisconnected {
+pub struct LateRevisions {
     /// First revision.
     pub first: i64,
     /// Last revision.

@@ -36,8 +36,8 @@ use bbolt::ReadAt;
 use serde::{Deserialize, Serialize};
 
 pub use self::change_file::{
-    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, MemberHash, RecordedChange, RecordedCompaction, RecordedRevision,
-    RevisionsWrittenWhileDisconnected, encode_revision,
+    ARRIVAL_STEP, ChangeFile, ChangeFileHeader, LateRevisions, MemberHash, RecordedChange, RecordedCompaction,
+    RecordedRevision, encode_revision,
 };
 use self::compression::corrupt_file_error;
 pub use self::compression::{CompressedChangeFile, MergedChangeFile};

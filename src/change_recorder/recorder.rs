@@ -16,8 +16,8 @@ use super::member_hash::HashSchedule;
 use super::writer::{ChangeFileWriter, UnwrittenFile};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions, RecordingReport};
 use crate::change_log::{
-    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, RecordedChange,
-    RevisionsWrittenWhileDisconnected, encode_revision,
+    ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, LateRevisions,
+    RecordedChange, encode_revision,
 };
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, ReceivedRevision, WatchMessage, all_endpoints_failed_error,
@@ -38,6 +38,10 @@ const MAX_FILE_LEN: usize = 4 << 20;
 
 /// Time between two reads that check whether the watch still receives all changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum time between the last successful check and the arrival of a revision, in milliseconds. After a longer time,
+/// the recorder or its server was stalled, and the arrival does not show when the revision was written.
+const MAX_TIME_SINCE_CHECK: u64 = 3000;
 
 /// Time between two writes of the recording status.
 const STATUS_INTERVAL: Duration = Duration::from_mins(1);
@@ -62,7 +66,7 @@ struct UnfinishedFile {
 /// Revisions that were written before the watch started, and were not recorded yet. The watch receives them late.
 #[derive(Clone, Copy, Default)]
 struct RevisionsToCatchUp {
-    late: RevisionsWrittenWhileDisconnected,
+    late: LateRevisions,
     /// True if the server has a bug that leaves out deletions if one of these revisions is compacted in the meantime.
     can_lack_deletions: bool,
 }
@@ -322,6 +326,7 @@ impl Recorder {
     /// Connects to an endpoint. Begins a new history if the recorder can't continue after the recorded changes.
     async fn connect_and_choose_history(&mut self, endpoint: &EndpointUrl) -> RecordingResult<Connection> {
         let mut connection = Box::pin(self.connector.connect(endpoint)).await?;
+        let read_at = current_unix_millis();
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         let cluster_id = hex_id(connection.cluster_id_or_zero());
         // The known compaction is ignored after a restore, because the cluster can't be read at its revision.
@@ -368,12 +373,11 @@ impl Recorder {
         let version = connection.status().await.map(|status| status.version).unwrap_or_default();
         let can_lack_deletions =
             EtcdVersion::parse_version(&version).is_none_or(EtcdVersion::can_lose_watched_deletions);
-        if let Some(position) = &self.position {
+        if let Some(position) = &mut self.position {
             let (first, written_after) = (position.last_revision + 1, position.recorded_until);
-            self.before_watch = RevisionsToCatchUp {
-                late: RevisionsWrittenWhileDisconnected { first, last: newest, written_after },
-                can_lack_deletions,
-            };
+            self.before_watch =
+                RevisionsToCatchUp { late: LateRevisions { first, last: newest, written_after }, can_lack_deletions };
+            position.set_awaited_revision_if_none(newest, read_at);
         }
         Ok(connection)
     }
@@ -419,8 +423,11 @@ impl Recorder {
             last_arrival: now,
             position_before: position.clone(),
         });
-        position.add_next_revision(&encoded);
         open.file.append_encoded_revision(&encoded);
+        if revision > self.before_watch.late.last && now > position.recorded_until + MAX_TIME_SINCE_CHECK {
+            open.file.header.mark_last_revision_as_late(position.recorded_until);
+        }
+        position.add_next_revision(&encoded);
         open.lease_ids.extend(received.changes.iter().map(|change| change.lease).filter(|lease| *lease != 0));
         open.last_arrival = now;
         let arrivals = &mut open.file.header.arrivals;
