@@ -338,7 +338,10 @@ impl Recorder {
         let known_compaction = known.map_or(0, |position| position.compaction.revision);
         let compact_revision = connection.find_last_compaction(known_compaction).await?;
         let reason = match &self.position {
-            None => Some((GapReason::RecorderStarted, "no changes were recorded yet".to_owned())),
+            None if self.options.backup.recipients.is_empty() => {
+                Some((GapReason::RecorderStarted, "no changes were recorded yet".to_owned()))
+            }
+            None => Some((GapReason::RecorderStarted, "encrypted changes can't be continued after a start".to_owned())),
             Some(position) => self
                 .restart_reason
                 .clone()
