@@ -15,7 +15,7 @@ import pytest
 
 import dcos_etcd
 from conftest import LINES, find_etcd
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, Member
 from etcd_flags import QUICK_START, STABLE_LEADER
 from faulty_servers import DisconnectingProxy, put_proxies_between_members
 from gateway import connect, delete_op, encode_base64, put_op
@@ -25,6 +25,12 @@ from waiting import TIMEOUT, wait_for_next_second, wait_until
 
 def list_start_reasons(repository: Path) -> list[str]:
     return [recorded.start_reason for recorded in dcos_etcd.Repository(repository).list().spans]
+
+
+def count_requests(member: Member, method: str) -> int:
+    """Returns the number of gRPC requests of one kind that a member has received."""
+    counts = re.findall(rf'^grpc_server_started_total.*"{method}".* (\d+)$', member.metrics(), re.MULTILINE)
+    return sum(map(int, counts))
 
 
 @contextmanager
@@ -119,6 +125,26 @@ def test_restores_leases_that_were_granted_after_the_backup(release_line: str, s
     assert (restored.granted_ttl, restored.keys) == (600, frozenset([b"key"]))
 
 
+def test_restores_leases_that_were_revoked_before_their_ttl_was_recorded(scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        gateway = connect(cluster)
+        in_backup = gateway.grant_lease(3600)
+        with record(repository, cluster.endpoints) as recorder:
+            recorder.wait_for(gateway.put(b"first", b""))
+        after_backup = gateway.grant_lease(3600)
+        end = gateway.transact([put_op(b"/a", b"", in_backup), put_op(b"/b", b"", after_backup)])
+        for lease in (in_backup, after_backup):
+            gateway.call("lease/revoke", {"ID": lease})
+        with record(repository, cluster.endpoints) as recorder:
+            recorder.wait_for(end)
+
+    with dcos_etcd.open(repository, revision=end) as snapshot:
+        assert {lease.id: lease.ttl for lease in snapshot.leases} == {in_backup: 3600, after_backup: 1}
+    [warning] = dcos_etcd.restore(repository, revision=end, data_dir=scratch / "data", dry_run=True).warnings
+    assert f"unknown for 1 of the leases, for example for {after_backup:016x}" in warning
+
+
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.1"])
 def test_loses_no_deletions_before_compaction(version: str, scratch: Path) -> None:
     """These releases leave out deletions of the last compacted revision, if a watch starts there."""
@@ -185,6 +211,24 @@ def test_leaves_a_member_without_quorum(scratch: Path) -> None:
         recorder.stop()
 
 
+def test_restore_compares_the_hash_of_a_follower(scratch: Path) -> None:
+    """A hash request delays the writes of a member, so it is not sent to the leader."""
+    repository = scratch / "backups"
+    with Cluster(3, extra_args=STABLE_LEADER) as cluster:
+        leader = cluster.leader()
+        gateway = connect(cluster, leader.client_url)
+        with record(repository, [leader.client_url, *cluster.endpoints]) as recorder:
+
+            def is_hash_compared() -> bool:
+                revision = gateway.put(b"key", b"")
+                recorder.wait_for(revision)
+                report = dcos_etcd.restore(repository, revision=revision, data_dir=scratch / "data", dry_run=True)
+                return any(step.startswith("compare the keys up to revision") for step in report.steps)
+
+            wait_until(is_hash_compared)
+        assert count_requests(leader, "HashKV") == 0
+
+
 def test_refuses_a_time_at_which_the_recorder_was_stalled(scratch: Path) -> None:
     """The connection stays open, but the arrival of a change no longer shows when it was written."""
     repository = scratch / "backups"
@@ -231,12 +275,6 @@ def test_restart_fails_without_first_backup(scratch: Path) -> None:
             assert recorder.process.wait(TIMEOUT) == 1
 
 
-def count_reads(cluster: Cluster) -> int:
-    """Returns the number of range requests that the first member has received."""
-    [count] = re.findall(r'^grpc_server_started_total.*"Range".* (\d+)$', cluster.members[0].metrics(), re.MULTILINE)
-    return int(count)
-
-
 def test_watches_while_repository_fails(scratch: Path) -> None:
     """Otherwise a compaction in the meantime would remove changes that were not recorded yet."""
     repository = scratch / "backups"
@@ -247,9 +285,9 @@ def test_watches_while_repository_fails(scratch: Path) -> None:
         # The recorder reads a key for each file, and once a second. After five files, its queue is full. If it then
         # waited for the repository, it would neither read nor watch.
         for _ in range(9):
-            reads = count_reads(cluster)
+            reads = count_requests(cluster.members[0], "Range")
             gateway.put(b"key", b"")
-            wait_until(lambda: count_reads(cluster) > reads)  # noqa: B023 - called immediately
+            wait_until(lambda: count_requests(cluster.members[0], "Range") > reads)  # noqa: B023 - called immediately
         end = gateway.read_revision()
         gateway.compact(end - 1)
         set_directory_available(repository, available=True)

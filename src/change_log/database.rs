@@ -51,6 +51,37 @@ pub struct BackupWithChanges<'a> {
     pub revision: i64,
 }
 
+/// Facts about a database that was built from a backup and recorded changes, for the report of a restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BuiltDatabaseFacts {
+    /// Revision up to which the database has the hash that a member has computed. `None` if no hash could be compared.
+    pub hashed_revision: Option<i64>,
+    /// Ids of the leases whose time to live was not recorded. They got a short one.
+    pub leases_without_ttl: Vec<i64>,
+}
+
+impl BuiltDatabaseFacts {
+    /// Describes the comparison with the hash of the cluster, as a step of a restore.
+    #[must_use]
+    pub fn describe_hash_comparison(&self) -> String {
+        match self.hashed_revision {
+            Some(revision) => format!("compare the keys up to revision {revision} with the hash from the cluster"),
+            None => "check that no change is missing; no hash from the cluster applies to this revision".to_owned(),
+        }
+    }
+
+    /// Returns a warning if keys may expire earlier than in the old cluster.
+    #[must_use]
+    pub fn warn_if_lease_ttls_are_unknown(&self) -> Option<String> {
+        let (first_id, count) = (self.leases_without_ttl.first()?, self.leases_without_ttl.len());
+        Some(format!(
+            "the time to live is unknown for {count} of the leases, for example for {first_id:016x}: their keys expire \
+             within {UNKNOWN_LEASE_TTL} seconds after the start. To keep all keys with leases, restore with \
+             --drop-leases (drop_leases=True)"
+        ))
+    }
+}
+
 /// An entry of bucket `key` in the backup or in a change file.
 struct EntryWithSource<'a> {
     at: RevisionKey,
@@ -82,7 +113,7 @@ impl BackupWithChanges<'_> {
     /// # Errors
     /// [`Error::Corrupt`] if a check fails. If the changes do not belong to the backup, its defect has the code
     /// [`OTHER_HISTORY`].
-    pub fn write_database(&self, empty_file: &File, progress: &dyn Progress) -> Result<()> {
+    pub fn write_database(&self, empty_file: &File, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
         let compact_revision = self.find_last_compaction()?;
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
@@ -94,12 +125,15 @@ impl BackupWithChanges<'_> {
                 self.add_entry(&mut states, entry)
             })?;
         }
-        thread::scope(|scope| {
+        let leases_without_ttl = thread::scope(|scope| {
             let output = BackgroundWriter::new(empty_file, scope);
             self.write_buckets(new_compaction, &mut states, &mut header_values, output, progress)
         })?;
         drop(states);
-        header_values.hash.map_or(Ok(()), |expected| self.compare_hash(&expected, empty_file, progress))
+        if let Some(expected) = &header_values.hash {
+            self.compare_hash(expected, empty_file, progress)?;
+        }
+        Ok(BuiltDatabaseFacts { hashed_revision: header_values.hash.map(|hash| hash.revision), leases_without_ttl })
     }
 
     /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
@@ -265,7 +299,7 @@ impl BackupWithChanges<'_> {
     }
 
     /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
-    /// entries are added to `states` while they are written.
+    /// entries are added to `states` while they are written. Returns the ids of the leases without a known time to live.
     fn write_buckets(
         &self,
         new_compaction: i64,
@@ -273,13 +307,14 @@ impl BackupWithChanges<'_> {
         header_values: &mut ChangeHeaderSummary,
         output: impl Write + Seek,
         progress: &dyn Progress,
-    ) -> Result<()> {
+    ) -> Result<Vec<i64>> {
         let write_error = |error| Error::io("writing the database of", self.backup_path)(error);
         let database = self.backup.database();
         let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
         let buckets = database.buckets().map_err(|defect| self.corrupt_backup_error(defect))?;
         let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
         names.extend([buckets::LEASE, buckets::META]);
+        let mut leases_without_ttl = Vec::new();
         for name in names {
             writer.begin_bucket(name, 0).map_err(write_error)?;
             if name == buckets::KEY {
@@ -300,7 +335,8 @@ impl BackupWithChanges<'_> {
             match name {
                 // This bucket comes after bucket `key`, so all leases of live keys are known.
                 buckets::LEASE => {
-                    add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &header_values.lease_ttls);
+                    leases_without_ttl =
+                        add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &header_values.lease_ttls);
                 }
                 buckets::META => set_compact_revision(&mut entries, new_compaction),
                 _ => {}
@@ -309,7 +345,8 @@ impl BackupWithChanges<'_> {
                 writer.write_entry(key, value).map_err(write_error)?;
             }
         }
-        writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)
+        writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)?;
+        Ok(leases_without_ttl)
     }
 
     fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
@@ -367,19 +404,22 @@ impl ChangeHeaderSummary {
 }
 
 /// Adds a lease to `stored_leases` if a live key uses it and the backup lacks it. If the backup has the lease, its TTL
-/// is replaced by the recorded TTL, if there is one.
+/// is replaced by the recorded TTL, if there is one. Returns the ids of the leases whose TTL is in neither.
 fn add_or_update_leases(
     stored_leases: &mut EntryMap,
     lease_ids_of_live_keys: &BTreeSet<i64>,
     recorded_ttls: &BTreeMap<i64, i64>,
-) {
+) -> Vec<i64> {
+    let mut ids_without_ttl = Vec::new();
     for &id in lease_ids_of_live_keys {
         let key = id.to_be_bytes().to_vec();
-        let ttl = match recorded_ttls.get(&id) {
-            Some(0) => EXPIRED_LEASE_TTL,
-            Some(ttl) => *ttl,
-            None if stored_leases.contains_key(&key) => continue,
-            None => UNKNOWN_LEASE_TTL,
+        let ttl = match recorded_ttls.get(&id).copied() {
+            Some(ttl @ 1..) => ttl,
+            _ if stored_leases.contains_key(&key) => continue,
+            recorded => {
+                ids_without_ttl.push(id);
+                if recorded.is_some() { EXPIRED_LEASE_TTL } else { UNKNOWN_LEASE_TTL }
+            }
         };
         let is_unchanged =
             stored_leases.get(&key).is_some_and(|stored| Lease::parse(&key, stored).is_ok_and(|old| old.ttl == ttl));
@@ -387,6 +427,7 @@ fn add_or_update_leases(
             stored_leases.insert(key, Lease { id, ttl, remaining_ttl: 0 }.encode_to_vec());
         }
     }
+    ids_without_ttl
 }
 
 /// Marks a compaction as scheduled and finished. Does nothing for revision 0, which means that there was none.

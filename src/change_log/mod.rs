@@ -41,7 +41,7 @@ pub use self::change_file::{
 };
 use self::compression::corrupt_file_error;
 pub use self::compression::{CompressedChangeFile, MergedChangeFile};
-pub use self::database::BackupWithChanges;
+pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
 use crate::clock::{current_unix_millis, format_rfc3339};
 use crate::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};

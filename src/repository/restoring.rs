@@ -1,10 +1,11 @@
 //! Restores a member from a repository: from its newest backup, or at any recorded time or revision.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{RecordedRevisionRange, Repository, StoredBackup};
-use crate::change_log::BackupWithChanges;
+use crate::change_log::{BackupWithChanges, BuiltDatabaseFacts};
 use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -88,10 +89,11 @@ impl Repository {
         options.rewrite.revision = None;
         // No single file has this data, so only a derived token can keep members with different data apart.
         options.derive_token |= has_several_members(&options);
+        let facts = Cell::new(BuiltDatabaseFacts::default());
         let database = DatabaseWithChanges {
             backup: changes.backup,
             backup_path: changes.backup_path,
-            write_database: &|file| changes.write_database(file, progress),
+            write_database: &|file| changes.write_database(file, progress).map(|built| facts.set(built)),
         };
         let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
         report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
@@ -102,6 +104,9 @@ impl Repository {
         // The first step is the verification of the backup.
         report.steps.insert(1, change.clone());
         report.changes.insert(0, change);
+        let facts = facts.take();
+        report.steps.insert(2, facts.describe_hash_comparison());
+        report.warnings.extend(facts.warn_if_lease_ttls_are_unknown());
         Ok(report)
     }
 }
