@@ -71,6 +71,15 @@ pub struct RecordingStatus {
     pub last_revision: i64,
 }
 
+/// The last known revision of a cluster at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RevisionAtTime {
+    /// The revision.
+    pub revision: i64,
+    /// True if the recording shows that the next revision was written after the time.
+    pub is_proven: bool,
+}
+
 /// The change files of a repository.
 #[derive(Debug)]
 pub struct ChangeLog {
@@ -178,7 +187,7 @@ impl ChangeLog {
         last_file: &ChangeFileName,
         files: &ChangeFileList,
         identities: &Identities,
-    ) -> Result<i64> {
+    ) -> Result<RevisionAtTime> {
         let header = self.read_file(last_file, identities)?.header;
         let unix_millis = unix_seconds.saturating_mul(1000);
         let revision = header.find_last_revision_at(unix_millis);
@@ -194,24 +203,42 @@ impl ChangeLog {
                 format_rfc3339(unix_seconds)
             )));
         }
-        let next = revision + 1;
-        let next_file = files.find_first_file_started_since(unix_seconds);
-        let is_uncertain = if next <= header.last_revision {
-            header.can_have_been_written_by(unix_millis, next)
-        } else if let Some(next_file) = next_file.filter(|file| file.contains_revision(next)) {
-            self.read_file(&next_file, identities)?.header.can_have_been_written_by(unix_millis, next)
-        } else {
-            // The revisions in between were never recorded.
-            next_file.is_some_and(|file| file.first_revision > next)
-        };
-        if is_uncertain {
-            return Err(Error::invalid_argument(format!(
-                "--at: changes were not recorded at {}, so the data of this time is not known: pass --revision \
-                 {revision} for the last known data before this time, or a later time",
-                format_rfc3339(unix_seconds)
-            )));
+        if revision >= header.last_revision {
+            return self.check_revision_with_next_file(unix_seconds, revision, files, identities);
         }
-        Ok(revision)
+        if header.can_have_been_written_by(unix_millis, revision + 1) {
+            return Err(unrecorded_time_error(unix_seconds, revision));
+        }
+        Ok(RevisionAtTime { revision, is_proven: true })
+    }
+
+    /// Checks that the cluster still had `revision` at a time (Unix time in seconds), with the first change file after
+    /// this time. Nothing is proven if there is no such file, or if it does not continue the revision.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the next change was received late or never, and may be older than `unix_seconds`.
+    pub fn check_revision_with_next_file(
+        &self,
+        unix_seconds: u64,
+        revision: i64,
+        files: &ChangeFileList,
+        identities: &Identities,
+    ) -> Result<RevisionAtTime> {
+        // The revisions of a restored cluster show nothing about the cluster before the restore.
+        let is_same_history =
+            |file: &ChangeFileName| files.find_reason_for_gap_before(file) != GapReason::ClusterRestored;
+        let Some(next_file) = files.find_first_file_started_since(unix_seconds).filter(is_same_history) else {
+            return Ok(RevisionAtTime { revision, is_proven: false });
+        };
+        let (next, unix_millis) = (revision + 1, unix_seconds.saturating_mul(1000));
+        let was_never_recorded = next_file.first_revision > next;
+        // The header names all revisions that were received late, also those in later files.
+        if was_never_recorded
+            || self.read_file(&next_file, identities)?.header.can_have_been_written_by(unix_millis, next)
+        {
+            return Err(unrecorded_time_error(unix_seconds, revision));
+        }
+        Ok(RevisionAtTime { revision, is_proven: next_file.first_revision == next })
     }
 
     /// Deletes a change file. Does nothing if it does not exist.
@@ -233,6 +260,15 @@ impl ChangeLog {
             created => created.map(|()| content.len() as u64),
         }
     }
+}
+
+/// Returns the error for a time at which the cluster may have had a later revision than `last_known_revision`.
+fn unrecorded_time_error(unix_seconds: u64, last_known_revision: i64) -> Error {
+    Error::invalid_argument(format!(
+        "--at: changes were not recorded at {}, so the data of this time is not known: pass --revision \
+         {last_known_revision} for the last known data before this time, or a later time",
+        format_rfc3339(unix_seconds)
+    ))
 }
 
 /// Decrypts the content of a change file. If it is not encrypted, returns it without a copy, because it can be large.

@@ -132,7 +132,7 @@ impl Repository {
         })?;
         match change_log.find_last_revision_at(unix_seconds, &last_file, &files, identities) {
             Err(Error::Corrupt { .. }) => Ok(last_file.first_revision),
-            found => found,
+            found => found.map(|found| found.revision),
         }
     }
 }

@@ -10,6 +10,10 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::restore::{DatabaseWithChanges, MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks};
 
+/// Says in a report what happens to the data that is not recorded.
+const UNRECORDED_DATA_NOTE: &str =
+    "users and roles are those of this backup; alarms are removed and members are replaced, as in every restore";
+
 /// Restores a snapshot file, or the data of a repository. `at` (Unix time in seconds) and the revision in `options`
 /// select the data as in [`find_or_build_snapshot`](super::find_or_build_snapshot).
 pub fn restore_from_file_or_repository(
@@ -26,17 +30,29 @@ pub fn restore_from_file_or_repository(
     let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
         Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, move_hooks)
     };
-    let snapshot =
-        match find_snapshot_or_call_build(path, at, revision, &options.identities, progress, &restore_changes)? {
-            ExistingOrBuilt::Existing(snapshot) => snapshot,
-            ExistingOrBuilt::Built(report) => return Ok(report),
-        };
-    let Some(backup) = &snapshot.backup else {
-        return restore_with_changes_and_hooks(path, None, options, progress, move_hooks);
+    let mut warnings = Vec::new();
+    let found = find_snapshot_or_call_build(
+        path,
+        at,
+        revision,
+        &options.identities,
+        progress,
+        &restore_changes,
+        &mut warnings,
+    )?;
+    let mut report = match found {
+        ExistingOrBuilt::Built(report) => report,
+        ExistingOrBuilt::Existing(snapshot) => {
+            let Some(backup) = &snapshot.backup else {
+                return restore_with_changes_and_hooks(path, None, options, progress, move_hooks);
+            };
+            let mut options = options.clone();
+            options.rewrite.revision = snapshot.revision;
+            Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, progress, move_hooks)?
+        }
     };
-    let mut options = options.clone();
-    options.rewrite.revision = snapshot.revision;
-    Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, progress, move_hooks)
+    report.warnings.extend(warnings);
+    Ok(report)
 }
 
 impl Repository {
@@ -70,6 +86,13 @@ impl Repository {
         let mut report = restore_with_changes_and_hooks(&backup.path, None, options, progress, move_hooks)?;
         report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
         report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
+        if let Some(revision) = options.rewrite.revision {
+            let source = format!(
+                "read revision {revision} from {}, which was taken at revision {}",
+                backup.name, backup.revision
+            );
+            add_source_of_data(&mut report, &source);
+        }
         Ok(report)
     }
 
@@ -95,15 +118,18 @@ impl Repository {
         };
         let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
         report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
-        let change = format!(
-            "add the recorded changes after {} up to revision {}; users and roles are those of this backup",
-            backup.name, report.revision
-        );
-        // The first step is the verification of the backup.
-        report.steps.insert(1, change.clone());
-        report.changes.insert(0, change);
+        let source = format!("add the recorded changes after {} up to revision {}", backup.name, report.revision);
+        add_source_of_data(&mut report, &source);
         Ok(report)
     }
+}
+
+/// Adds to a report how the data of a revision was made from a backup, and which data is not that of the revision.
+fn add_source_of_data(report: &mut RestoreReport, source: &str) {
+    let change = format!("{source}; {UNRECORDED_DATA_NOTE}");
+    // The first step is the verification of the backup.
+    report.steps.insert(1, change.clone());
+    report.changes.insert(0, change);
 }
 
 fn has_several_members(options: &RestoreOptions) -> bool {

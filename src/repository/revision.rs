@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::catalog::serialize_rfc3339;
+use super::data_at_time::choose_data_at_time;
 use super::problem::MAX_CLOCK_DIFFERENCE;
 use super::{Repository, StoredBackup};
 use crate::change_log::{
@@ -109,13 +110,14 @@ pub fn find_or_build_snapshot(
 ) -> Result<SnapshotFileAtRevision> {
     let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
     let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot)) =
-        find_snapshot_or_call_build(path, at, revision, identities, progress, &build)?;
+        find_snapshot_or_call_build(path, at, revision, identities, progress, &build, &mut Vec::new())?;
     Ok(snapshot)
 }
 
 /// Does the same as [`find_or_build_snapshot`], but calls `build` instead of building a temporary file.
 ///
 /// If `build` finds that the changes do not belong to the backup, it is called again with the next best backup.
+/// If the data is not proven to be that of the time `at`, a warning is added to `warnings`.
 pub(super) fn find_snapshot_or_call_build<T>(
     path: &Path,
     at: Option<u64>,
@@ -123,6 +125,7 @@ pub(super) fn find_snapshot_or_call_build<T>(
     identities: &Identities,
     progress: &dyn Progress,
     build: BuildFunction<'_, T>,
+    warnings: &mut Vec<String>,
 ) -> Result<ExistingOrBuilt<T>> {
     let Some(repository) = Repository::at_path_if_repository(path)? else {
         if at.is_some() {
@@ -135,7 +138,8 @@ pub(super) fn find_snapshot_or_call_build<T>(
         return Ok(ExistingOrBuilt::Existing(file));
     };
     if (at.is_some() || revision.is_some())
-        && let Some(snapshot) = repository.build_snapshot_if_recorded(at, revision, identities, progress, build)?
+        && let Some(snapshot) =
+            repository.build_snapshot_if_recorded(at, revision, identities, progress, build, warnings)?
     {
         return Ok(snapshot);
     }
@@ -186,17 +190,18 @@ impl Repository {
         identities: &Identities,
         progress: &dyn Progress,
         build: BuildFunction<'_, T>,
+        warnings: &mut Vec<String>,
     ) -> Result<Option<ExistingOrBuilt<T>>> {
         let change_log = ChangeLog::at_path_or_url(&self.path)?;
         let (files, backups, until) =
             (change_log.list_files()?, self.list_unchecked_backups()?, at.unwrap_or(u64::MAX));
         let Some(newest_file) = files.find_newest_file_started_before(until) else { return Ok(None) };
-        let has_later_backup = has_backup_after_changes(&backups, until, &files, newest_file);
+        let is_time_of_backup = backups.iter().any(|backup| backup.created_at == until);
         let (last_file, chosen_revision) = if let Some(revision) = revision {
             let files_until = files.clone().keep_files_started_before(until);
             let Some(last_file) = files_until.find_newest_file_with_revision(revision) else {
                 let current_revision = newest_file.last_revision;
-                if revision <= current_revision || has_later_backup {
+                if revision <= current_revision || has_backup_after_changes(&backups, until, &files, newest_file) {
                     return Ok(None);
                 }
                 return Err(self.explain_missing_revision(
@@ -221,10 +226,11 @@ impl Repository {
                 return Ok(None);
             }
             (last_file, revision)
-        } else if has_later_backup {
-            return Ok(None);
         } else {
-            (newest_file, change_log.find_last_revision_at(until, &newest_file, &files, identities)?)
+            let data = choose_data_at_time(until, &change_log, &files, newest_file, &backups, identities)?;
+            warnings.extend(data.warning);
+            let Some(recorded_revision) = data.recorded_revision else { return Ok(None) };
+            (newest_file, recorded_revision)
         };
         let (files, backups) = choose_files_and_backups_for_revision(
             &change_log,
@@ -275,6 +281,7 @@ impl Repository {
                     .map(Some)
                     .map_err(|error| self.add_nearest_revisions(error, chosen_revision))
             }
+            None if is_time_of_backup => Ok(None),
             None => Err(Error::invalid_argument(format!(
                 "--at: the cluster was at revision {chosen_revision}, but not all changes since the last backup were \
                  recorded; {}",
@@ -359,7 +366,7 @@ fn choose_files_and_backups_for_revision(
 }
 
 /// Returns whether any backup was taken after the changes up to `newest_file`, and not after `until_unix_seconds`.
-fn has_backup_after_changes(
+pub(super) fn has_backup_after_changes(
     backups: &[StoredBackup],
     until_unix_seconds: u64,
     files: &ChangeFileList,

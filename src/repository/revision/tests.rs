@@ -5,12 +5,18 @@ use std::fs;
 use sha2::{Digest, Sha256};
 
 use super::super::catalog::generate_backup_name;
+use super::super::restore_from_file_or_repository;
 use super::*;
-use crate::change_log::{ChangeFile, ChangeFileId, MemberHash, RecordedChange, RecordedCompaction, encode_revision};
+use crate::change_log::{
+    ChangeFile, ChangeFileId, MemberHash, MergedChangeFile, RecordedChange, RecordedCompaction, RecordingStatus,
+    RevisionsWrittenWhileDisconnected, encode_revision,
+};
 use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use crate::encryption::Recipients;
 use crate::history::SnapshotReader;
 use crate::progress::NoProgress;
+use crate::raft::BootstrapConfig;
+use crate::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 
 /// 2026-12-14T00:00:00Z.
@@ -75,7 +81,9 @@ fn add_change_file(
     previous_id: ChangeFileId,
     mut file: ChangeFile,
 ) -> ChangeFileId {
-    file.header.arrivals.push((file.header.first_revision, received_at * 1000));
+    if file.header.arrivals.is_empty() {
+        file.header.arrivals.push((file.header.first_revision, received_at * 1000));
+    }
     let name = ChangeFileName {
         last_arrival: received_at,
         first_arrival: received_at,
@@ -298,6 +306,7 @@ fn restores_no_older_data_than_that_of_a_time() {
     assert_eq!(found.backup.unwrap().revision, 60);
 }
 
+/// Covers gardener's etcd-backup-restore#1043 (overlapping files) and #1044 (a backup that is ahead of the first file).
 #[test]
 fn restores_each_revision_of_overlapping_recordings() {
     let dir = tempfile::tempdir().unwrap();
@@ -342,6 +351,7 @@ fn names_nearest_revisions_if_file_missing() {
     }
 }
 
+/// Covers gardener's etcd-backup-restore#1045 and #1046: a lease that has expired must not shift the revisions.
 #[test]
 fn restores_changes_with_expired_leases() {
     let dir = tempfile::tempdir().unwrap();
@@ -415,4 +425,168 @@ fn restores_changes_despite_wrong_clock() {
         let error = find(dir.path(), Some(START + at), None).unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
     }
+}
+
+/// Restores a time (seconds after `START`) or a revision in a dry run.
+fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Result<RestoreReport> {
+    let dir = tempfile::tempdir().unwrap();
+    let options = RestoreOptions {
+        data_dir: dir.path().join("data"),
+        existing: NonEmptyDataDirPolicy::Refuse,
+        copy_entries: Vec::new(),
+        owner: None,
+        wal_dir: None,
+        bootstrap: BootstrapConfig {
+            name: "m1".to_owned(),
+            initial_cluster: "m1=http://localhost:2380".to_owned(),
+            initial_advertise_peer_urls: "http://localhost:2380".to_owned(),
+            initial_cluster_token: "token".to_owned(),
+        },
+        derive_token: true,
+        bump_revision: None,
+        mark_compacted: false,
+        skip_hash_check: false,
+        identities: Identities::default(),
+        rewrite: RewriteOptions { revision, ..RewriteOptions::default() },
+        dry_run: true,
+    };
+    let at = seconds.map(|seconds| START + seconds);
+    restore_from_file_or_repository(repository, at, &options, &NoProgress, &NoMoveHooks)
+}
+
+/// Restores a time (seconds after `START`). Returns the revision, and the time of day in the warning that the data is
+/// older.
+fn restore_time(repository: &Path, seconds: u64) -> (i64, Option<String>) {
+    let report = restore(repository, Some(seconds), None).unwrap();
+    let warning = report.warnings.iter().find_map(|warning| warning.strip_prefix("the data is that of 2026-12-14T"));
+    (report.revision, warning.map(|warning| warning.split_once('Z').unwrap().0.to_owned()))
+}
+
+/// Creates a repository with a backup of revision 20, and a file with the revisions 21 to 30 from ten seconds later.
+/// Returns the repository, the id of the file, and all changes of the cluster up to revision 60.
+fn make_recording_up_to_revision_30() -> (tempfile::TempDir, ChangeFileId, Vec<KeyChange>) {
+    let (dir, changes) = (tempfile::tempdir().unwrap(), make_changes("value", 60));
+    add_backup(dir.path(), START, 20, &changes[..19]);
+    let id = add_change_file(dir.path(), START + 10, ChangeFileId::NONE, make_change_file(21, &changes[..29]));
+    (dir, id, changes)
+}
+
+#[test]
+fn refuses_a_time_after_a_backup_in_a_gap() {
+    let (dir, mut previous_id, changes) = make_recording_up_to_revision_30();
+    add_backup(dir.path(), START + 60, 40, &changes[..39]);
+    assert_eq!(restore_time(dir.path(), 90), (40, Some("00:01:00".to_owned())));
+
+    // The recorder has started again, and has received the missed revisions in two files.
+    for mut file in [make_change_file(31, &changes[..34]), make_change_file(36, &changes)] {
+        let written_after = (START + 10) * 1000;
+        file.header.late.push(RevisionsWrittenWhileDisconnected { first: 31, last: 60, written_after });
+        previous_id = add_change_file(dir.path(), START + 120, previous_id, file);
+    }
+
+    for (seconds, advice) in [(30, "pass --revision 30 for"), (90, "pass --revision 40 for")] {
+        let error = restore(dir.path(), Some(seconds), None).unwrap_err().to_string();
+        assert!(error.contains(advice), "{error}");
+    }
+    assert_eq!(restore_time(dir.path(), 60), (40, None));
+}
+
+#[test]
+fn warns_about_a_time_before_a_restore_of_the_cluster() {
+    // The restored cluster has lower revisions, the next revision, or higher ones.
+    for (first_revision, last_revision) in [(10, 25), (31, 40), (50, 60)] {
+        let (dir, _, _) = make_recording_up_to_revision_30();
+        let file = make_change_file(first_revision, &make_changes("new", last_revision));
+        add_change_file(dir.path(), START + 120, GapReason::ClusterRestored.into(), file);
+
+        assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
+    }
+}
+
+#[test]
+fn warns_about_a_time_after_the_end_of_the_recording() {
+    let (dir, _, changes) = make_recording_up_to_revision_30();
+    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
+
+    change_log.write_status(RecordingStatus { saved_until: START + 60, last_revision: 30 }).unwrap();
+    assert_eq!(restore_time(dir.path(), 60), (30, None));
+    assert_eq!(restore_time(dir.path(), 90), (30, Some("00:01:00".to_owned())));
+
+    // A new recording has begun with a backup, and has no change file yet.
+    add_backup(dir.path(), START + 120, 60, &changes);
+    change_log.write_status(RecordingStatus { saved_until: START + 180, last_revision: 60 }).unwrap();
+    assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
+    assert_eq!(restore_time(dir.path(), 150), (60, None));
+}
+
+#[test]
+fn ignores_later_changes_in_a_backup_of_the_same_second() {
+    let (dir, id, changes) = make_recording_up_to_revision_30();
+    let mut file = make_change_file(31, &changes[..30]);
+    file.header.arrivals.push((31, (START + 60) * 1000 + 300));
+    add_change_file(dir.path(), START + 60, id, file);
+    add_backup(dir.path(), START + 60, 31, &changes[..30]);
+
+    assert_eq!(restore_time(dir.path(), 59), (30, None));
+    assert_eq!(restore_time(dir.path(), 60), (30, None));
+    assert_eq!(restore_time(dir.path(), 61).0, 31);
+
+    // Without an earlier backup, the time of the backup can still be restored.
+    fs::remove_dir_all(dir.path().join("snapshots")).unwrap();
+    add_backup(dir.path(), START + 60, 31, &changes[..30]);
+    assert_eq!(restore_time(dir.path(), 60), (31, None));
+}
+
+#[test]
+fn reports_the_backup_that_users_and_roles_come_from() {
+    let (dir, _, _) = make_recording_up_to_revision_30();
+
+    for (revision, start) in [(25, "add the recorded changes after"), (15, "read revision 15 from")] {
+        let report = restore(dir.path(), None, Some(revision)).unwrap();
+        let note = &report.changes[0];
+        assert!(note.starts_with(&format!("{start} 20261214T000000Z-r20-")), "{note}");
+        assert!(note.contains("; users and roles are those of this backup; alarms are removed"), "{note}");
+    }
+}
+
+#[test]
+fn restores_from_a_merged_file() {
+    let (dir, previous_id, changes) = make_recording_up_to_revision_30();
+    let small_files = [make_change_file(31, &changes[..39]), make_change_file(41, &changes)];
+    let mut merged = MergedChangeFile::new(&small_files[0]).unwrap();
+    merged.append_file(&small_files[1]).unwrap();
+    small_files.into_iter().fold(previous_id, |id, file| add_change_file(dir.path(), START + 60, id, file));
+    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    let last_small_file = change_log.list_files().unwrap().find_newest_file().unwrap();
+    let name = ChangeFileName { first_revision: 31, previous_id, ..last_small_file };
+    change_log.write_file(&name, &merged.to_bytes().unwrap(), &Recipients::default()).unwrap();
+    let files = change_log.list_files().unwrap();
+    assert_eq!(files.superseded_files().count(), 2);
+    for file in files.superseded_files() {
+        fs::write(change_log.path_or_url_of(file), "damaged").unwrap();
+    }
+
+    for revision in [30, 31, 40, 41, 60] {
+        let found = find(dir.path(), None, Some(revision)).unwrap();
+        assert_eq!(read_last_value(&found), (revision, "value".to_owned()));
+    }
+}
+
+#[test]
+fn reads_only_the_needed_change_files() {
+    let (dir, mut previous_id, _) = make_recording_up_to_revision_30();
+    let changes = make_changes("value", 100);
+    for (seconds, first_revision, last_revision) in [(20, 31, 80), (40, 81, 90), (50, 91, 100)] {
+        let file = make_change_file(first_revision, &changes[..last_revision - 1]);
+        previous_id = add_change_file(dir.path(), START + seconds, previous_id, file);
+    }
+    add_backup(dir.path(), START + 30, 80, &changes[..79]);
+    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    for file in change_log.list_files().unwrap().iter().filter(|file| [21, 91].contains(&file.first_revision)) {
+        fs::write(change_log.path_or_url_of(file), "damaged").unwrap();
+    }
+
+    assert_eq!(read_last_value(&find(dir.path(), None, Some(90)).unwrap()).0, 90);
+    assert!(find(dir.path(), None, Some(91)).is_err());
 }
