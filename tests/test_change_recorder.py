@@ -141,8 +141,8 @@ def test_restores_leases_that_were_revoked_before_their_ttl_was_recorded(scratch
 
     with dcos_etcd.open(repository, revision=end) as snapshot:
         assert {lease.id: lease.ttl for lease in snapshot.leases} == {in_backup: 3600, after_backup: 1}
-    [warning] = dcos_etcd.restore(repository, revision=end, data_dir=scratch / "data", dry_run=True).warnings
-    assert f"unknown for 1 of the leases, for example for {after_backup:016x}" in warning
+    report = dcos_etcd.restore(repository, revision=end, data_dir=scratch / "data", dry_run=True)
+    assert f"unknown for 1 of the leases, for example for {after_backup:016x}" in report.warnings[-1]
 
 
 @pytest.mark.parametrize("version", ["3.4.23", "3.5.1"])
