@@ -75,6 +75,11 @@ impl HistoryPosition {
                 break;
             }
         }
+        // If the cluster was idle after the last change, the status has a later time.
+        let status = change_log.read_status().ok().flatten();
+        if let Some(status) = status.filter(|status| status.last_revision == newest.last_revision) {
+            position.recorded_until = status.saved_until.saturating_mul(1000).max(position.recorded_until);
+        }
         Ok(Some(position))
     }
 
