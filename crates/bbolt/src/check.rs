@@ -18,7 +18,7 @@ use crate::key_order::{AllowedKeyRange, CheckedBranchChild, LastReadKey, check_l
 use crate::layout::MAX_DEPTH;
 use crate::meta::PGID_NO_FREELIST;
 use crate::page::{Page, PageKind};
-use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together, page_out_of_bounds_defect};
+use crate::page_reader::{HeaderAndPageCount, PageReader, page_out_of_bounds_defect};
 use crate::page_set::PageSet;
 use crate::subtree_threads::{
     AccumulatingVisitor, ClaimedPages, SubtreeCheckResult, SubtreeCheckTask, SubtreeCheckThreads, SubtreeTaskQueue,
@@ -328,7 +328,7 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
                 self.report_progress_if_due()?;
                 continue;
             }
-            let pages_to_read_together = count_pages_to_read_together(branch, child.index, self.page_size);
+            let pages_to_read_together = self.pages.choose_pages_to_read_together(branch, child.index);
             self.check_subtree_at_page(child.page_id, pages_to_read_together, child.allowed_keys, level, depth + 1)?;
         }
         Ok(())

@@ -47,6 +47,14 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
         page_id.saturating_mul(self.page_size)
     }
 
+    /// Returns how many pages should be read together with child `child_index` of `branch`. They are counted only if
+    /// the child is not in the buffer, because counting them for every child is slow.
+    pub(crate) fn choose_pages_to_read_together(&self, branch: &Page<'_>, child_index: usize) -> u64 {
+        let offset = branch.child_page_id(child_index).map(|page_id| self.page_offset(page_id));
+        let is_in_buffer = offset.is_some_and(|offset| self.find_range_in_buffer(offset, self.page_size).is_some());
+        if is_in_buffer { 1 } else { count_pages_to_read_together(branch, child_index, self.page_size) }
+    }
+
     /// Reads the header of page `page_id`. Returns an error if the page is not below the high water mark, but does not
     /// check the header. `pages_to_read_together` is the number of pages that the caller will probably read next,
     /// including page `page_id`.
@@ -172,7 +180,7 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
 /// Returns how many pages should be read together, beginning with child `child_index` of `branch`. The next children
 /// are included as long as their page ids ascend with small gaps and all pages fit into the buffer. The pages in the
 /// gaps are also counted.
-pub(crate) fn count_pages_to_read_together(branch: &Page<'_>, child_index: usize, page_size: u64) -> u64 {
+fn count_pages_to_read_together(branch: &Page<'_>, child_index: usize, page_size: u64) -> u64 {
     let Some(first) = branch.child_page_id(child_index) else { return 1 };
     let most = (READ_AHEAD / page_size).max(1);
     let mut end = first.saturating_add(1);

@@ -7,7 +7,7 @@ use crate::Defect;
 use crate::ReadAt;
 use crate::layout::MAX_DEPTH;
 use crate::page::{LeafElement, Page, PageKind};
-use crate::page_reader::{HeaderAndPageCount, PageReader, count_pages_to_read_together};
+use crate::page_reader::{HeaderAndPageCount, PageReader};
 use crate::page_set::PageSet;
 use crate::tree_shape::empty_branch_defect;
 
@@ -89,7 +89,7 @@ impl<'d, R: ReadAt> TreeTraversal<'d, R> {
         };
         for index in first..child_count {
             let (index, pages_to_read_together) = match to_visit {
-                ElementsToVisit::FromKey([]) => (index, count_pages_to_read_together(&branch, index, self.page_size)),
+                ElementsToVisit::FromKey([]) => (index, self.pages.choose_pages_to_read_together(&branch, index)),
                 ElementsToVisit::FromKey(_) => (index, 1),
                 ElementsToVisit::AllReversed => (child_count - 1 - index, 1),
             };
