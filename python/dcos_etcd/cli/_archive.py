@@ -1,6 +1,7 @@
 """The command `dcos-etcdctl archive`: records all changes of a cluster in a repository."""
 
 import argparse
+import ctypes
 import os
 
 from dcos_etcd._notes import get_notes
@@ -29,6 +30,16 @@ def _print_notice_unless_quiet(notice: str) -> None:
         print_to_stderr("archive", notice)
 
 
+def _return_large_buffers_to_system() -> None:
+    """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
+
+    Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
+    """
+    mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
+    if set_malloc_option := getattr(ctypes.CDLL(None), "mallopt", None):
+        set_malloc_option(mmap_threshold_option, 512 << 10)
+
+
 def run_archive(flags: argparse.Namespace) -> int:
     if flags.path.endswith((".age", ".db", ".gz", ".tar", ".tgz", ".tzst", ".zst")):
         raise UsageError(
@@ -36,6 +47,7 @@ def run_archive(flags: argparse.Namespace) -> int:
             f"run '{PROGRAM} backup {flags.path}' for a single backup",
         )
     connection = collect_connection_arguments(flags, os.environ)
+    _return_large_buffers_to_system()
     try:
         Repository(flags.path).record_changes(
             **connection,
