@@ -27,13 +27,12 @@ pub(crate) enum ElementsToVisit<'k> {
 /// each other in a loop.
 pub(crate) struct TreeTraversal<'d, R> {
     pages: PageReader<'d, R>,
-    page_size: u64,
     seen: PageSet,
 }
 
 impl<'d, R: ReadAt> TreeTraversal<'d, R> {
     pub(crate) fn new(source: &'d R, page_size: u64, high_water_mark: u64) -> Self {
-        Self { pages: PageReader::new(source, page_size, high_water_mark), page_size, seen: PageSet::default() }
+        Self { pages: PageReader::new(source, page_size, high_water_mark), seen: PageSet::default() }
     }
 
     /// Calls `visit` for the elements below page `root_page` that `to_visit` selects, until `visit` returns `Break`.
