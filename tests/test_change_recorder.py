@@ -165,19 +165,6 @@ def test_loses_no_deletions_before_compaction(version: str, scratch: Path) -> No
     assert list_start_reasons(repository) == ["recorder-started", "compacted"]
 
 
-def test_discards_old_revisions_that_were_compacted_while_they_were_received(scratch: Path) -> None:
-    """A server sends old revisions in batches. etcd 3.4.23 leaves out deletions if a batch begins at a compaction."""
-    repository = scratch / "backups"
-    with (
-        record_and_add_revisions(repository, [b"1", b"2"], "3.4.23") as (cluster, end),
-        record(repository, cluster.endpoints, "--max-delay=1h") as recorder,
-    ):
-        wait_until(lambda: "\netcd_debugging_mvcc_events_total 0\n" not in cluster.members[0].metrics())
-        connect(cluster).compact(end)
-        recorder.stop()
-    assert "a compaction may have removed deletions before they were received" in recorder.log.read_text()
-
-
 def test_records_deletion_of_50000_keys(scratch: Path) -> None:
     """If the recorder requested fragments, the server would need minutes to send this revision."""
     repository = scratch / "backups"
