@@ -143,7 +143,7 @@ def record_changes_and_go_back(output: DemoOutput, cluster: Cluster, directory: 
     repository, key = dcos_etcd.Repository(directory / "backups"), "/calico/host-22"
     output.print_step("Record all changes of the cluster, write a key, and delete it by mistake")
     output.print_command("archive", repository.path, "--endpoints", ",".join(cluster.endpoints))
-    with repository.record_in_background(**cluster.access):
+    with repository.archive_in_background(**cluster.access):
         cluster.put(key, "10.0.0.22")
         time.sleep(2.2)  # times are rounded down to seconds
         deleted_at = datetime.now(timezone.utc)

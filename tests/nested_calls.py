@@ -53,7 +53,7 @@ TIMEOUTS = {"dial_timeout": HANG, "command_timeout": HANG}
 
 NOT_CALLED = {
     "dcos.is_master",
-    "Repository.record_changes",
+    "Repository.archive",
     *(() if os.geteuid() == 0 else ("dcos.restore",)),
 }
 """Public functions that run no task, that end only with an exception, or that need root."""
@@ -189,10 +189,10 @@ def list_recordings(targets: CallTargets, on_start: Callable[[], object] | None 
 
     def record() -> None:
         repository = dcos_etcd.Repository(targets.new_path())
-        with repository.record_in_background(endpoints=targets.endpoint, on_start=on_start):
+        with repository.archive_in_background(endpoints=targets.endpoint, on_start=on_start):
             pass
 
-    return {"Repository.record_in_background": record}
+    return {"Repository.archive_in_background": record}
 
 
 def list_blocking_calls(targets: CallTargets, snapshot: dcos_etcd.Snapshot) -> Calls:

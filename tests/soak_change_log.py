@@ -269,9 +269,9 @@ def kill_recorder_repeatedly(cluster: Cluster, repository: Path, dice: random.Ra
     """Kills a recorder at random moments, while it records, merges files and backs up."""
     gateway, history, compacted_at = connect(cluster), ClusterHistory(), 1
     last_revision = gateway.put(b"first", b"")
-    archive = dcos_etcd.Repository(repository)
+    backups = dcos_etcd.Repository(repository)
     # The recorder writes more than 100 files in a second, and merges them.
-    record = partial(archive.record_changes, endpoints=cluster.endpoints, max_delay=0.001, backup_every=1)
+    record = partial(backups.archive, endpoints=cluster.endpoints, max_delay=0.001, backup_every=1)
     repository.mkdir()
     for _ in range(kills):
         # A copy of this process starts quickly.
@@ -284,12 +284,12 @@ def kill_recorder_repeatedly(cluster: Cluster, repository: Path, dice: random.Ra
         process.join()
         revision = dice.randint(compacted_at + 1, last_revision)
         history.hashes[revision] = hash_kv(open_connection(cluster.members[0].peer_url), revision)
-        recorded = max((changes.last_revision for changes in archive.list().spans), default=0)
+        recorded = max((changes.last_revision for changes in backups.list().spans), default=0)
         if dice.random() < 0.3 and recorded > compacted_at + 100:
             # The next recorder compares the last recorded revisions with the cluster.
             gateway.compact(recorded - 50)
             compacted_at = last_revision
-            archive.prune(keep_last=KEEP_ALL)
+            backups.prune(keep_last=KEEP_ALL)
     recorder = Recorder(repository, cluster.endpoints)
     recorder.wait_for(gateway.put(b"last", b""))
     recorder.stop()

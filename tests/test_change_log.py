@@ -246,7 +246,7 @@ def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> N
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         Cluster(1, binaries=find_etcd("3.5.1"), extra_args=QUICK_START) as cluster,
-        repository.record_in_background(**cluster.access),
+        repository.archive_in_background(**cluster.access),
     ):
         revision = connect(cluster).put(b"key", b"value")
     [backup] = repository.list().snapshots
@@ -279,7 +279,7 @@ def test_records_until_the_block_ends(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with Cluster(1, extra_args=QUICK_START) as cluster, TcpProxy(cluster.endpoints[0]) as proxy:
         gateway = connect(cluster)
-        with repository.record_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
+        with repository.archive_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
             first = gateway.put(b"key", b"first")
             wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
@@ -297,7 +297,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         pytest.raises(dcos_etcd.NoEndpointAvailableError),
-        repository.record_in_background(endpoints="http://127.0.0.1:1"),
+        repository.archive_in_background(endpoints="http://127.0.0.1:1"),
     ):
         pytest.fail("the block has begun without a server")
 
@@ -311,7 +311,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     def record_with_failing_callback(cluster: Cluster, error_in_block: Exception | None = None) -> None:
         is_in_block.clear()
         has_failed.clear()
-        with repository.record_in_background(progress=raise_if_block_has_begun, **cluster.access):
+        with repository.archive_in_background(progress=raise_if_block_has_begun, **cluster.access):
             is_in_block.set()
             assert has_failed.wait(TIMEOUT)
             if error_in_block:
@@ -328,7 +328,7 @@ def test_program_ends_while_recording(scratch: Path) -> None:
     with Cluster(1, extra_args=QUICK_START) as cluster:
         program = (
             "import dcos_etcd;"
-            f"recording = dcos_etcd.Repository({str(scratch)!r}).record_in_background(endpoints={cluster.endpoints});"
+            f"recording = dcos_etcd.Repository({str(scratch)!r}).archive_in_background(endpoints={cluster.endpoints});"
             "recording.__enter__()"
         )
         subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)

@@ -194,7 +194,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
     with Cluster(1) as cluster:
         gateway = connect(cluster)
-        with repository.record_in_background(**cluster.access):
+        with repository.archive_in_background(**cluster.access):
             revisions = [gateway.put(b"key", b"%d" % number) for number in range(5)]
     after_changes = wait_for_next_second()
 

@@ -175,7 +175,7 @@ def test_check_finds_missing_backups_although_changes_are_recorded(tmp_path: Pat
 
 def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
-    with repository.record_in_background(**cluster.access):
+    with repository.archive_in_background(**cluster.access):
         cluster.put("key", "recorded")
     repository.backup(**cluster.access)
     good, bad = repository.list().snapshots
@@ -234,7 +234,7 @@ def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -
     (tmp_path / "snapshots" / f"{name}.json").write_text(json.dumps(manifest))
     files = sorted(tmp_path.rglob("*"))
 
-    for add_data in (repository.backup, repository.record_changes):
+    for add_data in (repository.backup, repository.archive):
         with pytest.raises(
             dcos_etcd.InvalidArgumentError, match=r"another cluster: a1 \(members old\), and not .*--allow"
         ):

@@ -162,7 +162,7 @@ class Repository(repository.RepositoryPath):
     __slots__ = ()
 
     backup: Final = repository.make_repository_method(backup, repository.BACKUP_DOCUMENTATION)
-    record_changes: Final = repository.make_repository_method(
+    archive: Final = repository.make_repository_method(
         _make_coroutine_function(repository.record_changes_and_back_up_regularly)
     )
     list: Final = repository.make_repository_method(_make_coroutine_function(repository.list_backups))

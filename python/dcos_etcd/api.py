@@ -213,7 +213,7 @@ def restore(
     Args:
         path: A snapshot in any format that `verify` accepts.
         at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
-            (`Repository.record_changes`), use the newest backup that started at this time or earlier.
+            (`Repository.archive`), use the newest backup that started at this time or earlier.
         data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
         name: The name of this member.
         initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.

@@ -135,7 +135,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
     searched as described in `dcos_etcd.testing.EtcdBinaries.find`.
 
-    With `at` or `revision`, the data that `record_changes` has recorded is tested instead, as it was at this moment.
+    With `at` or `revision`, the data that `archive` has recorded is tested instead, as it was at this moment.
 
     Data that can't be restored does not raise an exception. The result contains the reason. An exception means that the
     test itself was not possible. Then no result is stored.

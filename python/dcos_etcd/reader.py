@@ -79,9 +79,9 @@ def open(  # noqa: A001 - like `gzip.open`
     Args:
         path: A snapshot in any format that `verify` accepts, or the file `db` in a data directory.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
-            (`Repository.record_changes`), open the newest backup that started at this time or earlier.
+            (`Repository.archive`), open the newest backup that started at this time or earlier.
         revision: Read the keys at this revision. In a repository, this can be any revision that
-            `Repository.record_changes` has recorded, also between two backups.
+            `Repository.archive` has recorded, also between two backups.
         identity: As in `verify`.
         progress: The progress of the decompression, see `dcos_etcd.api`.
 

@@ -303,29 +303,29 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
 
 
 def make_background_recorder(
-    record_changes: Callable[Concatenate[str, P], None],
+    archive: Callable[Concatenate[str, P], None],
 ) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
 
-    @wraps(record_changes)
-    def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
+    @wraps(archive)
+    def archive_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
         from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
         message = f"the last changes were not saved, because {path} could not be written for a minute"
         return run_task_in_background(
-            get_task_creator(record_changes)(path, *args, **kwargs), message_if_not_finished_in_time=message
+            get_task_creator(archive)(path, *args, **kwargs), message_if_not_finished_in_time=message
         )
 
-    # Copy the signature of `record_changes`, so that the documentation shows its arguments.
-    signature = inspect.signature(record_changes).replace(return_annotation="AbstractContextManager[None]")
-    record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
-    return record_in_background
+    # Copy the signature of `archive`, so that the documentation shows its arguments.
+    signature = inspect.signature(archive).replace(return_annotation="AbstractContextManager[None]")
+    archive_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
+    return archive_in_background
 
 
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
 RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
 
-With the changes that `record_changes` has saved, `at` and `revision` restore the data of any time or revision. If you
+With the changes that `archive` has saved, `at` and `revision` restore the data of any time or revision. If you
 pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
 
 Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
@@ -333,9 +333,9 @@ the oldest backup that has this revision. After a restore of the cluster, `revis
 restore. To search the older ones, also pass `at` with a time before the restore.
 """
 
-RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
+ARCHIVE_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
 
-The arguments are those of `record_changes`. The block begins as soon as changes are recorded. At its end, the last
+The arguments are those of `archive`. The block begins as soon as changes are recorded. At its end, the last
 changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
 in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
 
@@ -350,13 +350,13 @@ Ten minutes after the block, `check` reports that changes are no longer recorded
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
-    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `record_in_background`.
+    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `archive_in_background`.
     """
 
     __slots__ = ()
 
     backup: Final = make_repository_method(api.backup, BACKUP_DOCUMENTATION)
-    record_changes: Final = make_repository_method(record_changes_and_back_up_regularly)
+    archive: Final = make_repository_method(record_changes_and_back_up_regularly)
     list: Final = make_repository_method(list_backups)
     prune: Final = make_repository_method(prune_backups)
     check: Final = make_repository_method(check_backups)
@@ -365,6 +365,6 @@ class Repository(RepositoryPath):
     open: Final = make_repository_method(
         reader.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
-    record_in_background: Final = make_repository_method(
-        make_background_recorder(record_changes_and_back_up_regularly), RECORD_IN_BACKGROUND_DOCUMENTATION
+    archive_in_background: Final = make_repository_method(
+        make_background_recorder(record_changes_and_back_up_regularly), ARCHIVE_IN_BACKGROUND_DOCUMENTATION
     )

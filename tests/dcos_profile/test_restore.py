@@ -194,7 +194,7 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
 
 @needs_root
 def test_restores_a_recorded_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
-    with dcos_etcd.Repository(tmp_path / "backups").record_in_background(**etcd_state.access):
+    with dcos_etcd.Repository(tmp_path / "backups").archive_in_background(**etcd_state.access):
         wanted = connect(etcd_state).put(b"key", b"wanted")
         etcd_state.put("key", "mistake")
 

@@ -37,7 +37,7 @@ def run_archive(flags: argparse.Namespace) -> int:
         )
     connection = collect_connection_arguments(flags, os.environ)
     try:
-        Repository(flags.path).record_changes(
+        Repository(flags.path).archive(
             **connection,
             **read_backup_options(flags),
             max_delay=flags.max_delay,
