@@ -140,11 +140,12 @@ def back_up_to_repository_and_restore(output: DemoOutput, cluster: Cluster, dire
 
 def record_changes_and_go_back(output: DemoOutput, cluster: Cluster, directory: Path) -> None:
     """Record all changes of a cluster, delete a key, and get it back as it was one second before."""
-    repository, key = dcos_etcd.Repository(directory / "backups"), "/calico/host-22"
+    repository = dcos_etcd.Repository(directory / "backups")
+    key, value = "/calico/host-22", "10.0.0.22"
     output.print_step("Record all changes of the cluster, write a key, and delete it by mistake")
     output.print_command("archive", repository.path, "--endpoints", ",".join(cluster.endpoints))
     with repository.archive_in_background(**cluster.access):
-        cluster.put(key, "10.0.0.22")
+        cluster.put(key, value)
         time.sleep(2.2)  # times are rounded down to seconds
         deleted_at = datetime.now(timezone.utc)
         cluster.etcdctl("del", key)
@@ -155,7 +156,9 @@ def record_changes_and_go_back(output: DemoOutput, cluster: Cluster, directory: 
     at = f"{before:%Y-%m-%dT%H:%M:%SZ}"
     output.print_command("put-back", repository.path, "--at", at, "--prefix", key, "--endpoints", cluster.endpoints[0])
     dcos_etcd.put_back(repository.path, at=before, prefix=key, **cluster.access)
-    output.print_result(f"{key} = {cluster.get(key)}")
+    if cluster.get(key) != value:
+        raise SystemExit(f"{key} is missing or has another value")
+    output.print_result(f"{key} = {value}")
 
     output.print_step("Or restore the whole cluster as it was at this time")
     restored = directory / "before-deletion.etcd"
