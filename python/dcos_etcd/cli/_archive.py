@@ -16,7 +16,14 @@ def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
     _flags.add_duration_flag(
         parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
     )
-    _flags.add_duration_flag(parser, "--backup-every", "time between two backups (default 6h)", default=6 * 3600.0)
+    parser.add_argument(
+        "--backup-every",
+        "--snapshot-every",
+        metavar="DURATION",
+        type=_flags.parse_duration_to_seconds,
+        default=6 * 3600.0,
+        help="time between two backups (default 6h)",
+    )
     add_backup_flags(parser)
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
