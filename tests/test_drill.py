@@ -28,7 +28,7 @@ from dcos_etcd.models import BackupList, RecordedRevisionRange, StoredBackup
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, make_snapshot
 from gateway import connect
 from oracle import bbolt
-from waiting import wait_for_next_second
+from waiting import wait_for_next_second, wait_until
 
 Damage = Callable[[Member], object]
 
@@ -194,8 +194,11 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
     with Cluster(1) as cluster:
         gateway = connect(cluster)
-        with repository.archive_in_background(**cluster.access):
-            revisions = [gateway.put(b"key", b"%d" % number) for number in range(5)]
+        revisions: list[int] = []
+        with repository.archive_in_background(max_delay=0.01, **cluster.access):
+            for number in range(3):
+                revisions.append(gateway.put(b"key", b"%d" % number))
+                wait_until(lambda: [*tmp_path.glob(f"backups/changes/*-r{revisions[-1]}.*")])
     after_changes = wait_for_next_second()
 
     result = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=2, at="random"))
@@ -204,6 +207,17 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
     assert repository.check(max_drill_age=3600).healthy
 
     # Two results of the same revision in the same second have no order.
+    shutil.rmtree(tmp_path / "backups" / "drills")
+    [middle] = tmp_path.glob(f"backups/changes/*-r{revisions[1]}.*")
+    moved = middle.rename(tmp_path / middle.name)
+    assert [alarm.id for alarm in repository.check(max_age=7200).alarms] == ["changes-without-backup"]
+    failed = repository.drill(members=1, revision=revisions[2])
+    assert "not all changes up to it were recorded" in str(failed.failure)
+    with pytest.raises(dcos_etcd.FutureRevisionError):
+        repository.drill(members=1, revision=revisions[2] + 1)
+    assert repository.list().drills == (failed,)
+    moved.rename(middle)
+
     shutil.rmtree(tmp_path / "backups" / "drills")
     for changes in (tmp_path / "backups" / "changes").glob("*.zst"):
         changes.write_bytes(b"damaged")

@@ -144,33 +144,87 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     assert dcos_etcd.Repository(tmp_path).check().healthy
 
 
+def add_fake_changes(path: Path, age: timedelta, revisions: str, *, previous_id: int = 0) -> None:
+    """Adds an empty change file for revisions such as `r5-r9`."""
+    (path / "changes").mkdir(exist_ok=True)
+    time, file_id = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}", len([*path.glob("changes/*.zst")]) + 1
+    (path / "changes" / f"{time}-{time}.{revisions}.{previous_id:016x}-{file_id:016x}.zst").touch()
+
+
+def add_current_recording_status(path: Path) -> None:
+    (path / "changes").mkdir(exist_ok=True)
+    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": 20}
+    (path / "changes" / "recording-status.json").write_text(json.dumps(status))
+
+
+def list_alarms(path: Path) -> list[str]:
+    return [alarm.id for alarm in dcos_etcd.Repository(path).check(max_age=timedelta(hours=2)).alarms]
+
+
+def list_ranges_and_gaps(path: Path) -> list[str]:
+    """Returns the last column of the restorable ranges and of the gaps that `list` prints."""
+    return re.findall(r":\d\dZ .*:\d\dZ +(.*\S)", str(dcos_etcd.Repository(path).list()))
+
+
 @pytest.mark.parametrize(
     ("ranges", "is_healthy"),
     [([], True), (["r11-r20"], True), (["r12-r20"], False), (["r11-r20", "r5-r15"], False)],
     ids=["idle cluster", "all changes", "missing change", "restored cluster"],
 )
 def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: list[str], *, is_healthy: bool) -> None:
-    now = datetime.now(timezone.utc)
     add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
-    (tmp_path / "changes").mkdir()
-    status = {"saved_until": int(now.timestamp()), "last_revision": 20}
-    (tmp_path / "changes" / "recording-status.json").write_text(json.dumps(status))
+    add_current_recording_status(tmp_path)
     for number, revisions in enumerate(ranges, 1):
-        time = f"{now - timedelta(hours=5 - number):%Y%m%dT%H%M%SZ}"
-        (tmp_path / "changes" / f"{time}-{time}.{revisions}.{0:016x}-{number:016x}.zst").touch()
+        add_fake_changes(tmp_path, timedelta(hours=5 - number), revisions)
 
-    alarms = dcos_etcd.Repository(tmp_path).check(max_age=timedelta(hours=2)).alarms
-
-    assert [alarm.id for alarm in alarms] == ([] if is_healthy else ["backup-too-old"])
+    assert list_alarms(tmp_path) == ([] if is_healthy else ["backup-too-old", "changes-without-backup"])
 
 
 def test_check_finds_missing_backups_although_changes_are_recorded(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(days=2))
-    (tmp_path / "changes").mkdir()
-    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": 20}
-    (tmp_path / "changes" / "recording-status.json").write_text(json.dumps(status))
+    add_current_recording_status(tmp_path)
 
-    assert [alarm.id for alarm in dcos_etcd.Repository(tmp_path).check(max_age=7200).alarms] == ["backup-too-old"]
+    assert list_alarms(tmp_path) == ["backup-too-old"]
+
+
+@pytest.mark.parametrize(
+    ("minutes", "previous_id", "is_healthy"),
+    [(5, 0, True), (15, 0, False), (5, 99, False)],
+    ids=["backup still runs", "backup has failed", "file was deleted"],
+)
+def test_check_finds_changes_without_backup(
+    tmp_path: Path, minutes: int, previous_id: int, *, is_healthy: bool
+) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1), revision=10)
+    add_fake_changes(tmp_path, timedelta(minutes=minutes), "r15-r20", previous_id=previous_id)
+
+    assert list_alarms(tmp_path) == ([] if is_healthy else ["changes-without-backup"])
+    assert list_ranges_and_gaps(tmp_path) == ["no good backup for revisions 15 to 20"]
+    add_fake_backup(tmp_path, timedelta(0), revision=30)
+    assert list_alarms(tmp_path) == []
+
+
+def test_finds_gap_before_a_history_without_changes(tmp_path: Path) -> None:
+    """The recording status belongs to the second backup, and not to the recorded changes."""
+    add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
+    add_fake_changes(tmp_path, timedelta(hours=4), "r11-r15")
+    new = add_fake_backup(tmp_path, timedelta(hours=3), revision=20)
+    add_current_recording_status(tmp_path)
+
+    listed = dcos_etcd.Repository(tmp_path).list()
+    assert re.search(rf"{listed.spans[0].ended_at:%H:%M:%S}Z +11 to 15", str(listed))
+    assert list_ranges_and_gaps(tmp_path) == ["11 to 15", "20 to 20", "changes were not recorded"]
+    assert list_alarms(tmp_path) == []
+    add_drill_result(tmp_path, timedelta(0), new, "damaged")
+    assert list_alarms(tmp_path) == ["backup-not-restorable", "backup-too-old"]
+
+
+def test_lists_changes_before_the_oldest_backup_as_gap(tmp_path: Path) -> None:
+    add_fake_changes(tmp_path, timedelta(minutes=8), "r5-r9")
+    add_fake_changes(tmp_path, timedelta(minutes=2), "r10-r20", previous_id=1)
+    add_fake_backup(tmp_path, timedelta(minutes=2), revision=12)
+
+    assert list_ranges_and_gaps(tmp_path) == ["12 to 20", "no good backup for revisions 5 to 11"]
 
 
 def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -> None:
@@ -203,7 +257,9 @@ def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -
 
 
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
-    add_fake_backup(tmp_path, timedelta(hours=1))
+    for hour, revision in ((1, 2), (3, 45), (8, 60)):
+        age = datetime.now(timezone.utc) - datetime(2020, 1, 1, hour, tzinfo=timezone.utc)
+        add_fake_backup(tmp_path, age, revision)
     (tmp_path / "changes").mkdir()
     # A second recorder has run for less than a second at 05:00.
     ranges = [("01", "04", "r2-r50"), ("05", "05", "r70-r71"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95")]
@@ -224,6 +280,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
         ("08", "09", "60 to 99"),
     ]
     assert re.search(r"T07:00:00Z .*T08:00:00Z +'archive' was started again", str(backups))
+    assert "no good backup for revisions 70" not in str(backups)
 
 
 def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """Shows reports as field lists and tables, for the command line, notebooks and HTML pages."""
 
 from collections.abc import Iterable
-from dataclasses import replace
 from datetime import datetime, timezone
 from functools import singledispatch
 from itertools import pairwise
@@ -9,6 +8,12 @@ from itertools import pairwise
 from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
 from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable, make_field_list, make_table
+from dcos_etcd.models._restorable import (
+    find_restorable_part,
+    list_parts_without_backup,
+    list_recorded_ranges,
+    merge_overlapping_ranges,
+)
 from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
@@ -21,6 +26,7 @@ _GAP_DESCRIPTIONS = {
     "too-far-behind": "'archive' was too far behind",
     "server-skipped-revisions": "a server left out revisions",
     "files-deleted": "deleted, for example by 'prune'",
+    "unknown": "changes were not recorded",
 }
 
 _NOTES_BY_PROBLEM = {
@@ -91,48 +97,27 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
         )
         for backup in backups.snapshots
     )
-    ranges = _merge_overlapping_recorded_ranges(backups.spans)
-    ends = [one.ended_at for one in ranges]
-    if ends and backups.changes_saved_until:
-        # Extend the last range to `changes_saved_until`: the cluster may have been idle since its last change.
-        ends[-1] = max(ends[-1], backups.changes_saved_until)
+    recorded = list_recorded_ranges(backups)
+    restorable = merge_overlapping_ranges(filter(None, (find_restorable_part(backups, one) for one in recorded)))
     changes = (
-        (to_json_value(one.started_at), to_json_value(end), f"{one.first_revision} to {one.last_revision}")
-        for one, end in zip(ranges, ends, strict=True)
+        (to_json_value(one.started_at), to_json_value(one.ended_at), f"{one.first_revision} to {one.last_revision}")
+        for one in restorable
     )
-    gaps = (
-        (to_json_value(before.ended_at), to_json_value(after.started_at), _GAP_DESCRIPTIONS[after.start_reason])
-        for before, after in pairwise(ranges)
-    )
+    gaps = [
+        (before.ended_at, after.started_at, _GAP_DESCRIPTIONS[after.start_reason])
+        for before, after in pairwise(merge_overlapping_ranges(recorded))
+    ]
+    gaps += [
+        (one.started_at, one.ended_at, f"no good backup for revisions {one.first_revision} to {one.last_revision}")
+        for one in list_parts_without_backup(backups, restorable)
+    ]
+    gap_rows = ((to_json_value(start), to_json_value(end), reason) for start, end, reason in sorted(gaps))
     tables = (
         make_table("backups", columns, rows, right_aligned=["AGE", "SIZE"], has_borders=False),
-        make_table("recorded changes", ("ALL CHANGES FROM", "TO", "REVISIONS"), changes, has_borders=False),
-        make_table("gaps", ("GAP FROM", "TO", "REASON"), gaps, has_borders=False),
+        make_table("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes, has_borders=False),
+        make_table("gaps", ("GAP FROM", "TO", "REASON"), gap_rows, has_borders=False),
     )
     return PrintableReport("Backups", tuple(table for table in tables if table.rows))
-
-
-def _merge_overlapping_recorded_ranges(
-    ranges: Iterable[models.RecordedRevisionRange],
-) -> list[models.RecordedRevisionRange]:
-    """Merge ranges if both their times and their revisions overlap, because no change is missing between them.
-
-    After a restore, a cluster uses old revisions again, but at a later time. So the ranges before and after a restore
-    are not merged.
-    """
-    merged: list[models.RecordedRevisionRange] = []
-    for one in sorted(ranges, key=lambda one: (one.started_at, one.first_revision)):
-        previous = merged[-1] if merged else None
-        if previous and one.started_at <= previous.ended_at and one.first_revision <= previous.last_revision + 1:
-            merged[-1] = replace(
-                previous,
-                first_revision=min(previous.first_revision, one.first_revision),
-                last_revision=max(previous.last_revision, one.last_revision),
-                ended_at=max(previous.ended_at, one.ended_at),
-            )
-        else:
-            merged.append(one)
-    return merged
 
 
 def _format_backup_notes(backup: models.StoredBackup, last_drill: models.DrillResult | None) -> str:
@@ -153,7 +138,7 @@ def _build_printable_repository_check(check: models.RepositoryCheck) -> Printabl
         ("backups", f"{check.backups} ({format_size(check.total_size)})"),
         ("newest good backup", newest and newest.name),
         ("last test restore", drill and f"{to_json_value(drill.finished_at)} ({drill.tested_data})"),
-        ("all changes recorded until", check.changes_saved_until and to_json_value(check.changes_saved_until)),
+        ("changes recorded until", check.changes_saved_until and to_json_value(check.changes_saved_until)),
     ]
     blocks = alarms or [FieldList((), "healthy", "good")]
     return PrintableReport("Repository", (*blocks, make_field_list(pairs)))

@@ -40,6 +40,7 @@ from dcos_etcd.exceptions import (
     RestoredDataError,
 )
 from dcos_etcd.models import BackupList, DrillResult, HashKv, StoredBackup
+from dcos_etcd.models._restorable import find_restorable_part
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
@@ -105,12 +106,14 @@ class _DrillSource:
         backup: The name of the tested backup, or `None` if the data of one moment is tested.
         at: The time of this moment.
         revision: The revision of this moment. `None` means the last revision before `at`.
+        is_recorded: True if the revision was recorded. Then the test fails if the restore does not find the revision.
     """
 
     path: StrPath
     backup: str | None = None
     at: datetime | None = None
     revision: int | None = None
+    is_recorded: bool = False
 
     @property
     def name(self) -> str:
@@ -236,6 +239,10 @@ async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tupl
         if source.backup is None and revision is None:
             revision = await _find_tested_revision(drill, source)
         return revision, _summarize_error_with_log(error)
+    except (CompactedError, FutureRevisionError) as error:
+        if not source.is_recorded:
+            raise
+        return source.revision, _summarize_error_with_log(error)
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
         outcome = (
@@ -289,7 +296,10 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
     if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.spans)):
         # With a fixed time, all members are restored from the same backup, even if a new backup appears. One second is
         # added, because the time is rounded down, and the newest changes must be included.
-        return _DrillSource(path, at=at or datetime.now(timezone.utc) + timedelta(seconds=1), revision=revision)
+        fixed_time = at or datetime.now(timezone.utc) + timedelta(seconds=1)
+        # With `at`, a recorded revision can also be missing because it is later than this time.
+        is_recorded = at is None and revision is not None and _is_revision_recorded(listed, revision)
+        return _DrillSource(path, at=fixed_time, revision=revision, is_recorded=is_recorded)
     for backup in reversed(listed.snapshots):
         if backup.problem not in ("from-future", "incomplete") and (at is None or backup.created_at <= at):
             return _DrillSource(backup.path, backup.name)
@@ -297,18 +307,20 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
     return _DrillSource(path, at=at)
 
 
+def _is_revision_recorded(listed: BackupList, revision: int) -> bool:
+    """True if a range contains the revision. Revisions before the oldest backup of a range are not counted."""
+    ranges = (find_restorable_part(listed, changes) or changes for changes in listed.spans)
+    return any(changes.first_revision <= revision <= changes.last_revision for changes in ranges)
+
+
 def _choose_random_recorded_moment(path: StrPath, listed: BackupList) -> _DrillSource | None:
-    """Choose a random revision that was recorded after a backup. Return `None` if there is none."""
-    moments: list[tuple[range, datetime]] = []
-    backup_revisions = {backup.name: backup.revision for backup in listed.snapshots}
-    for changes in listed.spans:
-        if changes.backup_names:
-            first = max(changes.first_revision, min(backup_revisions[name] for name in changes.backup_names))
-            moments.append((range(first, changes.last_revision + 1), changes.ended_at))
-    if not moments:
+    """Choose a random revision that was recorded after a good backup. Return `None` if there is none."""
+    parts = [part for changes in listed.spans if (part := find_restorable_part(listed, changes))]
+    if not parts:
         return None
-    [(revisions, ended_at)] = random.choices(moments, [len(revisions) for revisions, _ in moments])  # noqa: S311
-    return _DrillSource(path, at=ended_at + timedelta(seconds=1), revision=random.choice(revisions))  # noqa: S311
+    [part] = random.choices(parts, [part.last_revision + 1 - part.first_revision for part in parts])  # noqa: S311
+    revision = random.randint(part.first_revision, part.last_revision)  # noqa: S311
+    return _DrillSource(path, at=part.ended_at + timedelta(seconds=1), revision=revision, is_recorded=True)
 
 
 async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:

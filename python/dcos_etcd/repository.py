@@ -32,6 +32,7 @@ from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, mak
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._restorable import find_end_of_last_range
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -58,6 +59,9 @@ _MESSAGES_BY_PROBLEM = {
 
 _MAX_RECORDING_DELAY = timedelta(minutes=10)
 """The time after which a change must be recorded. It is long, because the clocks of the machines can differ."""
+
+_MAX_FIRST_BACKUP_TIME = timedelta(minutes=10)
+"""The time after which the first backup of a new history must be complete."""
 
 _MAX_TIME_WITHOUT_BACKUP = timedelta(days=1)
 """The time for which recorded changes count instead of a new backup. They contain no users and roles."""
@@ -140,14 +144,34 @@ def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[Reposi
     ]
 
 
+def _find_alarms_about_changes_without_backup(
+    listed: BackupList, newest: StoredBackup | None, now: datetime
+) -> list[RepositoryAlarm]:
+    """Return an alarm if the newest changes can't be added to a backup, and the newest backup does not contain them."""
+    if newest is None or not listed.spans:
+        return []
+    last = listed.spans[-1]
+    is_backup_expected = last.start_reason != "files-deleted" and now - last.started_at <= _MAX_FIRST_BACKUP_TIME
+    if last.backup_names or newest.created_at > last.ended_at or is_backup_expected:
+        return []
+    message = (
+        f"the recorded revisions {last.first_revision} to {last.last_revision} can't be restored, because their backup "
+        "or earlier changes are missing: run 'dcos-etcdctl backup REPO/'"
+    )
+    return [RepositoryAlarm(id="changes-without-backup", message=message)]
+
+
 def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
     """Return the time of a backup, or the time until which all changes after it are recorded."""
-    # If nothing was recorded after the backup, the cluster has not changed until `changes_saved_until`.
     last_range = listed.spans[-1] if listed.spans else None
-    if last_range and last_range.ended_at > backup.created_at and backup.name not in last_range.backup_names:
-        return backup.created_at
-    saved_until = max(backup.created_at, listed.changes_saved_until or backup.created_at)
-    return min(saved_until, backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
+    if last_range and backup.name in last_range.backup_names:
+        saved_until = find_end_of_last_range(listed)
+    elif last_range and last_range.ended_at > backup.created_at:
+        saved_until = backup.created_at
+    else:
+        # Nothing was recorded after the backup, so the cluster has not changed until `changes_saved_until`.
+        saved_until = listed.changes_saved_until or backup.created_at
+    return min(max(backup.created_at, saved_until), backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
 
 
 def _build_repository_check(
@@ -180,6 +204,7 @@ def _build_repository_check(
         message = f"no test restore was successful {last}: run 'dcos-etcdctl drill REPO'"
         alarms.append(RepositoryAlarm(id="drill-too-old", message=message))
     alarms += _find_alarms_about_unrestorable_revisions(listed)
+    alarms += _find_alarms_about_changes_without_backup(listed, newest, now)
     saved_until = listed.changes_saved_until
     if saved_until and now - saved_until > _MAX_RECORDING_DELAY:
         message = (
