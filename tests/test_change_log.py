@@ -122,25 +122,29 @@ def read_hashes(member: Member, revisions: list[int]) -> Hashes:
 def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> None:
     dice = random.Random(release_line)
     repository = scratch / "backups"
+    set_directory_available(repository, available=True)
     with Cluster(3, binaries=find_etcd(release_line), extra_args=STABLE_LEADER) as cluster:
         leader = cluster.leader()
         followers = [member for member in cluster.members if member is not leader]
         endpoints = [member.client_url for member in followers]
         gateway = connect(cluster, leader.client_url)
+        # The shortest lease of this cluster lasts nine seconds, so it is granted first.
+        gateway.put(b"expires", b"", gateway.grant_lease(1))
         start = write_randomly(gateway, dice, 40)
+        record_with_failures(repository, gateway, followers, dice)
+        write_randomly(gateway, dice, 30)
         with record(repository, endpoints) as recorder:
-            # The recorder continues with another member, and after it was killed.
-            middle = write_randomly(gateway, dice, 50)
-            followers[0].kill()
-            end = write_randomly(gateway, dice, 30)
-            recorder.wait_for(middle)
-        with record(repository, endpoints) as recorder:
+            end = gateway.put(b"large", dice.randbytes(1_000_000))
             recorder.wait_for(end)
             hashes = read_hashes(leader, dice.sample(range(start, end), 25))
             gateway.compact(end - 20)
             wait_until(lambda: is_compaction_recorded(recorder, gateway, end - 20))
             start = gateway.read_revision()
-            end = write_randomly(gateway, dice, 40)
+            write_randomly(gateway, dice, 20)
+            # A new leader would extend the lease.
+            wait_until(lambda: not gateway.range(b"expires"))
+            cluster.etcdctl("move-leader", f"{followers[1].id:x}", endpoints=[leader.client_url])
+            end = write_randomly(gateway, dice, 20)
             hashes |= read_hashes(leader, dice.sample(range(start, end), 25))
             recorder.wait_for(end)
             recorder.stop()
@@ -163,6 +167,25 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     with new:
         assert connect(new).read_keys() == keys
         assert hash_kv(open_connection(new.members[0].peer_url), end) == hash_kv_of_archive(repository, end)
+
+
+def record_with_failures(repository: Path, gateway: Gateway, members: list[Member], dice: random.Random) -> None:
+    """Runs two recorders while the repository fails and the first member is killed. Then kills both recorders."""
+    endpoints = [member.client_url for member in members]
+    with record(repository, endpoints) as first:
+        # Without a change file, the second recorder would begin its own history.
+        first.wait_for(gateway.read_revision())
+        with record(repository, endpoints[::-1]):
+            set_directory_available(repository, available=False)
+            write_randomly(gateway, dice, 20)
+            # Both recorders print to the same file.
+            first.wait_for_message("(?s)(trying again until it succeeds.*){2}")
+            members[0].kill()
+            revision = write_randomly(gateway, dice, 20)
+            set_directory_available(repository, available=True)
+            first.wait_for_message("(?s)(the repository can be written again.*){2}")
+            first.wait_for(revision)
+            write_randomly(gateway, dice, 10)
 
 
 def is_compaction_recorded(recorder: Recorder, gateway: Gateway, compact_revision: int) -> bool:
@@ -240,6 +263,37 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
             dcos_etcd.restore(repository, revision=last, data_dir=small / "data")
         assert list(small.iterdir()) == []
         assert dcos_etcd.restore(repository, revision=first, data_dir=small / "data").revision == first
+
+
+def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
+    path = scratch / "backups"
+    repository = dcos_etcd.Repository(path)
+    with (
+        Cluster(1, extra_args=QUICK_START) as cluster,
+        repository.archive_in_background(max_delay=0.01, **cluster.access),
+    ):
+        gateway = connect(cluster)
+        pruned = gateway.put(b"key", b"pruned")
+        [old_changes] = wait_until(lambda: [*path.glob("changes/*.zst")])
+        old_files = [old_changes, *path.glob("snapshots/*")]
+        # `prune` keeps the last 32 revisions before a backup.
+        compacted = [gateway.put(b"key", b"compacted") for _ in range(40)][-1]
+        wait_until(lambda: repository.list().spans[-1].last_revision == compacted)
+        gateway.compact(compacted)
+        repository.backup(**cluster.access)
+        last = gateway.put(b"key", b"last")
+    # `prune` also keeps the changes of the last ten minutes before a backup.
+    for file in old_files:
+        file.rename(file.with_name(re.sub(r"\d{8}T", "20200101T", file.name)))
+
+    assert repository.prune(keep_last=1).change_files == 1
+
+    assert not [*path.glob("*/20200101T*")]
+    assert f" {compacted} to {last}" in str(repository.list())
+    assert repository.restore(revision=last, data_dir=scratch / "data").revision == last
+    assert (read_value(path, compacted), read_value(path, last)) == (b"compacted", b"last")
+    with pytest.raises(dcos_etcd.CompactedError, match=f"use --revision {compacted}"):
+        repository.restore(revision=pruned, data_dir=scratch / "refused")
 
 
 def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> None:
