@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from pathlib import Path
 
 import dcos_etcd
 from command_line import call_main
@@ -17,7 +17,7 @@ from documents import ROOT, group_code_blocks
 from etcd_flags import QUICK_START
 from gateway import connect, delete_op, hash_members
 from object_stores import ObjectStore
-from waiting import wait_for_next_second, wait_until
+from waiting import wait_for_time_between_changes, wait_until
 
 GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "archive.md")
 
@@ -31,7 +31,7 @@ def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]
     return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("dcos-etcdctl ")]
 
 
-def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
+def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/archive-guide")
     # The recorded cluster has one member, so that no election interrupts the commands.
     with Cluster(1, extra_args=QUICK_START) as cluster:
@@ -50,14 +50,19 @@ def test_daily_routine_and_emergency(object_store: ObjectStore) -> None:
                 wait_until(lambda: is_recorded(first))
                 written = gateway.put(b"/app/owner", b"alice")
                 wait_until(lambda: is_recorded(written))
-                # Times are full seconds, and the recorder stores them in steps of 0.1 s.
-                before_mistake = wait_for_next_second()
-                wait_until(lambda: datetime.now(timezone.utc) > before_mistake + timedelta(seconds=0.1))
+                before_mistake = wait_for_time_between_changes()
                 deleted = gateway.transact([delete_op(b"/app/owner")])
             finally:
                 recorder.send_signal(signal.SIGTERM)
         assert recorder.returncode == 0
-        real |= {"2026-12-17T05:59:59Z": f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}", "12890": str(deleted)}
+        at = f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}"
+        real |= {"2026-12-17T05:59:59Z": at, "12890": str(deleted)}
+
+        assert "/app/owner" in call_main("keys", repository.path, "--at", at).stdout
+        assert call_main("get", repository.path, "/app/owner", "--at", at, "--print-value-only").stdout == "alice"
+        with repository.open(at=before_mistake) as snapshot:
+            assert snapshot["/app/owner"].value == b"alice"
+        assert repository.restore(at=before_mistake, data_dir=scratch / "data").revision == written
 
         [drill] = read_commands("Test a random moment", real)
         assert call_main(*drill).returncode == 0

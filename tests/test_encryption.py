@@ -83,6 +83,11 @@ def test_recorded_changes_are_encrypted(cluster: Cluster, scratch: Path) -> None
         assert snapshot["recorded"].value == b"secret"
     with pytest.raises(dcos_etcd.EtcdError, match="encrypted"):
         repository.open(revision=revision)
+    assert repository.prune(keep_last=1).change_files == 0
+    assert repository.restore(revision=revision, identity=pair.path, data_dir=scratch / "data").revision == revision
+    drill = repository.drill(members=1, revision=revision, identity=pair.path)
+    assert (drill.backup, drill.revision, drill.failure) == (None, revision, None)
+    assert repository.check(max_age=3600, max_drill_age=3600).healthy
 
 
 def test_repositories_contain_encrypted_backups(cluster: Cluster, tmp_path: Path) -> None:

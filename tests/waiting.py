@@ -36,3 +36,11 @@ def wait_for_next_second() -> datetime:
     second = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
     wait_until(lambda: datetime.now(timezone.utc) >= second)
     return second
+
+
+def wait_for_time_between_changes() -> datetime:
+    """Returns a time for `at` that is after all changes that are already recorded, and before all later ones."""
+    second = wait_for_next_second()
+    # A recorder stores times in steps of 0.1 s.
+    wait_until(lambda: datetime.now(timezone.utc) > second + timedelta(seconds=0.1))
+    return second

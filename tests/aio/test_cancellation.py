@@ -20,6 +20,7 @@ from dcos_etcd import aio
 from dcos_etcd.testing import Cluster, Member, make_snapshot
 from etcd_flags import QUICK_START
 from faulty_servers import SilentServer, StallingProxy
+from gateway import connect
 from processes import list_open_files
 
 
@@ -89,6 +90,26 @@ def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) ->
 
     with Cluster(1, extra_args=QUICK_START) as cluster:
         asyncio.run(check(cluster))
+
+
+def test_a_cancelled_archive_task_saves_all_changes(tmp_path: Path) -> None:
+    async def record_one_change(cluster: Cluster) -> int:
+        started = asyncio.Event()
+        # Only the cancellation can save the change, because the delay is long.
+        task = asyncio.create_task(
+            aio.Repository(tmp_path).archive(max_delay=600, on_start=started.set, **cluster.access)
+        )
+        await asyncio.wait_for(started.wait(), TIMEOUT)
+        revision = connect(cluster).put(b"key", b"value")
+        task.cancel()
+        await expect_cancelled(task)
+        return revision
+
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        revision = asyncio.run(record_one_change(cluster))
+
+    with dcos_etcd.open(tmp_path, revision=revision) as snapshot:
+        assert snapshot["key"].value == b"value"
 
 
 def test_cancelling_again_does_not_skip_the_cleanup(member: Cluster, tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import shutil
 from pathlib import Path
@@ -10,10 +11,12 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from command_line import call_main
 from dcos_etcd.dcos import _service
 from dcos_etcd.testing import Cluster
 from dcos_profile.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from gateway import connect
+from waiting import wait_for_time_between_changes, wait_until
 
 
 @needs_root
@@ -193,14 +196,19 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
 
 
 @needs_root
-def test_restores_a_recorded_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
-    with dcos_etcd.Repository(tmp_path / "backups").archive_in_background(**etcd_state.access):
+def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
+    repository = dcos_etcd.Repository(tmp_path / "backups")
+    with repository.archive_in_background(max_delay=0.01, **etcd_state.access):
         wanted = connect(etcd_state).put(b"key", b"wanted")
+        wait_until(lambda: any(changes.last_revision == wanted for changes in repository.list().spans))
+        at = f"{wait_for_time_between_changes():%Y-%m-%dT%H:%M:%SZ}"
         etcd_state.put("key", "mistake")
 
+    by_time = call_main("restore", repository.path, "--at", at, "--root", machine.root, "-w", "json")
     report = restore_on_master(machine, tmp_path / "backups", revision=wanted)
 
-    assert report.revision == wanted
+    assert by_time.returncode == 0, by_time.stderr
+    assert json.loads(by_time.stdout)["revision"] == report.revision == wanted
     assert not [warning for warning in report.warnings if "SHA-256" in warning]
     with pytest.warns(match="the database file of a member"):
         restored = dcos_etcd.open(report.data_dir / "member/snap/db")
