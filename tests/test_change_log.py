@@ -122,25 +122,29 @@ def read_hashes(member: Member, revisions: list[int]) -> Hashes:
 def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> None:
     dice = random.Random(release_line)
     repository = scratch / "backups"
+    set_directory_available(repository, available=True)
     with Cluster(3, binaries=find_etcd(release_line), extra_args=STABLE_LEADER) as cluster:
         leader = cluster.leader()
         followers = [member for member in cluster.members if member is not leader]
         endpoints = [member.client_url for member in followers]
         gateway = connect(cluster, leader.client_url)
+        # The shortest lease of this cluster lasts nine seconds, so it is granted first.
+        gateway.put(b"expires", b"", gateway.grant_lease(1))
         start = write_randomly(gateway, dice, 40)
+        record_with_failures(repository, gateway, followers, dice)
+        write_randomly(gateway, dice, 30)
         with record(repository, endpoints) as recorder:
-            # The recorder continues with another member, and after it was killed.
-            middle = write_randomly(gateway, dice, 50)
-            followers[0].kill()
-            end = write_randomly(gateway, dice, 30)
-            recorder.wait_for(middle)
-        with record(repository, endpoints) as recorder:
+            end = gateway.put(b"large", dice.randbytes(1_000_000))
             recorder.wait_for(end)
             hashes = read_hashes(leader, dice.sample(range(start, end), 25))
             gateway.compact(end - 20)
             wait_until(lambda: is_compaction_recorded(recorder, gateway, end - 20))
             start = gateway.read_revision()
-            end = write_randomly(gateway, dice, 40)
+            write_randomly(gateway, dice, 20)
+            # A new leader would extend the lease.
+            wait_until(lambda: not gateway.range(b"expires"))
+            cluster.etcdctl("move-leader", f"{followers[1].id:x}", endpoints=[leader.client_url])
+            end = write_randomly(gateway, dice, 20)
             hashes |= read_hashes(leader, dice.sample(range(start, end), 25))
             recorder.wait_for(end)
             recorder.stop()
@@ -163,6 +167,25 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     with new:
         assert connect(new).read_keys() == keys
         assert hash_kv(open_connection(new.members[0].peer_url), end) == hash_kv_of_archive(repository, end)
+
+
+def record_with_failures(repository: Path, gateway: Gateway, members: list[Member], dice: random.Random) -> None:
+    """Runs two recorders while the repository fails and the first member is killed. Then kills both recorders."""
+    endpoints = [member.client_url for member in members]
+    with record(repository, endpoints) as first:
+        # Without a change file, the second recorder would begin its own history.
+        first.wait_for(gateway.read_revision())
+        with record(repository, endpoints[::-1]):
+            set_directory_available(repository, available=False)
+            write_randomly(gateway, dice, 20)
+            # Both recorders print to the same file.
+            first.wait_for_message("(?s)(trying again until it succeeds.*){2}")
+            members[0].kill()
+            revision = write_randomly(gateway, dice, 20)
+            set_directory_available(repository, available=True)
+            first.wait_for_message("(?s)(the repository can be written again.*){2}")
+            first.wait_for(revision)
+            write_randomly(gateway, dice, 10)
 
 
 def is_compaction_recorded(recorder: Recorder, gateway: Gateway, compact_revision: int) -> bool:
@@ -242,11 +265,42 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
         assert dcos_etcd.restore(repository, revision=first, data_dir=small / "data").revision == first
 
 
+def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
+    path = scratch / "backups"
+    repository = dcos_etcd.Repository(path)
+    with (
+        Cluster(1, extra_args=QUICK_START) as cluster,
+        repository.archive_in_background(max_delay=0.01, **cluster.access),
+    ):
+        gateway = connect(cluster)
+        pruned = gateway.put(b"key", b"pruned")
+        [old_changes] = wait_until(lambda: [*path.glob("changes/*.zst")])
+        old_files = [old_changes, *path.glob("snapshots/*")]
+        # `prune` keeps the last 32 revisions before a backup.
+        compacted = [gateway.put(b"key", b"compacted") for _ in range(40)][-1]
+        wait_until(lambda: repository.list().spans[-1].last_revision == compacted)
+        gateway.compact(compacted)
+        repository.backup(**cluster.access)
+        last = gateway.put(b"key", b"last")
+    # `prune` also keeps the changes of the last ten minutes before a backup.
+    for file in old_files:
+        file.rename(file.with_name(re.sub(r"\d{8}T", "20200101T", file.name)))
+
+    assert repository.prune(keep_last=1).change_files == 1
+
+    assert not [*path.glob("*/20200101T*")]
+    assert f" {compacted} to {last}" in str(repository.list())
+    assert repository.restore(revision=last, data_dir=scratch / "data").revision == last
+    assert (read_value(path, compacted), read_value(path, last)) == (b"compacted", b"last")
+    with pytest.raises(dcos_etcd.CompactedError, match=f"use --revision {compacted}"):
+        repository.restore(revision=pruned, data_dir=scratch / "refused")
+
+
 def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         Cluster(1, binaries=find_etcd("3.5.1"), extra_args=QUICK_START) as cluster,
-        repository.record_in_background(**cluster.access),
+        repository.archive_in_background(**cluster.access),
     ):
         revision = connect(cluster).put(b"key", b"value")
     [backup] = repository.list().snapshots
@@ -267,8 +321,9 @@ def test_records_changes_while_backups_fail(scratch: Path) -> None:
     set_directory_available(repository / "snapshots", available=True)
     with (
         Cluster(1, extra_args=QUICK_START) as cluster,
-        record(repository, cluster.endpoints, "--backup-every=100ms") as recorder,
+        record(repository, cluster.endpoints, "--snapshot-every=100ms") as recorder,
     ):
+        wait_until(lambda: count_backups(repository) >= 2)
         set_directory_available(repository / "snapshots", available=False)
         recorder.wait_for_message("the backup has failed")
         recorder.wait_for(connect(cluster).put(b"key", b""))
@@ -279,7 +334,7 @@ def test_records_until_the_block_ends(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with Cluster(1, extra_args=QUICK_START) as cluster, TcpProxy(cluster.endpoints[0]) as proxy:
         gateway = connect(cluster)
-        with repository.record_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
+        with repository.archive_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
             first = gateway.put(b"key", b"first")
             wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
@@ -297,7 +352,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         pytest.raises(dcos_etcd.NoEndpointAvailableError),
-        repository.record_in_background(endpoints="http://127.0.0.1:1"),
+        repository.archive_in_background(endpoints="http://127.0.0.1:1"),
     ):
         pytest.fail("the block has begun without a server")
 
@@ -311,7 +366,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     def record_with_failing_callback(cluster: Cluster, error_in_block: Exception | None = None) -> None:
         is_in_block.clear()
         has_failed.clear()
-        with repository.record_in_background(progress=raise_if_block_has_begun, **cluster.access):
+        with repository.archive_in_background(progress=raise_if_block_has_begun, **cluster.access):
             is_in_block.set()
             assert has_failed.wait(TIMEOUT)
             if error_in_block:
@@ -328,7 +383,7 @@ def test_program_ends_while_recording(scratch: Path) -> None:
     with Cluster(1, extra_args=QUICK_START) as cluster:
         program = (
             "import dcos_etcd;"
-            f"recording = dcos_etcd.Repository({str(scratch)!r}).record_in_background(endpoints={cluster.endpoints});"
+            f"recording = dcos_etcd.Repository({str(scratch)!r}).archive_in_background(endpoints={cluster.endpoints});"
             "recording.__enter__()"
         )
         subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)

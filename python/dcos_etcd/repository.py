@@ -32,6 +32,7 @@ from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, mak
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._restorable import find_end_of_last_range
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -58,6 +59,9 @@ _MESSAGES_BY_PROBLEM = {
 
 _MAX_RECORDING_DELAY = timedelta(minutes=10)
 """The time after which a change must be recorded. It is long, because the clocks of the machines can differ."""
+
+_MAX_FIRST_BACKUP_TIME = timedelta(minutes=10)
+"""The time after which the first backup of a new history must be complete."""
 
 _MAX_TIME_WITHOUT_BACKUP = timedelta(days=1)
 """The time for which recorded changes count instead of a new backup. They contain no users and roles."""
@@ -140,14 +144,34 @@ def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[Reposi
     ]
 
 
+def _find_alarms_about_changes_without_backup(
+    listed: BackupList, newest: StoredBackup | None, now: datetime
+) -> list[RepositoryAlarm]:
+    """Return an alarm if the newest changes can't be added to a backup, and the newest backup does not contain them."""
+    if newest is None or not listed.spans:
+        return []
+    last = listed.spans[-1]
+    is_backup_expected = last.start_reason != "files-deleted" and now - last.started_at <= _MAX_FIRST_BACKUP_TIME
+    if last.backup_names or newest.created_at > last.ended_at or is_backup_expected:
+        return []
+    message = (
+        f"the recorded revisions {last.first_revision} to {last.last_revision} can't be restored, because their backup "
+        "or earlier changes are missing: run 'dcos-etcdctl backup REPO/'"
+    )
+    return [RepositoryAlarm(id="changes-without-backup", message=message)]
+
+
 def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
     """Return the time of a backup, or the time until which all changes after it are recorded."""
-    # If nothing was recorded after the backup, the cluster has not changed until `changes_saved_until`.
     last_range = listed.spans[-1] if listed.spans else None
-    if last_range and last_range.ended_at > backup.created_at and backup.name not in last_range.backup_names:
-        return backup.created_at
-    saved_until = max(backup.created_at, listed.changes_saved_until or backup.created_at)
-    return min(saved_until, backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
+    if last_range and backup.name in last_range.backup_names:
+        saved_until = find_end_of_last_range(listed)
+    elif last_range and last_range.ended_at > backup.created_at:
+        saved_until = backup.created_at
+    else:
+        # Nothing was recorded after the backup, so the cluster has not changed until `changes_saved_until`.
+        saved_until = listed.changes_saved_until or backup.created_at
+    return min(max(backup.created_at, saved_until), backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
 
 
 def _build_repository_check(
@@ -180,6 +204,7 @@ def _build_repository_check(
         message = f"no test restore was successful {last}: run 'dcos-etcdctl drill REPO'"
         alarms.append(RepositoryAlarm(id="drill-too-old", message=message))
     alarms += _find_alarms_about_unrestorable_revisions(listed)
+    alarms += _find_alarms_about_changes_without_backup(listed, newest, now)
     saved_until = listed.changes_saved_until
     if saved_until and now - saved_until > _MAX_RECORDING_DELAY:
         message = (
@@ -303,29 +328,29 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
 
 
 def make_background_recorder(
-    record_changes: Callable[Concatenate[str, P], None],
+    archive: Callable[Concatenate[str, P], None],
 ) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
 
-    @wraps(record_changes)
-    def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
+    @wraps(archive)
+    def archive_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
         from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
         message = f"the last changes were not saved, because {path} could not be written for a minute"
         return run_task_in_background(
-            get_task_creator(record_changes)(path, *args, **kwargs), message_if_not_finished_in_time=message
+            get_task_creator(archive)(path, *args, **kwargs), message_if_not_finished_in_time=message
         )
 
-    # Copy the signature of `record_changes`, so that the documentation shows its arguments.
-    signature = inspect.signature(record_changes).replace(return_annotation="AbstractContextManager[None]")
-    record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
-    return record_in_background
+    # Copy the signature of `archive`, so that the documentation shows its arguments.
+    signature = inspect.signature(archive).replace(return_annotation="AbstractContextManager[None]")
+    archive_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
+    return archive_in_background
 
 
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
 RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
 
-With the changes that `record_changes` has saved, `at` and `revision` restore the data of any time or revision. If you
+With the changes that `archive` has saved, `at` and `revision` restore the data of any time or revision. If you
 pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
 
 Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
@@ -333,9 +358,9 @@ the oldest backup that has this revision. After a restore of the cluster, `revis
 restore. To search the older ones, also pass `at` with a time before the restore.
 """
 
-RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
+ARCHIVE_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
 
-The arguments are those of `record_changes`. The block begins as soon as changes are recorded. At its end, the last
+The arguments are those of `archive`. The block begins as soon as changes are recorded. At its end, the last
 changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
 in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
 
@@ -350,13 +375,13 @@ Ten minutes after the block, `check` reports that changes are no longer recorded
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
-    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `record_in_background`.
+    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `archive_in_background`.
     """
 
     __slots__ = ()
 
     backup: Final = make_repository_method(api.backup, BACKUP_DOCUMENTATION)
-    record_changes: Final = make_repository_method(record_changes_and_back_up_regularly)
+    archive: Final = make_repository_method(record_changes_and_back_up_regularly)
     list: Final = make_repository_method(list_backups)
     prune: Final = make_repository_method(prune_backups)
     check: Final = make_repository_method(check_backups)
@@ -365,6 +390,6 @@ class Repository(RepositoryPath):
     open: Final = make_repository_method(
         reader.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
-    record_in_background: Final = make_repository_method(
-        make_background_recorder(record_changes_and_back_up_regularly), RECORD_IN_BACKGROUND_DOCUMENTATION
+    archive_in_background: Final = make_repository_method(
+        make_background_recorder(record_changes_and_back_up_regularly), ARCHIVE_IN_BACKGROUND_DOCUMENTATION
     )
