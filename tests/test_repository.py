@@ -124,7 +124,7 @@ def test_check_finds_old_and_bad_backups(tmp_path: Path) -> None:
 
 
 def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
-    add_fake_backup(tmp_path, timedelta(hours=1))
+    add_fake_backup(tmp_path, timedelta(hours=1), revision=7)
     status = tmp_path / "changes" / "recording-status.json"
     status.parent.mkdir()
 
@@ -151,9 +151,9 @@ def add_fake_changes(path: Path, age: timedelta, revisions: str, *, previous_id:
     (path / "changes" / f"{time}-{time}.{revisions}.{previous_id:016x}-{file_id:016x}.zst").touch()
 
 
-def add_current_recording_status(path: Path) -> None:
+def add_current_recording_status(path: Path, last_revision: int = 20) -> None:
     (path / "changes").mkdir(exist_ok=True)
-    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": 20}
+    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": last_revision}
     (path / "changes" / "recording-status.json").write_text(json.dumps(status))
 
 
@@ -173,15 +173,23 @@ def list_ranges_and_gaps(path: Path) -> list[str]:
 )
 def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: list[str], *, is_healthy: bool) -> None:
     add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
-    add_current_recording_status(tmp_path)
+    add_current_recording_status(tmp_path, 20 if ranges else 10)
     for number, revisions in enumerate(ranges, 1):
         add_fake_changes(tmp_path, timedelta(hours=5 - number), revisions)
 
     assert list_alarms(tmp_path) == ([] if is_healthy else ["backup-too-old", "changes-without-backup"])
 
 
+def test_check_finds_that_the_newest_change_file_was_deleted(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1), revision=10)
+    add_fake_changes(tmp_path, timedelta(minutes=30), "r11-r15")
+    add_current_recording_status(tmp_path)
+
+    assert list_alarms(tmp_path) == ["changes-not-recorded"]
+
+
 def test_check_finds_missing_backups_although_changes_are_recorded(tmp_path: Path) -> None:
-    add_fake_backup(tmp_path, timedelta(days=2))
+    add_fake_backup(tmp_path, timedelta(days=2), revision=20)
     add_current_recording_status(tmp_path)
 
     assert list_alarms(tmp_path) == ["backup-too-old"]

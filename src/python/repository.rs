@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
-use crate::change_log::ChangeLog;
+use crate::change_log::{ChangeLog, RecordingStatus};
 use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::repository::{DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup};
 
@@ -25,12 +25,25 @@ struct RepositoryContents {
 pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |_| {
         let repository = Repository::at_path_or_url(&path)?;
-        let (snapshots, drills) = repository.list_backups_and_drill_results()?;
+        // The status is read first, because it is written after the files to which it refers.
         let status = ChangeLog::at_path_or_url(&path)?.read_status()?;
-        let changes_saved_until = status.map(|status| format_rfc3339(status.saved_until));
+        let (snapshots, drills) = repository.list_backups_and_drill_results()?;
         let spans = repository.list_recorded_revision_ranges(&snapshots)?;
+        let changes_saved_until =
+            status.map(|status| format_rfc3339(find_end_of_saved_data(status, &spans, &snapshots)));
         Ok(RepositoryContents { snapshots, drills, spans, changes_saved_until })
     })
+}
+
+/// Returns the time until which all changes are saved, as Unix time in seconds. This is the time in `status`, unless
+/// the newest change files were deleted.
+fn find_end_of_saved_data(status: RecordingStatus, ranges: &[RecordedRevisionRange], backups: &[StoredBackup]) -> u64 {
+    let of_changes = ranges.iter().map(|range| (range.last_revision, range.ended_at));
+    let revisions_and_times = of_changes.chain(backups.iter().map(|backup| (backup.revision, backup.created_at)));
+    if revisions_and_times.clone().any(|(revision, _)| revision >= status.last_revision) {
+        return status.saved_until;
+    }
+    revisions_and_times.map(|(_, time)| time).max().unwrap_or_default().min(status.saved_until)
 }
 
 /// Rules of `prune`, from a Python dictionary.
