@@ -73,8 +73,10 @@ check-python: $(MODULE) ## Check the formatting, lints and types of Python, and 
 docs: $(MODULE) ## Build the documentation in target/docs. A warning is an error
 	$(BIN)/sphinx-build --quiet -W --nitpicky --keep-going -b html -d target/doctrees docs target/docs
 
+# The tests share the optimized dependencies of the module. Optimizing this crate too would take four more minutes, and
+# the tests would not be faster.
 rust-test: $(TOOLS) ## Run the Rust tests
-	cargo test --workspace --release
+	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0
 
 py-test: $(MODULE) ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
