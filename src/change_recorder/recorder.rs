@@ -46,9 +46,6 @@ const MAX_TIME_SINCE_CHECK: u64 = 3000;
 /// Time between two writes of the recording status.
 const STATUS_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Maximum time for which a due backup waits until a new watch has received the old revisions.
-const MAX_BACKUP_DELAY: Duration = Duration::from_secs(1);
-
 /// Maximum wait for room in the queue of files. After it, the watch is ended until the queue has room again.
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(5);
 
@@ -245,7 +242,7 @@ impl Recorder {
         let mut watch = progress.run_until_cancelled(connection.watch_all_keys(first_revision)).await??;
         let mut ticks = interval(TICK.min(self.options.max_delay));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let [watch_started_at, mut last_message, mut last_check] = [Instant::now(); 3];
+        let (mut last_message, mut last_check) = (Instant::now(), Instant::now());
         loop {
             tokio::select! {
                 message = watch.next_message() => {
@@ -270,9 +267,9 @@ impl Recorder {
                     if self.has_started {
                         progress.mark_recording_started();
                     }
-                    if self.can_start_backup(watch_started_at) {
-                        self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
-                    }
+                    // A history without a backup can't be restored. So a due backup is started even if the recorder was
+                    // just cancelled.
+                    self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
                     let written = self.writer.report().size;
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
@@ -313,15 +310,6 @@ impl Recorder {
                 () = self.hashes.wait_for_answer() => {}
             }
         }
-    }
-
-    /// Returns whether a due backup can start. It waits a moment for the old revisions, because they arrive in large
-    /// messages, which need much memory. It does not wait if the recorder is about to stop, because a history without a
-    /// backup can't be restored.
-    fn can_start_backup(&self, watch_started_at: Instant) -> bool {
-        self.position.as_ref().is_some_and(|position| position.last_revision >= self.before_watch.late.last)
-            || watch_started_at.elapsed() >= MAX_BACKUP_DELAY
-            || self.progress.is_requested()
     }
 
     /// Returns whether the recorder has reached the revision that the cluster had when this function was first called.
