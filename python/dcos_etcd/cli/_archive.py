@@ -1,8 +1,8 @@
 """The command `dcos-etcdctl archive`: records all changes of a cluster in a repository."""
 
 import argparse
-import ctypes
 import os
+from contextlib import suppress
 
 from dcos_etcd._notes import get_notes
 from dcos_etcd.cli import _flags
@@ -43,8 +43,10 @@ def _return_large_buffers_to_system() -> None:
     Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
     """
     mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
-    if set_malloc_option := getattr(ctypes.CDLL(None), "mallopt", None):
-        set_malloc_option(mmap_threshold_option, 512 << 10)
+    with suppress(ImportError, AttributeError):
+        import ctypes  # noqa: PLC0415 - some builds of Python lack it
+
+        ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)
 
 
 def run_archive(flags: argparse.Namespace) -> int:
