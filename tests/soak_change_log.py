@@ -27,6 +27,7 @@ import shutil
 import signal
 import tempfile
 import time
+import warnings
 from collections import Counter
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -341,6 +342,7 @@ def main() -> int:
     parser.add_argument("--directory", type=Path, help="keep the repository and the logs in this new directory")
     flags = parser.parse_args()
     print(f"seed: {flags.seed}", flush=True)
+    warnings.filterwarnings("ignore", "the data is that of", dcos_etcd.SnapshotWarning)
     dice = random.Random(flags.seed)
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-soak-") as temporary:
         directory = flags.directory or Path(temporary)

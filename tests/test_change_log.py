@@ -156,7 +156,9 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
             found = snapshot.hash_kv(etcd_version=cluster.binaries.version)
             assert (found.revision, found.hash, found.compact_revision) == (revision, *expected)
 
-    with dcos_etcd.open(repository, at=datetime.now(timezone.utc) + timedelta(hours=1)) as snapshot:
+    with pytest.warns(dcos_etcd.SnapshotWarning, match="nothing was recorded between then and"):
+        snapshot = dcos_etcd.open(repository, at=datetime.now(timezone.utc) + timedelta(hours=1))
+    with snapshot:
         assert snapshot.revision == end
 
     new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)

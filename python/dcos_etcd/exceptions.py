@@ -263,10 +263,10 @@ class SnapshotClosedError(SnapshotError):
 
 
 class SnapshotWarning(UserWarning):
-    """A file can be read, but it is not a normal snapshot.
+    """A file can be read, but it is not a normal snapshot, or its data may be older than the wanted time.
 
-    There are three possible reasons: the file is the database of a member, one of its two meta pages is damaged, or
-    the file had to be decompressed first.
+    A file is not a normal snapshot if it is the database of a member, if one of its two meta pages is damaged, or if it
+    had to be decompressed first.
     """
 
 

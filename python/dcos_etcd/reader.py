@@ -87,7 +87,7 @@ def open(  # noqa: A001 - like `gzip.open`
 
     Warns:
         SnapshotWarning: The file is the database of a member, one of its two meta pages is damaged, or it had to be
-            decompressed. `Snapshot.warnings` contains the same texts.
+            decompressed. Or the recorded changes end before `at`. `Snapshot.warnings` contains the same texts.
     """
     snapshot_path = convert_snapshot_path(path)
 

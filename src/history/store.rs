@@ -191,6 +191,13 @@ impl SnapshotReader {
         }
     }
 
+    /// Adds warnings about the data in the file, for example that it may be older than the wanted time.
+    #[must_use]
+    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+        self.warnings.extend(warnings);
+        self
+    }
+
     /// Returns the warnings that were found when the file was opened.
     pub fn warnings(&self) -> &[String] {
         &self.warnings

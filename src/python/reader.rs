@@ -115,7 +115,8 @@ impl LazySnapshotReader {
             Self::Path { path, at, identities } => (path, *at, identities),
         };
         let snapshot = find_or_build_snapshot(path, at, revision, identities, progress)?;
-        let reader = Arc::new(SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?);
+        let reader = SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?;
+        let reader = Arc::new(reader.with_warnings(snapshot.warnings));
         reader.resolve_revision(snapshot.revision)?;
         *self = Self::Reader(Arc::clone(&reader));
         let new_warnings = reader.warnings().to_vec();

@@ -71,13 +71,15 @@ pub struct SnapshotFileAtRevision {
     pub revision: Option<i64>,
     /// The backup in a repository that is used. `None` if a snapshot file was given.
     pub backup: Option<StoredBackup>,
+    /// Warnings that the data may be older than the wanted time.
+    pub warnings: Vec<String>,
     /// Keeps the temporary file open, if the snapshot was built from the backup and the recorded changes.
     _built_file: Option<File>,
 }
 
 impl SnapshotFileAtRevision {
     fn in_backup(backup: StoredBackup, revision: Option<i64>) -> Self {
-        Self { path: backup.path.clone(), revision, backup: Some(backup), _built_file: None }
+        Self { path: backup.path.clone(), revision, backup: Some(backup), warnings: Vec::new(), _built_file: None }
     }
 }
 
@@ -109,9 +111,10 @@ pub fn find_or_build_snapshot(
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
     let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
+    let mut warnings = Vec::new();
     let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot)) =
-        find_snapshot_or_call_build(path, at, revision, identities, progress, &build, &mut Vec::new())?;
-    Ok(snapshot)
+        find_snapshot_or_call_build(path, at, revision, identities, progress, &build, &mut warnings)?;
+    Ok(SnapshotFileAtRevision { warnings, ..snapshot })
 }
 
 /// Does the same as [`find_or_build_snapshot`], but calls `build` instead of building a temporary file.
@@ -134,7 +137,13 @@ pub(super) fn find_snapshot_or_call_build<T>(
                 format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
-        let file = SnapshotFileAtRevision { path: path.to_owned(), revision, backup: None, _built_file: None };
+        let file = SnapshotFileAtRevision {
+            path: path.to_owned(),
+            revision,
+            backup: None,
+            warnings: Vec::new(),
+            _built_file: None,
+        };
         return Ok(ExistingOrBuilt::Existing(file));
     };
     if (at.is_some() || revision.is_some())
@@ -457,7 +466,11 @@ fn build_temp_file(
         file.try_clone().map_err(Error::io("opening", &backup.path))
     })?;
     let path = proc_fd_path(&file);
-    Ok(SnapshotFileAtRevision { path, revision: None, backup: Some(backup.clone()), _built_file: Some(file) })
+    Ok(SnapshotFileAtRevision {
+        path,
+        _built_file: Some(file),
+        ..SnapshotFileAtRevision::in_backup(backup.clone(), None)
+    })
 }
 
 #[cfg(test)]
