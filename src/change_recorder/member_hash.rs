@@ -21,8 +21,11 @@ const HASH_INTERVAL: Duration = Duration::from_mins(5);
 /// [`HASH_INTERVAL`]. The first pauses are short, because a follower may only be a moment behind.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Minimum ratio of the pause after a request to its duration. It is high, because hashing delays a member's writes.
+/// Ratio of the shortest pause after a request to its duration. It is high, because hashing delays a member's writes.
 const PAUSE_FACTOR: u32 = 1000;
+
+/// Maximum pause after a request. The duration of a request can include an outage of the cluster.
+const MAX_PAUSE: Duration = Duration::from_hours(1);
 
 /// The running request for a hash, the time of the next one, and the hashes that were not written to a file yet.
 pub(super) struct HashSchedule {
@@ -70,7 +73,7 @@ impl HashSchedule {
     /// Waits for the end of the running request, and stores its hash. Waits forever if no request is running.
     pub(super) async fn wait_for_answer(&mut self) {
         let HashRequestResult { hash, duration } = wait_for_background_work(&mut self.running).await;
-        self.allowed_at = Instant::now() + duration.saturating_mul(PAUSE_FACTOR);
+        self.allowed_at = Instant::now() + duration.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
         if let Some(hash) = hash {
             (self.hashed_revision, self.retry_pause) = (hash.revision, RETRY_PAUSE);
             self.new_hashes.push(hash);

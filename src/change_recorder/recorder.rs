@@ -371,7 +371,9 @@ impl Recorder {
                 (self.notify)(format!("recording continues after revision {}", position.last_revision));
             }
             self.has_started |= position.has_backup;
-            position.set_compaction_if_newer(compact_revision);
+            if position.set_compaction_if_newer(compact_revision) {
+                self.hashes.require_hash();
+            }
         }
         let version = connection.status().await.map(|status| status.version).unwrap_or_default();
         let can_lack_deletions =
