@@ -125,7 +125,9 @@ impl Repository {
         let facts = facts.take();
         // The first two steps are the verification of the backup, and the source of the data.
         report.steps.insert(2, facts.describe_hash_comparison());
-        report.warnings.extend(facts.warn_if_lease_ttls_are_unknown());
+        report
+            .warnings
+            .extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
         Ok(report)
     }
 }
