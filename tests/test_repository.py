@@ -173,7 +173,7 @@ def list_ranges_and_gaps(path: Path) -> list[str]:
 )
 def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: list[str], *, is_healthy: bool) -> None:
     add_fake_backup(tmp_path, timedelta(hours=5), revision=10)
-    add_current_recording_status(tmp_path, 20 if ranges else 10)
+    add_current_recording_status(tmp_path, int(ranges[-1].rpartition("r")[2]) if ranges else 10)
     for number, revisions in enumerate(ranges, 1):
         add_fake_changes(tmp_path, timedelta(hours=5 - number), revisions)
 
@@ -181,6 +181,7 @@ def test_check_counts_changes_that_continue_a_backup(tmp_path: Path, ranges: lis
 
 
 def test_check_finds_that_the_newest_change_file_was_deleted(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=9), revision=5000)  # before a restore
     add_fake_backup(tmp_path, timedelta(hours=1), revision=10)
     add_fake_changes(tmp_path, timedelta(minutes=30), "r11-r15")
     add_current_recording_status(tmp_path)

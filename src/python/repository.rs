@@ -38,8 +38,12 @@ pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask 
 /// Returns the time until which all changes are saved, as Unix time in seconds. This is the time in `status`, unless
 /// the newest change files were deleted.
 fn find_end_of_saved_data(status: RecordingStatus, ranges: &[RecordedRevisionRange], backups: &[StoredBackup]) -> u64 {
-    let of_changes = ranges.iter().map(|range| (range.last_revision, range.ended_at));
-    let revisions_and_times = of_changes.chain(backups.iter().map(|backup| (backup.revision, backup.created_at)));
+    // Older ranges and backups are ignored, because they can have higher revisions from before a restore.
+    let newest_range = ranges.last();
+    let start = newest_range.map_or(0, |range| range.started_at);
+    let backups = backups.iter().filter(|backup| backup.created_at >= start);
+    let range_end = newest_range.map(|range| (range.last_revision, range.ended_at));
+    let revisions_and_times = backups.map(|backup| (backup.revision, backup.created_at)).chain(range_end);
     if revisions_and_times.clone().any(|(revision, _)| revision >= status.last_revision) {
         return status.saved_until;
     }
