@@ -229,7 +229,7 @@ def test_finds_gap_before_a_history_without_changes(tmp_path: Path) -> None:
 
 
 def test_lists_changes_before_the_oldest_backup_as_gap(tmp_path: Path) -> None:
-    add_fake_changes(tmp_path, timedelta(minutes=8), "r5-r9")
+    add_fake_changes(tmp_path, timedelta(hours=1), "r5-r9")
     add_fake_changes(tmp_path, timedelta(minutes=2), "r10-r20", previous_id=1)
     add_fake_backup(tmp_path, timedelta(minutes=2), revision=12)
 

@@ -6,8 +6,9 @@ from datetime import datetime, timedelta
 
 from dcos_etcd.models.repository import BackupList, RecordedRevisionRange, StoredBackup
 
-_MAX_START_DELAY = timedelta(minutes=1)
-"""The time in which the backup of a new history starts. Each history has a few older revisions, which are no gap."""
+_MAX_OVERLAP = timedelta(minutes=30)
+"""Changes of this time before the first backup of a range are no gap. `archive` and `prune` keep such changes on
+purpose, so that a restore can compare them with the backup."""
 
 
 def find_restorable_part(listed: BackupList, changes: RecordedRevisionRange) -> RecordedRevisionRange | None:
@@ -82,7 +83,7 @@ def list_parts_without_backup(
         rest = find_restorable_part(listed, changes)
         if rest is None:
             parts.append(changes)
-        elif rest.first_revision > changes.first_revision and rest.started_at - changes.started_at > _MAX_START_DELAY:
+        elif rest.first_revision > changes.first_revision and rest.started_at - changes.started_at > _MAX_OVERLAP:
             parts.append(replace(changes, last_revision=rest.first_revision - 1, ended_at=rest.started_at))
     # Another recorder may have saved the same changes after a backup.
     return merge_overlapping_ranges(part for part in parts if not any(_contains(one, part) for one in restorable))
