@@ -233,7 +233,7 @@ impl ChangeLog {
         };
         let (next, unix_millis) = (revision + 1, unix_seconds.saturating_mul(1000));
         let was_never_recorded = next_file.first_revision > next;
-        // The header names all revisions that were received late, also those in later files.
+        // After a connection, the header names all revisions that were written before it, also those in later files.
         if was_never_recorded
             || self.read_file(&next_file, identities)?.header.can_have_been_written_by(unix_millis, next)
         {

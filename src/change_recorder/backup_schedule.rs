@@ -81,12 +81,12 @@ impl BackupSchedule {
     }
 
     /// Schedules the next attempt after a failure, and returns the time until then.
-    pub(super) fn schedule_after_failure(&mut self, has_history_a_backup: bool) -> Duration {
+    pub(super) fn schedule_after_failure(&mut self, has_backup: bool) -> Duration {
         let pause = RETRY_PAUSE.saturating_mul(1 << self.failures.min(8)).min(MAX_RETRY_PAUSE);
         self.failures = self.failures.saturating_add(1);
         let pause = self.schedule_check(pause);
         // A history without a backup can't be restored. So the next attempt does not check whether a backup is due.
-        self.is_required |= !has_history_a_backup;
+        self.is_required |= !has_backup;
         pause
     }
 

@@ -341,7 +341,7 @@ impl Recorder {
             None if self.options.backup.recipients.is_empty() => {
                 Some((GapReason::RecorderStarted, "no changes were recorded yet".to_owned()))
             }
-            None => Some((GapReason::RecorderStarted, "encrypted changes can't be continued after a start".to_owned())),
+            None => Some((GapReason::RecorderStarted, "with encryption, each start begins a new recording".to_owned())),
             Some(position) => self
                 .restart_reason
                 .clone()
