@@ -146,6 +146,9 @@ def record_changes_and_go_back(output: DemoOutput, cluster: Cluster, directory: 
     output.print_command("archive", repository.path, "--endpoints", ",".join(cluster.endpoints))
     with repository.archive_in_background(**cluster.access):
         cluster.put(key, value)
+        revision = cluster.etcdctl_json("get", key)["header"]["revision"]
+        while not any(changes.last_revision >= revision for changes in repository.list().spans):
+            time.sleep(0.05)
         time.sleep(2.2)  # times are rounded down to seconds
         deleted_at = datetime.now(timezone.utc)
         cluster.etcdctl("del", key)
