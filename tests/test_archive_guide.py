@@ -50,7 +50,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
                 wait_until(lambda: is_recorded(first))
                 written = gateway.put(b"/app/owner", b"alice")
                 wait_until(lambda: is_recorded(written))
-                before_mistake = wait_for_time_between_changes()
+                before_mistake = wait_for_time_between_changes(cluster)
                 deleted = gateway.transact([delete_op(b"/app/owner")])
             finally:
                 recorder.send_signal(signal.SIGTERM)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
 import signal
 from collections.abc import Iterator
@@ -15,22 +14,16 @@ import pytest
 
 import dcos_etcd
 from conftest import LINES, find_etcd
-from dcos_etcd.testing import Cluster, Member
+from dcos_etcd.testing import Cluster
 from etcd_flags import QUICK_START, STABLE_LEADER
 from faulty_servers import DisconnectingProxy, put_proxies_between_members
 from gateway import connect, delete_op, encode_base64, put_op
 from test_change_log import count_backups, hash_kv_of_archive, read_hashes, read_value, record, set_directory_available
-from waiting import TIMEOUT, wait_for_next_second, wait_until
+from waiting import TIMEOUT, count_requests, wait_for_next_second, wait_until
 
 
 def list_start_reasons(repository: Path) -> list[str]:
     return [recorded.start_reason for recorded in dcos_etcd.Repository(repository).list().spans]
-
-
-def count_requests(member: Member, method: str) -> int:
-    """Returns the number of gRPC requests of one kind that a member has received."""
-    counts = re.findall(rf'^grpc_server_started_total.*"{method}".* (\d+)$', member.metrics(), re.MULTILINE)
-    return sum(map(int, counts))
 
 
 @contextmanager

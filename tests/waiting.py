@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from typing import TypeVar
+
+from dcos_etcd.testing import Cluster, Member
 
 T = TypeVar("T")
 
@@ -38,9 +41,21 @@ def wait_for_next_second() -> datetime:
     return second
 
 
-def wait_for_time_between_changes() -> datetime:
+def count_requests(member: Member, method: str) -> int:
+    """Returns the number of gRPC requests of one kind that a member has received."""
+    counts = re.findall(rf'^grpc_server_started_total.*"{method}".* (\d+)$', member.metrics(), re.MULTILINE)
+    return sum(map(int, counts))
+
+
+def wait_for_time_between_changes(cluster: Cluster) -> datetime:
     """Returns a time for `at` that is after all changes that are already recorded, and before all later ones."""
+
+    def count_reads() -> int:
+        return sum(count_requests(member, "Range") for member in cluster.members)
+
     second = wait_for_next_second()
-    # A recorder stores times in steps of 0.1 s.
-    wait_until(lambda: datetime.now(timezone.utc) > second + timedelta(seconds=0.1))
+    # The recorder reads the revision once a second. If it stalls before a read that began after `second`, the next
+    # change gets no exact time. The first two reads may have begun earlier, or belong to a request for a hash.
+    reads = count_reads()
+    wait_until(lambda: count_reads() >= reads + 3)
     return second

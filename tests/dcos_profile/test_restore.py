@@ -201,7 +201,7 @@ def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: C
     with repository.archive_in_background(max_delay=0.01, **etcd_state.access):
         wanted = connect(etcd_state).put(b"key", b"wanted")
         wait_until(lambda: any(changes.last_revision == wanted for changes in repository.list().spans))
-        at = f"{wait_for_time_between_changes():%Y-%m-%dT%H:%M:%SZ}"
+        at = f"{wait_for_time_between_changes(etcd_state):%Y-%m-%dT%H:%M:%SZ}"
         etcd_state.put("key", "mistake")
 
     by_time = call_main("restore", repository.path, "--at", at, "--root", machine.root, "-w", "json")
