@@ -291,8 +291,11 @@ def kill_recorder_repeatedly(cluster: Cluster, repository: Path, dice: random.Ra
             gateway.compact(recorded - 50)
             compacted_at = last_revision
             backups.prune(keep_last=KEEP_ALL)
+    started_at, status = time.time(), repository / "changes" / "recording-status.json"
     recorder = Recorder(repository, cluster.endpoints)
     recorder.wait_for(gateway.put(b"last", b""))
+    # A killed recorder can leave the temporary file of the status. The next write of the status deletes it.
+    wait_until(lambda: status.exists() and status.stat().st_mtime > started_at)
     recorder.stop()
     return history
 
