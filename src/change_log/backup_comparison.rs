@@ -29,7 +29,7 @@ impl<'a> BackupComparison<'a> {
     /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
     /// last compaction.
     pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, Defect> {
-        let mut backup_entries = self.read_backup_entries(recorded.revision)?;
+        let mut backup_entries = self.read_entries_of_revision(recorded.revision)?;
         let compact_revision = self.backup.contents().meta.compact_revision();
         let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
         for (at, stored_value) in recorded.key_bucket_entries() {
@@ -39,6 +39,9 @@ impl<'a> BackupComparison<'a> {
                 _ => return Ok(false),
             };
             self.has_common_change |= is_in_backup;
+            if !is_compacted {
+                continue;
+            }
             let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
             if is_in_backup || at.tombstone {
                 self.keys_with_removed_change.remove(kv.key);
@@ -50,7 +53,7 @@ impl<'a> BackupComparison<'a> {
     }
 
     /// Reads the entries of bucket `key` that have the main revision `revision`.
-    fn read_backup_entries(&self, revision: i64) -> Result<EntryMap, Defect> {
+    fn read_entries_of_revision(&self, revision: i64) -> Result<EntryMap, Defect> {
         let (database, mut entries) = (self.backup.database(), EntryMap::new());
         let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(entries) };
         // Each database key begins with its main revision.
