@@ -107,6 +107,8 @@ mod tests {
     fn repeats_failed_backup_soon_at_first() {
         let mut schedule = BackupSchedule::new();
         assert_eq!([(); 6].map(|()| schedule.schedule_after_failure(true).as_secs()), [5, 10, 20, 40, 60, 60]);
+        schedule.failures = 1000;
+        assert_eq!(schedule.schedule_after_failure(true).as_secs(), 60);
         assert!(!schedule.is_backup_required());
 
         schedule.schedule_after_success(Duration::ZERO);
