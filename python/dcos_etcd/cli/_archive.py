@@ -17,13 +17,8 @@ def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
     _flags.add_duration_flag(
         parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
     )
-    parser.add_argument(
-        "--backup-every",
-        "--snapshot-every",
-        metavar="DURATION",
-        type=_flags.parse_duration_to_seconds,
-        default=6 * 3600.0,
-        help="time between two backups (default 6h)",
+    _flags.add_duration_flag(
+        parser, "--backup-every", "time between two backups (default 6h)", default=6 * 3600.0, alias="--snapshot-every"
     )
     add_backup_flags(parser)
     parser.add_argument(

@@ -212,8 +212,11 @@ def choose_output_format(flags: argparse.Namespace, environment: Mapping[str, st
     )
 
 
-def add_duration_flag(parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None) -> None:
-    parser.add_argument(flag, metavar="DURATION", type=parse_duration_to_seconds, default=default, help=help_text)
+def add_duration_flag(
+    parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
+) -> None:
+    names = [flag, alias] if alias else [flag]
+    parser.add_argument(*names, metavar="DURATION", type=parse_duration_to_seconds, default=default, help=help_text)
 
 
 def add_skip_hash_check_flag(parser: argparse.ArgumentParser) -> None:
