@@ -169,7 +169,7 @@ def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) ->
     elif last_range and last_range.ended_at > backup.created_at:
         saved_until = backup.created_at
     else:
-        # Nothing was recorded after the backup, so the cluster has not changed until `changes_saved_until`.
+        # No change was recorded after the backup. So the cluster was idle from the backup to `changes_saved_until`.
         saved_until = listed.changes_saved_until or backup.created_at
     return min(max(backup.created_at, saved_until), backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
 

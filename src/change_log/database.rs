@@ -299,7 +299,7 @@ impl BackupWithChanges<'_> {
     }
 
     /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
-    /// entries are added to `states` while they are written. Returns the ids of the leases without a known time to live.
+    /// entries are added to `states` while they are written. Returns the ids of the leases with an unknown TTL.
     fn write_buckets(
         &self,
         new_compaction: i64,
