@@ -9,7 +9,7 @@ use dcos_etcd::encryption::Identities;
 use dcos_etcd::history::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::progress::NoProgress;
 use dcos_etcd::raft::BootstrapConfig;
-use dcos_etcd::restore::{AuthAndLeaseOptions, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions, restore};
+use dcos_etcd::restore::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions, restore};
 use dcos_etcd::schema::KeyVersion;
 use dcos_etcd::snapshot::{VerifyReport, check_database_and_get_status};
 use dcos_etcd::{Error, Result};
@@ -178,25 +178,19 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
     // Most runs are dry runs, because writing the WAL of a member takes as long as a hundred of them.
     let dry_run = !(options_seed / 32).is_multiple_of(64);
     let data_dir = temp_files::create_empty_temp_dir("restored").join("m1.etcd");
+    let bootstrap = BootstrapConfig {
+        name: "m1".to_owned(),
+        initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
+        initial_cluster_token: "etcd-cluster".to_owned(),
+        initial_advertise_peer_urls: "http://127.0.0.1:2380".to_owned(),
+    };
     let options = RestoreOptions {
-        data_dir: data_dir.clone(),
-        existing: NonEmptyDataDirPolicy::Refuse,
-        copy_entries: Vec::new(),
-        owner: None,
-        wal_dir: None,
-        bootstrap: BootstrapConfig {
-            name: "m1".to_owned(),
-            initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
-            initial_cluster_token: "etcd-cluster".to_owned(),
-            initial_advertise_peer_urls: "http://127.0.0.1:2380".to_owned(),
-        },
-        derive_token: false,
         bump_revision: bump,
         mark_compacted: bump.is_some(),
         skip_hash_check: !report.hash_checked,
-        identities: Identities::default(),
         rewrite: rewrite.clone(),
         dry_run,
+        ..RestoreOptions::new(data_dir.clone(), bootstrap)
     };
     match restore(path, &options, &NoProgress) {
         Ok(_) => {}

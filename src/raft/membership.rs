@@ -186,7 +186,7 @@ fn can_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::fixture::{create_test_config, create_three_member_cluster};
+    use crate::raft::fixture::{create_single_member_config, create_test_config, create_three_member_cluster};
 
     fn error_message(name: &str, initial_cluster: &str, advertised_urls: &str) -> String {
         match derive_membership(&create_test_config(name, initial_cluster, advertised_urls)) {
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(membership.local_id, 3_167_415_885_184_769_721);
         assert_eq!(membership.cluster_id, 0x95c0_b977_98b7_0158);
         assert_eq!(membership.members[0].name, "m2");
-        let single = create_test_config("m1", "m1=http://127.0.0.1:42700", "http://127.0.0.1:42700");
+        let single = create_single_member_config();
         assert_eq!(derive_membership(&single).unwrap().local_id, 0x22e8_1eaa_cabe_d8c3);
         let other_token = BootstrapConfig { initial_cluster_token: "etcd-cluster".to_owned(), ..single };
         assert_ne!(derive_membership(&other_token).unwrap().local_id, 0x22e8_1eaa_cabe_d8c3);

@@ -213,7 +213,7 @@ mod tests {
 
     use super::*;
     use crate::hex::hex;
-    use crate::raft::fixture::{create_test_config, create_three_member_cluster};
+    use crate::raft::fixture::{create_single_member_config, create_three_member_cluster};
     use crate::raft::membership::derive_membership;
 
     /// Encodes a `.snap` file with this v2 store and a correct checksum.
@@ -236,9 +236,7 @@ mod tests {
 
     #[test]
     fn encodes_the_same_v2_store_as_etcd() {
-        let single =
-            derive_membership(&create_test_config("m1", "m1=http://127.0.0.1:42700", "http://127.0.0.1:42700"))
-                .unwrap();
+        let single = derive_membership(&create_single_member_config()).unwrap();
         let expected = r#"{"Root":{"Path":"/","CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"0001-01-01T00:00:00Z","Value":"","Children":{
  "0":{"Path":"/0","CreatedIndex":0,"ModifiedIndex":0,"ExpireTime":"0001-01-01T00:00:00Z","Value":"","Children":{
   "members":{"Path":"/0/members","CreatedIndex":1,"ModifiedIndex":1,"ExpireTime":"0001-01-01T00:00:00Z","Value":"","Children":{

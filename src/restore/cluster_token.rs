@@ -83,31 +83,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::encryption::Identities;
-    use crate::raft::BootstrapConfig;
-    use crate::restore::NonEmptyDataDirPolicy;
+    use crate::raft::fixture::create_single_member_config;
 
     fn options(rewrite: RewriteOptions) -> RestoreOptions {
-        RestoreOptions {
-            data_dir: "m".into(),
-            existing: NonEmptyDataDirPolicy::Refuse,
-            copy_entries: Vec::new(),
-            owner: None,
-            wal_dir: None,
-            bootstrap: BootstrapConfig {
-                name: String::new(),
-                initial_cluster: String::new(),
-                initial_advertise_peer_urls: String::new(),
-                initial_cluster_token: String::new(),
-            },
-            derive_token: true,
-            bump_revision: None,
-            mark_compacted: false,
-            skip_hash_check: false,
-            identities: Identities::default(),
-            rewrite,
-            dry_run: false,
-        }
+        RestoreOptions { rewrite, ..RestoreOptions::new("m".into(), create_single_member_config()) }
     }
 
     fn token(rewrite: RewriteOptions) -> String {

@@ -85,6 +85,26 @@ pub struct DatabaseWithChanges<'a> {
 }
 
 impl RestoreOptions {
+    /// Returns the options that restore the whole snapshot unchanged into a missing or empty `data_dir`.
+    #[must_use]
+    pub fn new(data_dir: PathBuf, bootstrap: BootstrapConfig) -> Self {
+        Self {
+            data_dir,
+            existing: NonEmptyDataDirPolicy::Refuse,
+            copy_entries: Vec::new(),
+            owner: None,
+            wal_dir: None,
+            bootstrap,
+            derive_token: false,
+            bump_revision: None,
+            mark_compacted: false,
+            skip_hash_check: false,
+            identities: Identities::default(),
+            rewrite: RewriteOptions::default(),
+            dry_run: false,
+        }
+    }
+
     /// Returns the value of `--wal-dir`, or the path of `member/wal` in the data directory.
     pub(super) fn wal_dir_or_default(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.data_dir.join(DEFAULT_WAL_DIR))

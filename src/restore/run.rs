@@ -166,11 +166,9 @@ mod tests {
     use std::fs;
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use super::super::rewrite::RewriteOptions;
     use super::*;
     use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
-    use crate::encryption::Identities;
-    use crate::raft::BootstrapConfig;
+    use crate::raft::fixture::create_single_member_config;
 
     /// Progress callback that cancels after `accepted_calls` calls, counted from the moment when the member is in
     /// place.
@@ -201,26 +199,8 @@ mod tests {
             fs::create_dir_all(data_dir.join("member/wal")).unwrap();
             fs::write(data_dir.join("member/wal/precious"), b"").unwrap();
         }
-        let options = RestoreOptions {
-            data_dir: data_dir.clone(),
-            existing,
-            copy_entries: Vec::new(),
-            owner: None,
-            wal_dir: None,
-            bootstrap: BootstrapConfig {
-                name: "m".to_owned(),
-                initial_cluster: "m=http://127.0.0.1:2380".to_owned(),
-                initial_advertise_peer_urls: "http://127.0.0.1:2380".to_owned(),
-                initial_cluster_token: "t".to_owned(),
-            },
-            derive_token: false,
-            bump_revision: None,
-            mark_compacted: false,
-            skip_hash_check: false,
-            identities: Identities::default(),
-            rewrite: RewriteOptions::default(),
-            dry_run: false,
-        };
+        let options =
+            RestoreOptions { existing, ..RestoreOptions::new(data_dir.clone(), create_single_member_config()) };
         let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
 
         let report = restore(&snapshot, &options, &progress).unwrap();

@@ -15,8 +15,8 @@ use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use crate::encryption::Recipients;
 use crate::history::SnapshotReader;
 use crate::progress::NoProgress;
-use crate::raft::BootstrapConfig;
-use crate::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
+use crate::raft::fixture::create_single_member_config;
+use crate::restore::{NoMoveHooks, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 
 /// 2026-12-14T00:00:00Z.
@@ -431,24 +431,10 @@ fn restores_changes_despite_wrong_clock() {
 fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Result<RestoreReport> {
     let dir = tempfile::tempdir().unwrap();
     let options = RestoreOptions {
-        data_dir: dir.path().join("data"),
-        existing: NonEmptyDataDirPolicy::Refuse,
-        copy_entries: Vec::new(),
-        owner: None,
-        wal_dir: None,
-        bootstrap: BootstrapConfig {
-            name: "m1".to_owned(),
-            initial_cluster: "m1=http://localhost:2380".to_owned(),
-            initial_advertise_peer_urls: "http://localhost:2380".to_owned(),
-            initial_cluster_token: "token".to_owned(),
-        },
         derive_token: true,
-        bump_revision: None,
-        mark_compacted: false,
-        skip_hash_check: false,
-        identities: Identities::default(),
         rewrite: RewriteOptions { revision, ..RewriteOptions::default() },
         dry_run: true,
+        ..RestoreOptions::new(dir.path().join("data"), create_single_member_config())
     };
     let at = seconds.map(|seconds| START + seconds);
     restore_from_file_or_repository(repository, at, &options, &NoProgress, &NoMoveHooks)
