@@ -5,9 +5,8 @@ use std::fs::{self, TryLockError};
 use std::io;
 use std::path::{self, Path, PathBuf};
 
-use super::flock::find_exclusive_flock_holder_pid;
-use super::mounts::find_mount_point_at_or_below;
 use super::pinned_dir::PinnedDir;
+use super::proc_tables::{find_exclusive_flock_holder_pid, find_mount_point_at_or_below};
 use super::temp_files::{build_temp_name_prefix, is_temp_name, is_temp_name_with_tag};
 use crate::error::{Error, Result};
 

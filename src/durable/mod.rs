@@ -21,28 +21,25 @@
 //! [`NewFile`] and [`StagedDir`] convert relative paths to absolute paths when they are created. So a later change of
 //! the working directory has no effect.
 
-mod created_parents;
 mod dir_destination;
-mod flock;
-mod mounts;
 mod new_file;
 mod pinned_dir;
 mod private_dir;
-mod remove_tree;
+mod proc_tables;
 mod small_file;
 mod staged_dir;
 mod sync;
 mod temp_files;
 
-pub use created_parents::create_dir_and_missing_parents;
 pub use dir_destination::{DirDestination, is_in_restore_temp_dir, list_names_without_restore_leftovers};
-pub(crate) use flock::find_exclusive_flock_holder_pid;
-#[cfg(test)]
-pub(crate) use mounts::tests::rerun_test_with_mounted_dir;
 pub use new_file::NewFile;
 #[cfg(feature = "client")]
-pub(crate) use new_file::proc_fd_path;
+pub(crate) use pinned_dir::proc_fd_path;
 pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_untrusted_symlink};
+pub use private_dir::create_dir_and_missing_parents;
+pub(crate) use proc_tables::find_exclusive_flock_holder_pid;
+#[cfg(test)]
+pub(crate) use proc_tables::tests::rerun_test_with_mounted_dir;
 #[cfg(feature = "client")]
 pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};

@@ -3,18 +3,15 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{self, Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, linkat};
 use rustix::io::Errno;
 
-use super::pinned_dir::PinnedDir;
+use super::pinned_dir::{PinnedDir, proc_fd_path};
 use super::sync::sync_dir;
-use super::temp_files::{
-    build_temp_name_prefix, create_and_lock_temp_file, remove_all_stale_temp_files, try_create_unnamed_file,
-};
+use super::temp_files::{create_and_lock_temp_file, remove_all_stale_temp_files, try_create_unnamed_file};
 use crate::error::{Error, Result};
 
 /// The word `partial` in the name of a temporary file, `.NAME.partial-RANDOM`.
@@ -81,10 +78,9 @@ impl NewFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(Error::Io { action: "accessing", path: path.to_owned(), source }),
         }
-        let prefix = build_temp_name_prefix(&name, PARTIAL_TAG);
         let create = || match create_unnamed_file(&pinned)? {
             Some(file) => Ok((file, None)),
-            None => create_and_lock_temp_file(&pinned, &prefix).map(|(path, file)| (file, Some(path))),
+            None => create_and_lock_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
         let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
         remove_all_stale_temp_files(&pinned, PARTIAL_TAG, &name, &file);
@@ -158,12 +154,6 @@ fn reserve_name_and_rename(temp_path: &Path, destination: &Path) -> io::Result<(
 /// `O_TMPFILE`, or if `/proc` isn't mounted.
 fn try_create_linkable_temp_file(directory: &Path) -> io::Result<Option<File>> {
     Ok(try_create_unnamed_file(directory)?.filter(|file| fs::symlink_metadata(proc_fd_path(file)).is_ok()))
-}
-
-/// Returns a path of an open file, which can also have no name. The path is valid in this process while the file is
-/// open.
-pub(crate) fn proc_fd_path(file: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// Returns the absolute path of the directory that contains the file `path`, and the name of the file.

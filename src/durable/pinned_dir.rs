@@ -21,7 +21,7 @@
 //! | what | where |
 //! |---|---|
 //! | `restore`, `--replace`, `--discard-old`, `--owner` | [`StagedDir`](super::StagedDir), `private_dir.rs` |
-//! | missing parent directories | `created_parents.rs` |
+//! | missing parent directories | `private_dir.rs` |
 //! | copies of `fixtures` | `restore/extras.rs` |
 //! | look-ups in an existing member: locks, log, database | `data_dir/`, `raft/wal/reader.rs` |
 //! | archives and snapshots that are written | [`NewFile`](super::NewFile) |
@@ -117,7 +117,7 @@ impl PinnedDir {
     /// [`PinnedDir::open`] fails without `/proc`.
     #[must_use]
     pub fn proc_fd_path(&self) -> PathBuf {
-        let pinned = PathBuf::from(format!("/proc/self/fd/{}", self.directory.as_raw_fd()));
+        let pinned = proc_fd_path(&self.directory);
         if geteuid().is_root() || pinned.exists() { pinned } else { self.real_path.clone() }
     }
 
@@ -144,6 +144,12 @@ impl AsFd for PinnedDir {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.directory.as_fd()
     }
+}
+
+/// Returns a path of an open file, which can also have no name. The path is valid in this process while the file is
+/// open.
+pub(crate) fn proc_fd_path(file: &File) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// Opens the regular file at `path` for reading. The path can be that of an open file, such as `/dev/stdin` or
@@ -360,7 +366,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = tempfile::tempfile().unwrap();
         file.set_len(7).unwrap();
-        let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let path = proc_fd_path(&file);
         // `/dev/stdin` is such a link.
         let link = dir.path().join("link");
         symlink(&path, &link).unwrap();

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::new_file::get_absolute_dir_and_file_name;
 use super::pinned_dir::{PinnedDir, open_regular_file_unless_untrusted_symlink};
 use super::sync::{set_owner_if_given, sync_dir};
-use super::temp_files::{build_temp_name_prefix, create_and_lock_temp_file, remove_all_stale_temp_files};
+use super::temp_files::{create_and_lock_temp_file, remove_all_stale_temp_files};
 use crate::error::{Error, Result};
 
 /// Maximum size in bytes of a file that `read_small_file` accepts.
@@ -84,9 +84,8 @@ pub fn create_or_replace_file(path: &Path, content: &[u8], mode: u32, owner_ids:
         let source = io::Error::new(io::ErrorKind::InvalidInput, "not a regular file, so it is not replaced");
         return Err(Error::io("writing", path)(source));
     }
-    let prefix = build_temp_name_prefix(&name, TEMP_TAG);
     let (temporary, mut file) =
-        create_and_lock_temp_file(&directory.proc_fd_path(), &prefix).map_err(Error::io("creating", path))?;
+        create_and_lock_temp_file(&directory.proc_fd_path(), TEMP_TAG, &name).map_err(Error::io("creating", path))?;
     remove_all_stale_temp_files(&directory.proc_fd_path(), TEMP_TAG, &name, &file);
     let mut write = || -> Result<()> {
         file.write_all(content).map_err(Error::io("writing", path))?;

@@ -10,12 +10,10 @@ use rustix::fs::{AtFlags, RenameFlags, renameat, renameat_with, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::created_parents::CreatedParentsGuard;
 use super::dir_destination::{DestinationState, DirDestination, list_names_without_restore_leftovers};
-use super::mounts::find_mount_point_at_or_below;
 use super::pinned_dir::PinnedDir;
-use super::private_dir::{INNER_DIR, create_private_temp_dir};
-use super::remove_tree::remove_dir_content;
+use super::private_dir::{CreatedParentsGuard, INNER_DIR, create_private_temp_dir, remove_dir_content};
+use super::proc_tables::find_mount_point_at_or_below;
 use super::sync::{OwnerIds, set_owner_and_sync_tree, set_owner_if_given, sync_dir};
 use crate::clock::{current_unix_seconds, format_file_name_timestamp};
 use crate::error::{Error, Result};
@@ -159,8 +157,7 @@ impl StagedDir {
             set_mode(&self.public_dir)?;
             set_owner_if_given(self.public_dir.file(), self.public_dir.real_path(), self.new_owner)?;
         }
-        let mut created = self.created_parents.iter().map(|created| &created.directory);
-        created.try_for_each(|directory| set_owner_if_given(directory.file(), directory.real_path(), self.new_owner))
+        self.created_parents.set_owner_of_created_dirs(self.new_owner)
     }
 
     /// Moves the new directory to its destination.

@@ -44,8 +44,7 @@ pub fn create_unnamed_file(directory: &Path) -> io::Result<File> {
         return Ok(file);
     }
     let directory = PinnedDir::open(directory)?;
-    let prefix = build_temp_name_prefix(OsStr::new("dcos-etcd"), "unnamed");
-    let (path, file) = create_and_lock_temp_file(&directory.proc_fd_path(), &prefix)?;
+    let (path, file) = create_and_lock_temp_file(&directory.proc_fd_path(), "unnamed", OsStr::new("dcos-etcd"))?;
     fs::remove_file(path)?;
     Ok(file)
 }
@@ -61,10 +60,10 @@ pub(super) fn try_create_unnamed_file(directory: &Path) -> io::Result<Option<Fil
     }
 }
 
-/// Creates and locks a temporary file in `directory`, with mode 0600. Its name is `prefix` and a random number. Returns
-/// the path and the open file.
-pub(super) fn create_and_lock_temp_file(directory: &Path, prefix: &OsStr) -> io::Result<(PathBuf, File)> {
-    create_and_lock_at_temp_path(directory, prefix, |path| {
+/// Creates and locks the temporary file `.NAME.TAG-RANDOM` in `directory`, with mode 0600. Returns the path and the
+/// open file.
+pub(super) fn create_and_lock_temp_file(directory: &Path, tag: &str, name: &OsStr) -> io::Result<(PathBuf, File)> {
+    create_and_lock_at_temp_path(directory, &build_temp_name_prefix(name, tag), |path| {
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
     })
 }
@@ -100,7 +99,7 @@ pub(super) fn build_temp_name_prefix(file_name: &OsStr, tag: &str) -> OsString {
 }
 
 /// Returns a new temporary name: `prefix` followed by 16 random hexadecimal digits.
-fn generate_temp_name(prefix: &OsStr) -> OsString {
+pub(super) fn generate_temp_name(prefix: &OsStr) -> OsString {
     let mut name = prefix.to_owned();
     name.push(generate_random_hex(RANDOM_LEN));
     name
