@@ -145,10 +145,7 @@ impl MemberInspection {
             self.check_database_pages(&database, path, progress)?;
         }
         // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
-        let entries = |name| {
-            let bucket = database.bucket(name).ok().flatten();
-            bucket.and_then(|bucket| database.entries(&bucket).ok()).unwrap_or_default().into_iter()
-        };
+        let entries = |name| buckets::read_entries_if_exists(&database, name).unwrap_or_default().into_iter();
         let members = entries(buckets::MEMBERS).filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
         let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
         self.members = members_by_id.into_values().collect();

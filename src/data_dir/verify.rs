@@ -111,8 +111,7 @@ fn check_membership(
         (buckets::MEMBERS_REMOVED, BTreeMap::new()),
         (buckets::CLUSTER, BTreeMap::new()),
     ] {
-        let found = database.bucket(name)?.map(|bucket| database.entries(&bucket)).transpose()?.unwrap_or_default();
-        if !found.into_iter().eq(entries) {
+        if !buckets::read_entries_if_exists(database, name)?.into_iter().eq(entries) {
             let message =
                 format!("the bucket `{}` has other entries than a restore writes", String::from_utf8_lossy(name));
             return Err(Defect::new("restored-membership", message));

@@ -2,6 +2,8 @@
 //!
 //! The names are from `server/storage/schema/bucket.go` and `migration.go` in the etcd source.
 
+use bbolt::{BucketEntry, Database, Defect, ReadAt};
+
 /// Name of the bucket with the active alarms. Each key is an `AlarmMember` message, and the values are empty.
 pub const ALARM: &[u8] = b"alarm";
 /// Name of the bucket with the authentication settings.
@@ -35,6 +37,12 @@ pub const ALL: [&[u8]; 10] = [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY,
 pub fn find_bucket_by_damaged_name(name: &[u8]) -> Option<&'static [u8]> {
     ALL.into_iter()
         .find(|own| own.len() == name.len() && own.iter().zip(name).filter(|(own, byte)| own != byte).count() == 1)
+}
+
+/// Reads all entries of the small bucket `name` into memory. Returns no entries if the bucket doesn't exist.
+pub fn read_entries_if_exists<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Vec<BucketEntry>, Defect> {
+    let Some(bucket) = database.bucket(name)? else { return Ok(Vec::new()) };
+    database.entries(&bucket)
 }
 
 /// Key in bucket `meta` of the raft index of the last applied entry. The value is a big-endian u64.

@@ -10,20 +10,18 @@
 
 pub mod buckets;
 mod cluster_data;
-mod key_value;
+mod key_bucket;
 mod meta;
-mod revision;
 
 pub use cluster_data::{
     Lease, StoredAlarm, StoredMember, StoredPermission, StoredRole, StoredUser, StoredUserOptions, encode_json_like_go,
     parse_member_id,
 };
-pub use key_value::{KeyBucketEntry, KeyValue, KeyVersion};
+pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey};
 pub use meta::{
     KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, encode_conf_state_json,
     open_key_bucket_and_read_meta, parse_big_endian_u64,
 };
-pub use revision::{Revision, RevisionKey};
 
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
 pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;
