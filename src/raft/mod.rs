@@ -19,7 +19,6 @@ pub mod wal;
 pub(crate) mod fixture;
 
 pub use membership::{BootstrapConfig, InitialMembership, derive_membership};
-pub(crate) use messages::WalRecord;
 pub use messages::{
     ConfChange, ConfState, HardState, RaftEntry, RaftSnapshot, SnapshotMetadata, WalMetadata, WalSnapshotRecord,
 };

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::proto::{FieldValue, parse_fields};
-use crate::raft::WalRecord;
+use crate::raft::messages::WalRecord;
 
 /// Size of a WAL segment in bytes: 64 million, not 64 MiB. etcd allocates the whole segment before it writes records to
 /// it.
@@ -116,19 +116,19 @@ pub(super) fn has_zeroed_sector(frame_offset: u64, frame: &[u8]) -> bool {
 
 /// Encodes the frames of a WAL segment and updates the running CRC.
 #[derive(Debug, Default)]
-pub(crate) struct WalEncoder {
+pub(super) struct WalEncoder {
     out: Vec<u8>,
     crc: u32,
 }
 
 impl WalEncoder {
     /// Appends a CRC record, which contains the current CRC. Every segment must start with a CRC record.
-    pub(crate) fn push_crc_record(&mut self) {
+    pub(super) fn push_crc_record(&mut self) {
         self.push_frame(&WalRecord { record_type: WalRecord::CRC, crc: self.crc.into(), data: None });
     }
 
     /// Appends a record with the given type and data.
-    pub(crate) fn push_record(&mut self, record_type: u64, data: &[u8]) {
+    pub(super) fn push_record(&mut self, record_type: u64, data: &[u8]) {
         self.crc = crc32c::crc32c_append(self.crc, data);
         self.push_frame(&WalRecord { record_type, crc: self.crc.into(), data: Some(data.to_vec()) });
     }
@@ -142,7 +142,7 @@ impl WalEncoder {
     }
 
     /// Returns the encoded bytes and clears the buffer. The running CRC is kept for the next segment.
-    pub(crate) fn take_encoded_bytes(&mut self) -> Vec<u8> {
+    pub(super) fn take_encoded_bytes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.out)
     }
 }

@@ -11,7 +11,7 @@
 //!
 //! Source: etcd `server/storage/wal`: `wal.go`, `encoder.go`, `decoder.go`, `util.go`.
 
-pub(crate) mod frame;
+mod frame;
 mod reader;
 #[cfg(test)]
 mod tests;

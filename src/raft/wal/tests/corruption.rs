@@ -2,8 +2,8 @@
 
 use super::{WalEncoder, encode_restored_wal_records, read_one_segment};
 use crate::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
-use crate::raft::WalRecord;
 use crate::raft::fixture::create_three_member_cluster;
+use crate::raft::messages::WalRecord;
 
 /// Type and data of a WAL record.
 type RecordParts = (u64, Option<Vec<u8>>);
