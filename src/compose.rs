@@ -34,12 +34,6 @@ pub struct KeyChange {
     pub value: Option<Vec<u8>>,
 }
 
-/// Create revision and version of a live key.
-struct CreateRevisionAndVersion {
-    create_revision: i64,
-    version: i64,
-}
-
 /// Writes a snapshot with the given changes to a new file at `path`. Each change has its own revision, starting with 2.
 ///
 /// Returns the revision of the last change. The function does not sync the file to disk.
@@ -89,7 +83,7 @@ fn build_database_from_changes(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> 
 
 /// Updates `live_keys` with a change. Returns the entry that etcd stores in bucket `key` for the change.
 fn apply_change_and_build_entry<'a>(
-    live_keys: &mut BTreeMap<&'a [u8], CreateRevisionAndVersion>,
+    live_keys: &mut BTreeMap<&'a [u8], KeyValue<'a>>,
     change: &'a KeyChange,
     revision: i64,
 ) -> Result<KeyValue<'a>> {
@@ -107,16 +101,9 @@ fn apply_change_and_build_entry<'a>(
         }
         return Ok(KeyValue { key, ..KeyValue::default() });
     };
-    let live_key = live_keys.entry(key).or_insert(CreateRevisionAndVersion { create_revision: revision, version: 0 });
-    live_key.version += 1;
-    Ok(KeyValue {
-        key,
-        create_revision: live_key.create_revision,
-        mod_revision: revision,
-        version: live_key.version,
-        value,
-        lease: 0,
-    })
+    let live = live_keys.entry(key).or_insert(KeyValue { key, create_revision: revision, ..KeyValue::default() });
+    *live = KeyValue { mod_revision: revision, version: live.version + 1, value, ..*live };
+    Ok(*live)
 }
 
 #[cfg(test)]
