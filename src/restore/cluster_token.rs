@@ -3,8 +3,7 @@
 use ring::digest::{SHA256, digest};
 
 use super::inputs::CheckedRestoreInputs;
-use super::options::RestoreOptions;
-use super::rewrite::{AuthAndLeaseOptions, RewriteOptions};
+use super::options::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions};
 use crate::hex::hex;
 use crate::snapshot::VerifiedSnapshot;
 

@@ -25,14 +25,11 @@ use bbolt::{AppendedEntry, Database, DatabasePatch, Defect, EntryMap, ReadAt};
 
 use crate::error::{Error, Result};
 use crate::hex::hex_id;
-use crate::raft::InitialMembership;
+use crate::raft::{InitialMembership, RESTORED_TERM};
 use crate::schema::{Revision, buckets, encode_conf_state_json};
 use crate::snapshot::DatabaseSummary;
 
-use super::rewrite::AuthAndLeaseOptions;
-
-/// Raft term that is written to the database of a restored member.
-const TERM: u64 = 1;
+use super::options::AuthAndLeaseOptions;
 
 /// Highest revision that `--bump-revision` may produce. Snapshots with revisions above 2^62 are rejected as damaged, so
 /// this maximum leaves room for later writes.
@@ -78,7 +75,7 @@ pub fn plan_bucket_changes<R: ReadAt>(
         ),
     ]);
     if removals.disable_auth {
-        let mut auth = read_entries_if_bucket_exists(database, buckets::AUTH)?;
+        let mut auth: EntryMap = buckets::read_entries_if_exists(database, buckets::AUTH)?.into_iter().collect();
         auth.insert(buckets::AUTH_ENABLED.to_vec(), vec![0]);
         replace.insert(buckets::AUTH.to_vec(), auth);
     }
@@ -96,15 +93,13 @@ fn plan_meta_bucket_entries<R: ReadAt>(
     compaction_to_mark_finished: Option<Revision>,
     compaction_to_schedule: Option<Revision>,
 ) -> std::result::Result<EntryMap, Defect> {
-    let mut meta = read_entries_if_bucket_exists(database, buckets::META)?;
+    let mut meta: EntryMap = buckets::read_entries_if_exists(database, buckets::META)?.into_iter().collect();
     meta.remove(buckets::META_STORAGE_VERSION);
-    let voters: Vec<u64> = membership.members.iter().map(|member| member.id).collect();
     // The consistent index must be the index of the last WAL entry. If the consistent index is higher, etcd silently
     // skips entries. If it is lower, etcd panics.
-    let index = voters.len() as u64;
-    meta.insert(buckets::META_CONSISTENT_INDEX.to_vec(), index.to_be_bytes().to_vec());
-    meta.insert(buckets::META_TERM.to_vec(), TERM.to_be_bytes().to_vec());
-    meta.insert(buckets::META_CONF_STATE.to_vec(), encode_conf_state_json(&voters).into_bytes());
+    meta.insert(buckets::META_CONSISTENT_INDEX.to_vec(), membership.last_raft_index().to_be_bytes().to_vec());
+    meta.insert(buckets::META_TERM.to_vec(), RESTORED_TERM.to_be_bytes().to_vec());
+    meta.insert(buckets::META_CONF_STATE.to_vec(), encode_conf_state_json(&membership.member_ids()).into_bytes());
     if let Some(revision) = compaction_to_mark_finished {
         meta.insert(buckets::META_FINISHED_COMPACT.to_vec(), revision.to_bytes().to_vec());
     }
@@ -112,15 +107,6 @@ fn plan_meta_bucket_entries<R: ReadAt>(
         meta.insert(buckets::META_SCHEDULED_COMPACT.to_vec(), revision.to_bytes().to_vec());
     }
     Ok(meta)
-}
-
-/// Reads all entries of the small bucket `bucket_name`. Returns an empty map if the bucket doesn't exist.
-fn read_entries_if_bucket_exists<R: ReadAt>(
-    database: &Database<R>,
-    bucket_name: &[u8],
-) -> std::result::Result<EntryMap, Defect> {
-    let Some(bucket) = database.bucket(bucket_name)? else { return Ok(EntryMap::new()) };
-    Ok(database.entries(&bucket)?.into_iter().collect())
 }
 
 #[cfg(test)]

@@ -25,9 +25,7 @@ mod run;
 mod source;
 mod staged_member;
 
-pub use options::{
-    ClusterMemberInRestoreReport, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport,
-};
-pub use rewrite::{AuthAndLeaseOptions, NewDatabaseReport, RewriteOptions};
+pub use options::{AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions};
+pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
 pub use run::{restore, restore_with_changes_and_hooks};
 pub use staged_member::{MoveHooks, NoMoveHooks};

@@ -1,18 +1,12 @@
-//! Options and report of a restore.
+//! Options of a restore.
 
 use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
-use serde::Serialize;
-
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
-use crate::hex::hex_id;
 use crate::raft::BootstrapConfig;
-use crate::schema::StoredMember;
-use crate::snapshot::VerifiedSnapshot;
-
-use super::rewrite::{NewDatabaseReport, RewriteOptions};
+use crate::snapshot::{DatabaseSummary, VerifiedSnapshot};
 
 /// Default path of the WAL directory, relative to the data directory.
 pub(super) const DEFAULT_WAL_DIR: &str = "member/wal";
@@ -136,71 +130,173 @@ impl RestoreOptions {
     }
 }
 
-/// Describes a member of the new cluster in the report of a restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ClusterMemberInRestoreReport {
-    /// Member id in hex, as etcd prints it.
-    pub id: String,
-    /// Name of the member in `--initial-cluster`.
-    pub name: String,
-    /// Peer URLs of the member, sorted.
-    pub peer_urls: Vec<String>,
+/// Options of a restore that select keys or change the content. By default the whole content is restored unchanged.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RewriteOptions {
+    /// `--revision`: restores the keys as they were at an earlier revision. Versions before the revision are kept.
+    pub revision: Option<i64>,
+    /// `--prefix`: restores only keys that begin with one of these prefixes. An empty list means all keys.
+    pub prefixes: Vec<Vec<u8>>,
+    /// `--exclude-prefix`: drops keys that begin with one of these prefixes.
+    pub exclude_prefixes: Vec<Vec<u8>>,
+    /// `--compact`: writes a database without free pages.
+    pub compact: bool,
+    /// `--disable-auth` and `--drop-leases`.
+    pub removals: AuthAndLeaseOptions,
 }
 
-impl From<&StoredMember> for ClusterMemberInRestoreReport {
-    fn from(member: &StoredMember) -> Self {
-        Self { id: hex_id(member.id), name: member.name.clone(), peer_urls: member.peer_urls.clone() }
+/// Options that disable authentication or drop all leases in the restored content.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct AuthAndLeaseOptions {
+    /// `--disable-auth`: disables authentication. Users and roles are kept.
+    pub disable_auth: bool,
+    /// `--drop-leases`: removes all leases. Keys that had a lease are kept, and no longer expire.
+    pub drop_leases: bool,
+}
+
+impl RewriteOptions {
+    /// Returns an error if a revision is not positive or a prefix is empty.
+    fn check_option_values(&self) -> Result<()> {
+        if self.revision.is_some_and(|revision| revision <= 0) {
+            return Err(Error::invalid_argument("--revision must be greater than 0"));
+        }
+        for (flag, prefixes) in [("--prefix", &self.prefixes), ("--exclude-prefix", &self.exclude_prefixes)] {
+            if prefixes.iter().any(Vec::is_empty) {
+                return Err(Error::invalid_argument(format!("{flag} must not be empty")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the options change so much that a new database must be written. If it returns false, the
+    /// snapshot's database is copied and a few pages are changed. This is enough for `--disable-auth`.
+    pub(super) fn needs_new_database(&self) -> bool {
+        self.revision.is_some() || self.has_key_filter() || self.compact || self.removals.drop_leases
+    }
+
+    /// Returns true if `--prefix` or `--exclude-prefix` is given.
+    pub(super) fn has_key_filter(&self) -> bool {
+        !self.prefixes.is_empty() || !self.exclude_prefixes.is_empty()
+    }
+
+    /// Returns true if `key` is restored according to `--prefix` and `--exclude-prefix`.
+    pub(super) fn should_restore_key(&self, key: &[u8]) -> bool {
+        let begins = |prefix: &Vec<u8>| key.starts_with(prefix);
+        (self.prefixes.is_empty() || self.prefixes.iter().any(begins)) && !self.exclude_prefixes.iter().any(begins)
+    }
+
+    /// Returns the revision to restore: the value of `--revision`, or the current revision of the snapshot.
+    ///
+    /// # Errors
+    /// [`Error::Compacted`] and [`Error::FutureRevision`], with the messages of etcd.
+    pub(super) fn choose_revision_to_restore(&self, contents: &DatabaseSummary) -> Result<i64> {
+        let current_revision = contents.current_revision();
+        let Some(revision) = self.revision else { return Ok(current_revision) };
+        // The revision can't be lower than the revision of a compaction. A scheduled compaction counts too, because
+        // etcd rejects lower revisions as soon as the compaction is scheduled.
+        let compact_revision = contents.meta.compact_revision().unwrap_or_default();
+        if revision > current_revision {
+            return Err(Error::FutureRevision { revision, current_revision });
+        }
+        if revision < compact_revision {
+            return Err(Error::Compacted { revision, compact_revision });
+        }
+        Ok(revision)
     }
 }
 
-/// Report of a restore. If `dry_run` is true, the restore was only simulated.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct RestoreReport {
-    /// Path of the snapshot, as the caller wrote it. If the snapshot was in the old data directory, it has moved, and a
-    /// warning names its new path.
-    #[serde(skip)]
-    pub path: PathBuf,
-    /// Path of the new data directory.
-    #[serde(skip)]
-    pub data_dir: PathBuf,
-    /// Path of the new WAL directory.
-    #[serde(skip)]
-    pub wal_dir: PathBuf,
-    /// Name of the restored member.
-    pub name: String,
-    /// Member id of the restored member, in hex.
-    pub member_id: String,
-    /// Id of the new cluster, in hex.
-    pub cluster_id: String,
-    /// Token of the new cluster. The cluster id and the member ids are calculated from it.
-    pub initial_cluster_token: String,
-    /// All members of the new cluster, sorted by id.
-    pub members: Vec<ClusterMemberInRestoreReport>,
-    /// Revision of the snapshot, even if `--revision` restores an earlier one. It can be higher than the revision of
-    /// the last key, for example after a compaction.
-    pub revision: i64,
-    /// Revision of the restored member after `--bump-revision`, or `None` without this option.
-    pub bumped_revision: Option<i64>,
-    /// Number of members of the old cluster. The restore replaces them with the new members.
-    pub snapshot_members: u64,
-    /// Size of the snapshot's database in bytes.
-    pub database_size: u64,
-    /// SHA-256 of the snapshot's database, in hex. Members that were restored from the same snapshot have the same
-    /// value.
-    pub sha256: String,
-    /// Describes the database if options such as `--prefix` changed its content. `None` means that the database of the
-    /// snapshot was copied.
-    pub rewritten: Option<NewDatabaseReport>,
-    /// Path to which the old data directory was renamed. `None` if there was no old data directory, or if it was
-    /// deleted completely or partly.
-    #[serde(skip)]
-    pub replaced: Option<PathBuf>,
-    /// True if the restore was only simulated (`--dry-run`).
-    pub dry_run: bool,
-    /// Descriptions of all steps of the restore, in order.
-    pub steps: Vec<String>,
-    /// Descriptions of the steps that changed the restored content, for example dropped keys or a higher revision.
-    pub changes: Vec<String>,
-    /// Warnings about the restored data or the old data directory. The restore is successful in spite of them.
-    pub warnings: Vec<String>,
+/// Returns the prefixes for a message, for example `"/a" or "/b"`.
+pub(super) fn quote_prefixes_and_join_with_or(prefixes: &[Vec<u8>]) -> String {
+    let shown: Vec<_> = prefixes.iter().map(|prefix| quote_prefix(prefix)).collect();
+    shown.join(" or ")
+}
+
+/// Returns the prefix in quotes. Bytes that aren't UTF-8 are escaped.
+pub(super) fn quote_prefix(prefix: &[u8]) -> String {
+    match std::str::from_utf8(prefix) {
+        Ok(text) => format!("{text:?}"),
+        Err(_) => format!("b\"{}\"", prefix.escape_ascii()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::Revision;
+
+    fn contents(last: i64, scheduled: i64, finished: i64) -> DatabaseSummary {
+        let mut contents = DatabaseSummary { last_revision: last, ..DatabaseSummary::default() };
+        contents.meta.scheduled_compact = Some(Revision { main: scheduled, sub: 0 });
+        contents.meta.finished_compact = Some(Revision { main: finished, sub: 0 });
+        contents
+    }
+
+    fn at(revision: i64) -> RewriteOptions {
+        RewriteOptions { revision: Some(revision), ..RewriteOptions::default() }
+    }
+
+    #[test]
+    fn accepts_revisions_between_the_compaction_and_the_last_one() {
+        let contents = contents(20, 10, 5);
+        for revision in [10, 15, 20] {
+            assert_eq!(at(revision).choose_revision_to_restore(&contents).unwrap(), revision);
+        }
+        assert_eq!(RewriteOptions::default().choose_revision_to_restore(&contents).unwrap(), 20);
+        assert!(matches!(
+            at(9).choose_revision_to_restore(&contents).unwrap_err(),
+            Error::Compacted { revision: 9, compact_revision: 10 }
+        ));
+        assert!(matches!(
+            at(21).choose_revision_to_restore(&contents).unwrap_err(),
+            Error::FutureRevision { revision: 21, current_revision: 20 }
+        ));
+    }
+
+    #[test]
+    fn selects_keys_by_prefix() {
+        let rewrite = RewriteOptions {
+            prefixes: vec![b"/a".to_vec(), b"\xff".to_vec()],
+            exclude_prefixes: vec![b"/a/secret".to_vec()],
+            ..RewriteOptions::default()
+        };
+        let taken = |key: &[u8]| rewrite.should_restore_key(key);
+        assert!(taken(b"/a") && taken(b"/a/b") && taken(b"\xff\0"));
+        assert!(!taken(b"/b") && !taken(b"/a/secrets") && !taken(b""));
+        assert!(RewriteOptions::default().should_restore_key(b""));
+    }
+
+    #[test]
+    fn rejects_empty_prefixes_and_revisions_below_1() {
+        for wrong in [
+            at(0),
+            at(-1),
+            RewriteOptions { prefixes: vec![b"a".to_vec(), Vec::new()], ..RewriteOptions::default() },
+            RewriteOptions { exclude_prefixes: vec![Vec::new()], ..RewriteOptions::default() },
+        ] {
+            assert!(matches!(wrong.check_option_values(), Err(Error::InvalidArgument { .. })), "{wrong:?}");
+        }
+        assert!(at(1).check_option_values().is_ok());
+    }
+
+    #[test]
+    fn changes_of_small_buckets_need_no_new_database() {
+        let small = AuthAndLeaseOptions { disable_auth: true, drop_leases: false };
+        assert!(!RewriteOptions { removals: small, ..RewriteOptions::default() }.needs_new_database());
+        for large in [
+            at(1),
+            RewriteOptions { prefixes: vec![b"a".to_vec()], ..RewriteOptions::default() },
+            RewriteOptions { compact: true, ..RewriteOptions::default() },
+            RewriteOptions {
+                removals: AuthAndLeaseOptions { drop_leases: true, ..small },
+                ..RewriteOptions::default()
+            },
+        ] {
+            assert!(large.needs_new_database(), "{large:?}");
+        }
+    }
+
+    #[test]
+    fn quotes_prefixes() {
+        assert_eq!(quote_prefixes_and_join_with_or(&[b"/a".to_vec(), b"\n\xff".to_vec()]), r#""/a" or b"\n\xff""#);
+    }
 }

@@ -16,14 +16,11 @@ use crate::snapshot::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
 use super::cluster_token::build_cluster_token;
 use super::database_patch;
 use super::inputs::CheckedRestoreInputs;
-use super::options::RestoreOptions;
-use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome};
+use super::options::quote_prefixes_and_join_with_or;
+use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome, corrupt_snapshot_error};
 
 /// The changes that turn a snapshot into the database of a restored member.
 pub(super) struct RestorePlan<'p> {
-    /// Path of the snapshot, as the caller wrote it.
-    pub(super) path: &'p Path,
-    pub(super) options: &'p RestoreOptions,
     pub(super) inputs: &'p CheckedRestoreInputs<'p>,
     pub(super) snapshot: &'p VerifiedSnapshot,
     /// Token of the new cluster.
@@ -55,7 +52,7 @@ impl<'p> RestorePlan<'p> {
             options.rewrite.removals,
         )
         .map_err(|defect| corrupt_snapshot_error(path, defect))?;
-        Ok(Self { path, options, inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
+        Ok(Self { inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
     }
 
     /// Writes the database of the restored member to `copy_or_empty_file`, and syncs the file.
@@ -71,7 +68,7 @@ impl<'p> RestorePlan<'p> {
         path_in_errors: &Path,
         progress: &dyn Progress,
     ) -> Result<Option<RewriteOutcome>> {
-        if self.options.rewrite.needs_new_database() {
+        if self.inputs.options.rewrite.needs_new_database() {
             return self.rewrite_database(copy_or_empty_file, path_in_errors, progress).map(Some);
         }
         self.patch_database(copy_or_empty_file, path_in_errors)?;
@@ -83,10 +80,10 @@ impl<'p> RestorePlan<'p> {
     /// Returns the outcome of this rewrite, or `None` if the options don't need a new database. A restore would then
     /// copy the snapshot's database.
     pub(super) fn simulate_rewrite_if_needed(&self, progress: &dyn Progress) -> Result<Option<RewriteOutcome>> {
-        if !self.options.rewrite.needs_new_database() {
+        if !self.inputs.options.rewrite.needs_new_database() {
             return Ok(None);
         }
-        let file_path = self.inputs.changes.map_or(self.path, |changes| changes.backup_path);
+        let file_path = self.inputs.changes.map_or(self.inputs.snapshot_path, |changes| changes.backup_path);
         with_temp_file_elsewhere_if_full(file_path, |file, dir| self.rewrite_database(file, dir, progress)).map(Some)
     }
 
@@ -97,11 +94,11 @@ impl<'p> RestorePlan<'p> {
         path_in_errors: &Path,
         progress: &dyn Progress,
     ) -> Result<RewriteOutcome> {
-        let options = &self.options.rewrite;
+        let options = &self.inputs.options.rewrite;
         let inputs = DatabaseRewriteInputs {
             database: self.snapshot.database(),
             hash: self.snapshot.contents().hash,
-            from: self.path,
+            from: self.inputs.snapshot_path,
             rewrite: options,
             revision: self.revision,
             changes: &self.changes,
@@ -114,8 +111,32 @@ impl<'p> RestorePlan<'p> {
         let (outcome, defects) = read?;
         synced.map_err(Error::io("writing", path_in_errors))?;
         self.inputs.fail_if_member_has_defects(defects)?;
-        rewrite::fail_if_no_live_key_matches(self.path, options, self.snapshot.contents(), &outcome)?;
+        self.fail_if_no_live_key_matches(&outcome)?;
         Ok(outcome)
+    }
+
+    /// Returns an error if `--prefix` is given and the new database has no live key, because the prefixes were probably
+    /// mistyped.
+    ///
+    /// Returns `Ok` anyway if the prefixes kept every key, or if the snapshot has no live key and `--revision` is not
+    /// given.
+    fn fail_if_no_live_key_matches(&self, outcome: &RewriteOutcome) -> Result<()> {
+        let options = &self.inputs.options.rewrite;
+        let is_empty = outcome.counts.excluded_versions_dropped == 0
+            || (options.revision.is_none() && self.snapshot.contents().total_key == 0);
+        if options.prefixes.is_empty() || outcome.live_key_count() > 0 || is_empty {
+            return Ok(());
+        }
+        let excluded = match &options.exclude_prefixes[..] {
+            [] => String::new(),
+            some => format!(" and --exclude-prefix {}", quote_prefixes_and_join_with_or(some)),
+        };
+        Err(Error::invalid_argument(format!(
+            "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
+            quote_prefixes_and_join_with_or(&options.prefixes),
+            self.inputs.snapshot_path.display(),
+            self.revision
+        )))
     }
 
     /// Appends the changed pages to the copied database, rewrites both meta pages, and reads the written pages back.
@@ -123,8 +144,10 @@ impl<'p> RestorePlan<'p> {
     /// The other pages of the copy are not read again, because they were checked when the snapshot was verified.
     fn patch_database(&self, copied_database: &File, path_in_errors: &Path) -> Result<()> {
         let database = self.snapshot.database();
-        let pages =
-            self.changes.create_pages_to_write(database).map_err(|defect| corrupt_snapshot_error(self.path, defect))?;
+        let pages = self
+            .changes
+            .create_pages_to_write(database)
+            .map_err(|defect| corrupt_snapshot_error(self.inputs.snapshot_path, defect))?;
         let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
         let write = || -> io::Result<()> {
             // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot
@@ -145,8 +168,4 @@ impl<'p> RestorePlan<'p> {
         }
         Ok(())
     }
-}
-
-fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Error {
-    Error::Corrupt { path: snapshot_path.to_owned(), defects: vec![defect] }
 }

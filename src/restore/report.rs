@@ -1,27 +1,129 @@
-//! Builds the [`RestoreReport`]: steps, changes of the content, and warnings.
+//! Defines and builds the [`RestoreReport`]: steps, changes of the content, and warnings.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
 
 use crate::hex::hex_id;
 use crate::raft::snap;
-use crate::schema::{DEFAULT_QUOTA, Revision};
+use crate::schema::{DEFAULT_QUOTA, Revision, StoredMember};
 use crate::size::format_size;
 
-use super::options::{ClusterMemberInRestoreReport, NonEmptyDataDirPolicy, RestoreReport};
+use super::inputs::CheckedRestoreInputs;
+use super::options::{NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or};
 use super::plan::RestorePlan;
-use super::rewrite::{self, NewDatabaseReport, RewriteOutcome};
+use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
+
+/// Describes a member of the new cluster in the report of a restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ClusterMemberInRestoreReport {
+    /// Member id in hex, as etcd prints it.
+    pub id: String,
+    /// Name of the member in `--initial-cluster`.
+    pub name: String,
+    /// Peer URLs of the member, sorted.
+    pub peer_urls: Vec<String>,
+}
+
+impl From<&StoredMember> for ClusterMemberInRestoreReport {
+    fn from(member: &StoredMember) -> Self {
+        Self { id: hex_id(member.id), name: member.name.clone(), peer_urls: member.peer_urls.clone() }
+    }
+}
+
+/// Report of a restore. If `dry_run` is true, the restore was only simulated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RestoreReport {
+    /// Path of the snapshot, as the caller wrote it. If the snapshot was in the old data directory, it has moved, and a
+    /// warning names its new path.
+    #[serde(skip)]
+    pub path: PathBuf,
+    /// Path of the new data directory.
+    #[serde(skip)]
+    pub data_dir: PathBuf,
+    /// Path of the new WAL directory.
+    #[serde(skip)]
+    pub wal_dir: PathBuf,
+    /// Name of the restored member.
+    pub name: String,
+    /// Member id of the restored member, in hex.
+    pub member_id: String,
+    /// Id of the new cluster, in hex.
+    pub cluster_id: String,
+    /// Token of the new cluster. The cluster id and the member ids are calculated from it.
+    pub initial_cluster_token: String,
+    /// All members of the new cluster, sorted by id.
+    pub members: Vec<ClusterMemberInRestoreReport>,
+    /// Revision of the snapshot, even if `--revision` restores an earlier one. It can be higher than the revision of
+    /// the last key, for example after a compaction.
+    pub revision: i64,
+    /// Revision of the restored member after `--bump-revision`, or `None` without this option.
+    pub bumped_revision: Option<i64>,
+    /// Number of members of the old cluster. The restore replaces them with the new members.
+    pub snapshot_members: u64,
+    /// Size of the snapshot's database in bytes.
+    pub database_size: u64,
+    /// SHA-256 of the snapshot's database, in hex. Members that were restored from the same snapshot have the same
+    /// value.
+    pub sha256: String,
+    /// Describes the database if options such as `--prefix` changed its content. `None` means that the database of the
+    /// snapshot was copied.
+    pub rewritten: Option<NewDatabaseReport>,
+    /// Path to which the old data directory was renamed. `None` if there was no old data directory, or if it was
+    /// deleted completely or partly.
+    #[serde(skip)]
+    pub replaced: Option<PathBuf>,
+    /// True if the restore was only simulated (`--dry-run`).
+    pub dry_run: bool,
+    /// Descriptions of all steps of the restore, in order.
+    pub steps: Vec<String>,
+    /// Descriptions of the steps that changed the restored content, for example dropped keys or a higher revision.
+    pub changes: Vec<String>,
+    /// Warnings about the restored data or the old data directory. The restore is successful in spite of them.
+    pub warnings: Vec<String>,
+}
+
+/// Describes the database that a restore has rebuilt, for example because of `--prefix`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NewDatabaseReport {
+    /// Revision of the new database, before `--bump-revision`.
+    pub revision: i64,
+    /// Number of live keys.
+    pub keys: u64,
+    /// Number of puts and deletions in the new database, including old versions of keys.
+    pub versions: u64,
+    /// Number of puts and deletions in the snapshot that are not in the new database.
+    pub versions_dropped: u64,
+    /// Size of the new database in bytes.
+    pub database_size: u64,
+}
+
+impl NewDatabaseReport {
+    fn new(revision: i64, outcome: &RewriteOutcome) -> Self {
+        Self {
+            revision,
+            keys: outcome.live_key_count(),
+            versions: outcome.contents.revisions,
+            versions_dropped: outcome.counts.later_versions_dropped + outcome.counts.excluded_versions_dropped,
+            database_size: outcome.size,
+        }
+    }
+}
 
 /// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
 /// snapshot was copied.
 pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
-    let RestorePlan { path, options, snapshot, membership, .. } = plan;
+    let RestorePlan { inputs, snapshot, membership, .. } = plan;
+    let options = inputs.options;
     let verified = snapshot.report();
     let content_warnings = snapshot.contents().warnings();
     let mut warnings = verified.warnings;
     warnings.retain(|warning| !content_warnings.contains(warning));
-    warnings.extend(rewrite::collect_content_warnings(&options.rewrite, snapshot.contents(), rewritten));
+    warnings.extend(collect_content_warnings(plan, rewritten));
     warnings.extend(warn_if_revision_bump_too_small(plan));
     warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
     RestoreReport {
-        path: path.to_path_buf(),
+        path: inputs.snapshot_path.to_owned(),
         data_dir: options.data_dir.clone(),
         wal_dir: options.wal_dir_or_default(),
         name: options.bootstrap.name.clone(),
@@ -41,6 +143,35 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
         changes: describe_content_changes(plan, rewritten),
         warnings,
     }
+}
+
+/// Returns warnings about the restored content, for example about a prefix that matches no key.
+fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutcome>) -> Vec<String> {
+    let (options, revision) = (&plan.inputs.options.rewrite, plan.revision);
+    let mut contents = plan.snapshot.contents().clone();
+    contents.auth_enabled &= !options.removals.disable_auth;
+    let Some(outcome) = outcome else { return contents.warnings() };
+    contents.keys_with_missing_lease = outcome.contents.keys_with_missing_lease;
+    contents.leases_unchecked = outcome.contents.leases_unchecked;
+    contents.leases = outcome.contents.leases;
+    contents.overlong_leases = outcome.contents.overlong_leases;
+    contents.wrong_mod_revisions = outcome.contents.wrong_mod_revisions;
+    let mut warnings = contents.warnings();
+    for IncludedPrefixWithoutLiveKeys { prefix, versions } in &outcome.prefixes_without_live_keys {
+        let prefix = quote_prefix(prefix);
+        warnings.push(match versions {
+            0 => format!("--prefix {prefix} matches no key"),
+            _ => format!(
+                "--prefix {prefix} matches only keys that are deleted at revision {revision}: their {versions} old \
+                 versions are restored"
+            ),
+        });
+    }
+    let chooses = options.revision.is_some() || !options.exclude_prefixes.is_empty();
+    if chooses && options.prefixes.is_empty() && outcome.live_key_count() == 0 {
+        warnings.push(format!("no live key is restored: the options match none at revision {revision}"));
+    }
+    warnings
 }
 
 /// Returns a warning if the revision after `--bump-revision` is not higher than the revision of the snapshot. Clients
@@ -71,7 +202,8 @@ fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
 }
 
 fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
-    let RestorePlan { path, inputs, options, snapshot, ref membership, .. } = *plan;
+    let RestorePlan { inputs, snapshot, ref membership, .. } = *plan;
+    let CheckedRestoreInputs { snapshot_path: path, options, .. } = *inputs;
     let snap_dir = options.data_dir.join("member").join("snap");
     let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
     let (file_path, file) = inputs.changes.map_or((path, snapshot), |changes| (changes.backup_path, changes.backup));
@@ -91,7 +223,7 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
         ),
     ];
     steps.extend(describe_content_changes(plan, rewritten));
-    steps.extend(rewritten.map(rewrite::describe_written_database));
+    steps.extend(rewritten.map(describe_written_database));
     steps.push(format!("write {}", snap_dir.join(snap_name).display()));
     steps.push(format!(
         "write the WAL in {}: member {:x} of cluster {:x}",
@@ -108,9 +240,12 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
 
 /// Describes the steps of the restore that change the restored content, for example "drop all leases".
 fn describe_content_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
-    let (rewrite, before) = (&plan.options.rewrite, plan.snapshot.contents());
-    let mut changes = rewritten.map_or_else(Vec::new, |outcome| rewrite::describe_dropped_content(rewrite, outcome));
-    changes.extend(rewrite::describe_disable_auth_if_requested(rewrite, before));
+    let (rewrite, before) = (&plan.inputs.options.rewrite, plan.snapshot.contents());
+    let mut changes = rewritten.map_or_else(Vec::new, |outcome| describe_dropped_content(rewrite, outcome));
+    if rewrite.removals.disable_auth {
+        let was = if before.auth_enabled { "users and roles stay" } else { "it was not enabled" };
+        changes.push(format!("disable authentication ({was})"));
+    }
     if let Some(Revision { main, .. }) = before.unfinished_compaction_above_last_revision() {
         changes.push(format!(
             "mark the compaction at revision {main} as finished: it removed the last entry, and without the mark \
@@ -121,6 +256,41 @@ fn describe_content_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOu
         changes.push(format!("raise the revision to {to}, and mark everything up to it as compacted"));
     }
     changes
+}
+
+/// Returns the steps of the restore report about dropped keys, dropped revisions and removed leases.
+fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) -> Vec<String> {
+    let counts = &outcome.counts;
+    let mut steps = Vec::new();
+    if let Some(revision) = options.revision {
+        steps.push(format!("go back to revision {revision} (dropped versions: {})", counts.later_versions_dropped));
+    }
+    if options.has_key_filter() {
+        let mut which = Vec::new();
+        if !options.prefixes.is_empty() {
+            which.push(format!("keep keys that begin with {}", quote_prefixes_and_join_with_or(&options.prefixes)));
+        }
+        if !options.exclude_prefixes.is_empty() {
+            which.push(format!(
+                "drop keys that begin with {}",
+                quote_prefixes_and_join_with_or(&options.exclude_prefixes)
+            ));
+        }
+        steps.push(format!("{} (dropped versions: {})", which.join(", "), counts.excluded_versions_dropped));
+    }
+    if options.removals.drop_leases {
+        steps.push(format!(
+            "drop all leases (leases: {}, versions with a lease: {})",
+            counts.leases_dropped, counts.versions_written_without_lease
+        ));
+    }
+    steps
+}
+
+/// Returns the step of the restore report about the content and the size of the new database.
+fn describe_written_database(outcome: &RewriteOutcome) -> String {
+    let (versions, keys, size) = (outcome.contents.revisions, outcome.live_key_count(), format_size(outcome.size));
+    format!("write a new database of {size} with {versions} versions and {keys} live keys")
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use super::free_space::check_free_space;
 use super::inputs::CheckedRestoreInputs;
-use super::options::{DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport};
+use super::options::{DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions};
 use super::plan::RestorePlan;
-use super::report::build_restore_report;
+use super::report::{RestoreReport, build_restore_report};
 use super::rewrite::RewriteOutcome;
 use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
 use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};

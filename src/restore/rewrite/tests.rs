@@ -12,12 +12,10 @@ use bbolt::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::database_rewriter::{
-    DatabaseRewriteInputs, RewriteOutcome, read_back_and_check_database, write_new_database,
-};
-use super::{AuthAndLeaseOptions, RewriteOptions};
+use super::{DatabaseRewriteInputs, RewriteOutcome, read_back_and_check_database, write_new_database};
 use crate::error::{Error, Result};
 use crate::progress::{NoProgress, Progress, ProgressStage};
+use crate::restore::{AuthAndLeaseOptions, RewriteOptions};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 use crate::snapshot::DatabaseSummary;
 

@@ -1,4 +1,21 @@
-//! Reads a verified database once, and writes the selected entries to a new database.
+//! Writes a new database that contains only some keys of a snapshot, or an earlier revision.
+//!
+//! The verified database is read once, in key order. The selected entries go to a [`NewDatabaseWriter`], together with
+//! the changes that every restore makes ([`DatabasePatch`]). Memory use is constant.
+//!
+//! - `--revision R`: the bucket `key` is sorted by revision, so the first entries, up to revision R, are the state
+//!   at R. R can't be below the revision of a compaction. So if a compaction was in progress, it can continue after the
+//!   restore, and removes no key that exists at R.
+//! - `--prefix`: all versions of keys without the prefix are dropped. The remaining versions keep their revisions,
+//!   because etcd accepts gaps between revisions. If the last revision is dropped, a deletion of the empty key is
+//!   written at this revision, so that the current revision stays the same. Clients can't use the empty key. The key
+//!   space hash differs from the old cluster, but is the same on all members that are restored with the same options.
+//! - `--exclude-prefix`: the same, but the versions of keys with the prefix are dropped.
+//! - `--drop-leases`: all leases are dropped. Their keys are kept without a lease.
+//! - `--compact`: the new database has no free pages.
+//!
+//! Only keys have revisions. So `--revision` does not change leases, users and roles: they are restored as they are in
+//! the snapshot.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,14 +30,14 @@ use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, MetaBucketContents, Revision, RevisionKey, buckets};
 use crate::snapshot::{DatabaseSummary, count_matching_live_keys};
 
-use super::selection::RewriteOptions;
+use super::options::RewriteOptions;
 
 /// Number of bytes that are read between two progress reports.
 const REPORT_EVERY: u64 = 512 << 10;
 
 /// Expected size and checksum of a new database. They are checked when the new database is read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::restore) struct ExpectedSizeAndHash {
+pub(super) struct ExpectedSizeAndHash {
     /// Size of the new database in bytes.
     size: u64,
     /// Checksum of the entries that were written, in the form of [`DatabaseSummary::hash`].
@@ -29,12 +46,12 @@ pub(in crate::restore) struct ExpectedSizeAndHash {
 }
 
 /// Describes the content of a new database, and how many entries of the snapshot were dropped.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::restore) struct RewriteOutcome {
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct RewriteOutcome {
     /// Summary of the content of the new database.
-    pub(in crate::restore) contents: DatabaseSummary,
+    pub(super) contents: DatabaseSummary,
     /// Size of the new database in bytes.
-    pub(in crate::restore) size: u64,
+    pub(super) size: u64,
     /// Numbers of entries that were written, dropped or changed.
     pub(super) counts: WrittenAndDroppedCounts,
     /// Values of `--prefix` that match no live key in the new database.
@@ -61,7 +78,7 @@ pub(super) struct WrittenAndDroppedCounts {
     /// Number of leases that were dropped.
     pub(super) leases_dropped: u64,
     /// Number of versions that were written.
-    pub(super) versions_written: u64,
+    versions_written: u64,
     /// Statistics about the written versions, for each value of `--prefix` in order.
     by_prefix: Vec<IncludedPrefixStats>,
     /// True if the new database has a live entry with an empty key. Clients can't create an empty key, but
@@ -101,63 +118,59 @@ pub(super) struct IncludedPrefixWithoutLiveKeys {
 }
 
 /// The inputs for writing a new database: the verified database, and the changes to its content.
-pub(in crate::restore) struct DatabaseRewriteInputs<'j, R> {
+pub(super) struct DatabaseRewriteInputs<'j, R> {
     /// The verified database of the snapshot, from which the entries are read.
-    pub(in crate::restore) database: &'j Database<R>,
+    pub(super) database: &'j Database<R>,
     /// The [`DatabaseSummary::hash`] that was calculated when the snapshot was verified. If the hash is different now,
     /// the file was changed after the verification.
-    pub(in crate::restore) hash: u32,
+    pub(super) hash: u32,
     /// Path of the snapshot, for error messages.
-    pub(in crate::restore) from: &'j Path,
+    pub(super) from: &'j Path,
     /// Options that select the entries for the new database, for example `--prefix`.
-    pub(in crate::restore) rewrite: &'j RewriteOptions,
+    pub(super) rewrite: &'j RewriteOptions,
     /// The restored revision. Entries with a higher revision are dropped.
-    pub(in crate::restore) revision: i64,
+    pub(super) revision: i64,
     /// Changes that every restore makes to the database, for example the list of new members.
-    pub(in crate::restore) changes: &'j DatabasePatch,
+    pub(super) changes: &'j DatabasePatch,
     /// Path of the new database or of its directory, for error messages.
-    pub(in crate::restore) to: &'j Path,
+    pub(super) to: &'j Path,
 }
 
 /// Writes a new database into `empty_file`, which must be empty.
-pub(in crate::restore) fn write_new_database<R: ReadAt, W: Write + Seek>(
+pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
     inputs: &DatabaseRewriteInputs<'_, R>,
     empty_file: W,
     progress: &dyn Progress,
 ) -> Result<ExpectedSizeAndHash> {
     let DatabaseRewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
     let mut rewriter = DatabaseRewriter {
+        inputs,
+        progress,
         writer: NewDatabaseWriter::new(empty_file, database.meta().page_size),
-        written_hash: 0,
-        last: 0,
-        rewrite,
-        revision: inputs.revision,
         counts: WrittenAndDroppedCounts {
             by_prefix: vec![IncludedPrefixStats::default(); rewrite.prefixes.len()],
             ..WrittenAndDroppedCounts::default()
         },
-        changed: Vec::new(),
         read_hash: 0,
-        done: 0,
-        reported: 0,
-        total: database.size_up_to_high_water_mark(),
-        to,
-        progress,
+        written_hash: 0,
+        last_written_revision: 0,
+        bytes_read: 0,
+        bytes_reported: 0,
     };
-    let damaged = |defect| Error::Corrupt { path: from.to_owned(), defects: vec![defect] };
-    progress.report_progress(ProgressStage::Write, 0, Some(rewriter.total))?;
-    let buckets = database.buckets().map_err(damaged)?;
+    let total = database.size_up_to_high_water_mark();
+    progress.report_progress(ProgressStage::Write, 0, Some(total))?;
+    let buckets = database.buckets().map_err(|defect| corrupt_snapshot_error(from, defect))?;
     let mut all: BTreeMap<&[u8], Option<&Bucket>> =
         changes.replace.keys().map(|name| (name.as_slice(), None)).collect();
     all.extend(buckets.iter().map(|bucket| (bucket.name(), Some(bucket))));
     for (name, bucket) in all {
-        rewriter.write_filtered_bucket(database, name, bucket, changes).map_err(|stop| stop.into_error(from))?;
+        rewriter.write_filtered_bucket(name, bucket)?;
     }
     if rewriter.read_hash != inputs.hash {
         let message = "the database changed while it was read".to_owned();
-        return Err(damaged(Defect::new("database-changed", message)));
+        return Err(corrupt_snapshot_error(from, Defect::new("database-changed", message)));
     }
-    progress.report_progress(ProgressStage::Write, rewriter.total, Some(rewriter.total))?;
+    progress.report_progress(ProgressStage::Write, total, Some(total))?;
     let (_, meta) =
         rewriter.writer.write_remaining_pages_and_metas(database.meta().sequence).map_err(Error::io("writing", to))?;
     let size = meta.high_water_mark.saturating_mul(meta.page_size.into());
@@ -168,7 +181,7 @@ pub(in crate::restore) fn write_new_database<R: ReadAt, W: Write + Seek>(
 ///
 /// Missing or wrong entries and free pages are defects. `path_in_errors` is the path of the new database in error
 /// messages.
-pub(in crate::restore) fn read_back_and_check_database(
+pub(super) fn read_back_and_check_database(
     new_file: &File,
     written: ExpectedSizeAndHash,
     options: &RewriteOptions,
@@ -179,17 +192,7 @@ pub(in crate::restore) fn read_back_and_check_database(
     let new_file = new_file.try_clone().map_err(Error::io("reading", path_in_errors))?;
     let database = match Database::open(FileSource::new(new_file, size)) {
         Ok(database) => database,
-        Err(defects) => {
-            return Ok((
-                RewriteOutcome {
-                    contents: DatabaseSummary::default(),
-                    size,
-                    counts,
-                    prefixes_without_live_keys: Vec::new(),
-                },
-                defects,
-            ));
-        }
+        Err(defects) => return Ok((RewriteOutcome { size, counts, ..RewriteOutcome::default() }, defects)),
     };
     let (contents, page_usage, mut defects) = DatabaseSummary::read_and_check(&database, progress)
         .map_err(|error| error.replace_io_error_path(path_in_errors))?;
@@ -237,60 +240,35 @@ fn find_prefixes_without_live_keys<R: ReadAt>(
     Ok(prefixes_without_live_keys)
 }
 
-/// Error while a new database is written: a defect in the snapshot, or an [`Error`] such as a full disk.
-enum RewriteError {
-    Source(Defect),
-    Failed(Error),
+/// Returns the error for a defect that is found in a snapshot after its verification.
+pub(super) fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Error {
+    Error::Corrupt { path: snapshot_path.to_owned(), defects: vec![defect] }
 }
 
-impl RewriteError {
-    fn into_error(self, snapshot_path: &Path) -> Error {
-        match self {
-            Self::Source(defect) => Error::Corrupt { path: snapshot_path.to_owned(), defects: vec![defect] },
-            Self::Failed(error) => error,
-        }
-    }
-}
-
-impl From<Error> for RewriteError {
-    fn from(error: Error) -> Self {
-        Self::Failed(error)
-    }
-}
-
-struct DatabaseRewriter<'p, W> {
+struct DatabaseRewriter<'p, R, W> {
+    inputs: &'p DatabaseRewriteInputs<'p, R>,
+    progress: &'p dyn Progress,
     writer: NewDatabaseWriter<W>,
-    /// Checksum of the entries that were written so far, in the form of [`DatabaseSummary::hash`].
-    written_hash: u32,
-    /// Revision of the last entry that was written to the bucket `key`.
-    last: i64,
-    rewrite: &'p RewriteOptions,
-    revision: i64,
     counts: WrittenAndDroppedCounts,
-    /// Reusable buffer for the encoded value of an entry without its lease.
-    changed: Vec<u8>,
     /// Checksum of the entries that were read so far, in the form of [`DatabaseSummary::hash`].
     read_hash: u32,
-    done: u64,
-    reported: u64,
-    total: u64,
-    to: &'p Path,
-    progress: &'p dyn Progress,
+    /// Checksum of the entries that were written so far, in the same form.
+    written_hash: u32,
+    /// Revision of the last entry that was written to the bucket `key`.
+    last_written_revision: i64,
+    bytes_read: u64,
+    /// Value of `bytes_read` at the last progress report.
+    bytes_reported: u64,
 }
 
-impl<W: Write + Seek> DatabaseRewriter<'_, W> {
-    /// Writes one bucket of the new database. Its entries come from the old database or from `patch`. Old entries that
-    /// the options exclude are not written.
-    fn write_filtered_bucket<R: ReadAt>(
-        &mut self,
-        database: &Database<R>,
-        bucket_name: &[u8],
-        old_bucket: Option<&Bucket>,
-        patch: &DatabasePatch,
-    ) -> std::result::Result<(), RewriteError> {
+impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
+    /// Writes one bucket of the new database. Its entries come from the old database or from the patch. Old entries
+    /// that the options exclude are not written.
+    fn write_filtered_bucket(&mut self, bucket_name: &[u8], old_bucket: Option<&Bucket>) -> Result<()> {
+        let DatabaseRewriteInputs { database, from, changes: patch, .. } = *self.inputs;
         self.writer
             .begin_bucket(bucket_name, old_bucket.map_or(0, Bucket::bucket_sequence))
-            .map_err(Error::io("writing", self.to))?;
+            .map_err(Error::io("writing", self.inputs.to))?;
         self.written_hash = crc32c::crc32c_append(self.written_hash, bucket_name);
         let replaced = patch.replace.get(bucket_name);
         if let Some(old_bucket) = old_bucket {
@@ -303,13 +281,13 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
                     if replaced.is_some() { Ok(()) } else { self.write_entry_if_selected(bucket_name, element) };
                 match taken.and_then(|()| self.count_bytes_and_report_progress(element)) {
                     Ok(()) => ControlFlow::Continue(()),
-                    Err(stop) => {
-                        failed = Some(stop);
+                    Err(error) => {
+                        failed = Some(error);
                         ControlFlow::Break(())
                     }
                 }
             };
-            database.for_each_entry(old_bucket, visit).map_err(RewriteError::Source)?;
+            database.for_each_entry(old_bucket, visit).map_err(|defect| corrupt_snapshot_error(from, defect))?;
             failed.map_or(Ok(()), Err)?;
         }
         for (key, value) in replaced.into_iter().flatten() {
@@ -318,7 +296,7 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
         let is_key = bucket_name == buckets::KEY;
         let append = patch.append.as_ref().filter(|append| append.bucket == bucket_name);
         if is_key && append.is_none() {
-            self.write_tombstone_if_revision_too_low(patch)?;
+            self.write_tombstone_if_revision_too_low()?;
         }
         if let Some(AppendedEntry { key, value, .. }) = append {
             self.counts.versions_written += u64::from(is_key);
@@ -330,37 +308,35 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
     }
 
     /// Writes an entry of the old database to the new database, unless the options exclude it.
-    fn write_entry_if_selected(
-        &mut self,
-        bucket_name: &[u8],
-        entry: EntryRef<'_>,
-    ) -> std::result::Result<(), RewriteError> {
+    fn write_entry_if_selected(&mut self, bucket_name: &[u8], entry: EntryRef<'_>) -> Result<()> {
         match bucket_name {
             buckets::KEY => self.write_key_version_if_selected(entry),
-            buckets::LEASE if self.rewrite.removals.drop_leases => {
+            buckets::LEASE if self.inputs.rewrite.removals.drop_leases => {
                 self.counts.leases_dropped += 1;
                 Ok(())
             }
-            _ => Ok(self.write_entry_and_update_hash(entry.key, entry.value)?),
+            _ => self.write_entry_and_update_hash(entry.key, entry.value),
         }
     }
 
-    fn write_key_version_if_selected(&mut self, entry: EntryRef<'_>) -> std::result::Result<(), RewriteError> {
+    fn write_key_version_if_selected(&mut self, entry: EntryRef<'_>) -> Result<()> {
+        let DatabaseRewriteInputs { from, rewrite, revision, .. } = *self.inputs;
         let malformed = |message| {
-            RewriteError::Source(Defect::new("revision-malformed", message).on_page(entry.page).at_offset(entry.offset))
+            let defect = Defect::new("revision-malformed", message).on_page(entry.page).at_offset(entry.offset);
+            corrupt_snapshot_error(from, defect)
         };
         let at = RevisionKey::parse_database_key(entry.key).map_err(malformed)?;
-        if at.revision.main > self.revision {
+        if at.revision.main > revision {
             self.counts.later_versions_dropped += 1;
             return Ok(());
         }
         let kv = KeyValue::parse_message(entry.value).map_err(malformed)?;
-        if self.rewrite.has_key_filter() {
-            if !self.rewrite.should_restore_key(kv.key) {
+        if rewrite.has_key_filter() {
+            if !rewrite.should_restore_key(kv.key) {
                 self.counts.excluded_versions_dropped += 1;
                 return Ok(());
             }
-            for (prefix, stats) in self.rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
+            for (prefix, stats) in rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
                 if kv.key.starts_with(prefix) {
                     stats.record_key_version(kv.key, at.tombstone);
                 }
@@ -369,53 +345,53 @@ impl<W: Write + Seek> DatabaseRewriter<'_, W> {
         if kv.key.is_empty() {
             self.counts.has_live_empty_key = !at.tombstone;
         }
-        self.last = at.revision.main;
+        self.last_written_revision = at.revision.main;
         self.counts.versions_written += 1;
-        if self.rewrite.removals.drop_leases && kv.lease != 0 {
+        if rewrite.removals.drop_leases && kv.lease != 0 {
             self.counts.versions_written_without_lease += 1;
-            let mut changed = std::mem::take(&mut self.changed);
-            changed.clear();
-            KeyValue { lease: 0, ..kv }.encode(&mut changed);
-            self.write_entry_and_update_hash(entry.key, &changed)?;
-            self.changed = changed;
-            return Ok(());
+            let mut without_lease = Vec::with_capacity(entry.value.len());
+            KeyValue { lease: 0, ..kv }.encode(&mut without_lease);
+            return self.write_entry_and_update_hash(entry.key, &without_lease);
         }
-        Ok(self.write_entry_and_update_hash(entry.key, entry.value)?)
+        self.write_entry_and_update_hash(entry.key, entry.value)
     }
 
     /// Writes a deletion of the empty key at the restored revision, if etcd would otherwise start at a lower revision.
     ///
     /// etcd takes its start revision from the last entry and the last compaction. The last entry of the snapshot may
     /// have been dropped because of `--prefix`, for example.
-    fn write_tombstone_if_revision_too_low(&mut self, patch: &DatabasePatch) -> Result<()> {
+    fn write_tombstone_if_revision_too_low(&mut self) -> Result<()> {
         let mut meta = MetaBucketContents::default();
-        for (key, value) in patch.replace.get(buckets::META).into_iter().flatten() {
+        for (key, value) in self.inputs.changes.replace.get(buckets::META).into_iter().flatten() {
             // A malformed entry of the bucket `meta` is no error here, because the later check of the new database
             // reports it.
             let _ = meta.parse_and_set_field(key, value);
         }
-        if meta.lowest_start_revision_across_releases(self.last) >= self.revision {
+        if meta.lowest_start_revision_across_releases(self.last_written_revision) >= self.inputs.revision {
             return Ok(());
         }
-        let mut key = Revision { main: self.revision, sub: 0 }.to_bytes().to_vec();
-        key.push(RevisionKey::TOMBSTONE);
+        let key = RevisionKey { revision: Revision { main: self.inputs.revision, sub: 0 }, tombstone: true }.to_bytes();
         self.counts.versions_written += 1;
         self.counts.has_live_empty_key = false;
         self.write_entry_and_update_hash(&key, &[])
     }
 
     fn write_entry_and_update_hash(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.writer.write_entry(key, value).map_err(Error::io("writing", self.to))?;
+        self.writer.write_entry(key, value).map_err(Error::io("writing", self.inputs.to))?;
         self.written_hash = crc32c::crc32c_append(crc32c::crc32c_append(self.written_hash, key), value);
         Ok(())
     }
 
-    fn count_bytes_and_report_progress(&mut self, entry: EntryRef<'_>) -> std::result::Result<(), RewriteError> {
-        self.done = self.done.saturating_add((entry.key.len() + entry.value.len()) as u64).min(self.total);
-        if self.done - self.reported >= REPORT_EVERY {
-            self.reported = self.done;
-            self.progress.report_progress(ProgressStage::Write, self.done, Some(self.total))?;
+    fn count_bytes_and_report_progress(&mut self, entry: EntryRef<'_>) -> Result<()> {
+        let total = self.inputs.database.size_up_to_high_water_mark();
+        self.bytes_read = self.bytes_read.saturating_add((entry.key.len() + entry.value.len()) as u64).min(total);
+        if self.bytes_read - self.bytes_reported >= REPORT_EVERY {
+            self.bytes_reported = self.bytes_read;
+            self.progress.report_progress(ProgressStage::Write, self.bytes_read, Some(total))?;
         }
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;
