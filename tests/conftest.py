@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import compileall
 import functools
+import os
 import random
 import shutil
 import signal
@@ -14,6 +15,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
+from etcd_flags import GO_VARIABLES
 from faulty_servers import SilentServer
 from sample_cluster import SampleSnapshot, make_sample_snapshot
 from shared_files import SharedFiles
@@ -48,6 +50,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
+    os.environ.update(GO_VARIABLES)
 
 
 @pytest.hookimpl(optionalhook=True)

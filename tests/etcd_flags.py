@@ -1,4 +1,4 @@
-"""Flags of etcd that make tests faster or more reliable."""
+"""Flags and variables of etcd that make tests faster or more reliable."""
 
 from __future__ import annotations
 
@@ -13,3 +13,6 @@ STABLE_LEADER = ("--heartbeat-interval=100", "--election-timeout=6000", "--bcryp
 
 The first election takes one second longer with them.
 """
+
+GO_VARIABLES = {"GOGC": "400", "GOMAXPROCS": "1"}
+"""Environment variables with which etcd and etcdctl need a third less CPU time, to start and while they are idle."""

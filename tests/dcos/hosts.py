@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import dcos_etcd
 from dcos.namespaces import Machine, Switch, skip_test_without_namespaces
 from dcos_etcd.testing import NotReadyError
+from etcd_flags import GO_VARIABLES
 from waiting import TIMEOUT
 
 if TYPE_CHECKING:
@@ -60,7 +61,8 @@ class EtcdMachine:
         for target in binds:
             if target.startswith("/opt/"):
                 self.write(target, "")
-        self.machine = Machine(self.name, self.directory, own, binds, {"LANG": "C.UTF-8", **python, **variables})
+        environment = {"LANG": "C.UTF-8", **python, **GO_VARIABLES, **variables}
+        self.machine = Machine(self.name, self.directory, own, binds, environment)
         switch.connect(self.machine, self.ip)
 
     def host_path(self, path: str) -> Path:
