@@ -11,9 +11,10 @@ from pathlib import Path
 from dcos_etcd.testing._binaries import get_environment_without_etcd_variables
 
 _LAUNCHER = """
-import ctypes, os, signal, sys
+import ctypes, os, sys
 PR_SET_PDEATHSIG = 1
-ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+SIGKILL = 9  # the import of `signal` would take a third of the time of this program
+ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, SIGKILL)
 # If the parent process ended before prctl was called, the kernel sends no signal.
 if os.getppid() != int(sys.argv[1]):
     sys.exit("the process that started this one is gone")
