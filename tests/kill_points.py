@@ -19,6 +19,11 @@ HIDDEN_POINTS = 3
 """Number of the points at which only hidden files change. One restore has many, and they are all alike."""
 
 
+def skip_test_without_tracer() -> None:
+    if platform.machine() != "x86_64":
+        pytest.skip("the tracer supports the system calls of Linux on x86-64 only")
+
+
 def run_on_host(*command: str | Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
@@ -38,8 +43,7 @@ class TracedCommand:
         command: Sequence[str | Path],
         run: Callable[..., subprocess.CompletedProcess[str]] = run_on_host,
     ) -> None:
-        if platform.machine() != "x86_64":
-            pytest.skip("the tracer supports the system calls of Linux on x86-64 only")
+        skip_test_without_tracer()
         self.directory = directory
         self.command = command
         self._run = run

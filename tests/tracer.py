@@ -2,15 +2,10 @@
 
     python tracer.py DIRECTORY [--kill-at N | --interrupt-at N | --terminate-at N | --fail-at N | --fill-at N FILLER] \\
         -- COMMAND...
-    python tracer.py DIRECTORY --run-at N OTHER_COMMAND -- COMMAND...
 
 N is the number of a point or the name of a system call, such as `linkat`. There the program gets SIGKILL, SIGINT or
 SIGTERM, or the system call fails with EIO, or the file FILLER fills the disk.
 Between two points nothing in the directory changes, so killing the program at each point covers all possible results.
-
-With `--run-at`, the points are the system calls that look up a path in a directory that other users can access, also to
-open a file for reading. At point N, the other command runs while the program is stopped. Its last arguments are the
-paths in the system call.
 
 The output is a JSON object with `points`, each as text, and the exit `status`. A negative status is a signal.
 
@@ -25,10 +20,8 @@ import errno
 import json
 import os
 import re
-import shlex
 import signal
 import struct
-import subprocess
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -126,15 +119,21 @@ def install_syscall_filter() -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), "seccomp")
 
 
-def start_traced_command(command: list[str]) -> int:
+def start_traced_process(run: Callable[[], object]) -> int:
+    """Call a function in a child process, and return the process id. Its exit status is 1 after an exception."""
     pid = os.fork()
     if pid == 0:
-        ptrace(PTRACE_TRACEME, 0)
-        os.kill(os.getpid(), signal.SIGSTOP)
-        install_syscall_filter()
-        # stdout is only for the report, so the output of the command goes to stderr.
-        os.dup2(2, 1)
-        os.execvp(command[0], command)  # noqa: S606 - no shell is needed
+        try:
+            ptrace(PTRACE_TRACEME, 0)
+            os.kill(os.getpid(), signal.SIGSTOP)
+            install_syscall_filter()
+            # stdout is only for the report, so the output of the child goes to stderr.
+            os.dup2(2, 1)
+            run()
+        except BaseException as error:  # noqa: BLE001 - the child must not return to the code of its parent
+            sys.excepthook(type(error), error, error.__traceback__)
+            os._exit(1)
+        os._exit(0)
     os.waitpid(pid, 0)
     ptrace(PTRACE_SETOPTIONS, pid, None, O_TRACEFORK | O_TRACEVFORK | O_TRACECLONE | O_TRACESECCOMP | O_EXITKILL)
     ptrace(PTRACE_CONT, pid)
@@ -211,8 +210,9 @@ class StoppedCall:
         text = self.read_string(path)
         return text if text.startswith("/") else f"{Path(f'/proc/{self.tid}/cwd').readlink()}/{text}"
 
-    def is_open_for_reading(self) -> bool:
-        return self.name in {"open", "openat"} and not self.arguments[1 if self.name == "open" else 2] & O_WRITE_FLAGS
+    def can_change_files(self) -> bool:
+        is_open = self.name in {"open", "openat"}
+        return not is_open or bool(self.arguments[1 if self.name == "open" else 2] & O_WRITE_FLAGS)
 
     def get_paths(self) -> list[str]:
         """Return the paths that the system call opens or changes."""
@@ -248,37 +248,33 @@ def fill_disk(filler: str) -> None:
     os.close(file)
 
 
-def disturb(process: int, call: StoppedCall, verb: str, argument: str, places: list[str]) -> None:
-    """Do what `verb` says while the program is stopped before a system call."""
-    if verb in SIGNALS:
-        os.kill(process, SIGNALS[verb])
-    elif verb == "--fail-at":
-        call.fail_with_eio()
-    elif verb == "--run-at":
-        subprocess.run([*shlex.split(argument), *places], check=True)
-    else:
-        fill_disk(argument)
+def trace_process(
+    process: int, directory: str, is_point: Callable[[StoppedCall], bool], on_point: Callable[[int, StoppedCall], None]
+) -> tuple[list[str], int]:
+    """Let a traced process run to its end. Return its points in a directory, and its exit status.
 
-
-def trace_command(process: int, directory: str, verb: str, chosen: str, argument: str) -> dict[str, object]:
+    Args:
+        process: The result of `start_traced_process`.
+        directory: System calls for paths outside of this directory are ignored.
+        is_point: Selects the system calls.
+        on_point: Gets the number of each point and its system call, while the process is stopped.
+    """
     points: list[str] = []
     inside = directory.rstrip("/") + "/"
     while True:
         tid, status = os.waitpid(-1, WALL)
         if os.WIFEXITED(status) or os.WIFSIGNALED(status):
             if tid == process:
-                return {"points": points, "status": os.waitstatus_to_exitcode(status)}
+                return points, os.waitstatus_to_exitcode(status)
             continue
         deliver = os.WSTOPSIG(status)
         if status >> 8 == signal.SIGTRAP | EVENT_SECCOMP << 8:
             with contextlib.suppress(ProcessLookupError):  # another thread has ended the process
-                caller = StoppedCall(tid)
-                is_point = caller.can_others_change_path() if verb == "--run-at" else not caller.is_open_for_reading()
-                places = caller.get_paths() if is_point else []
-                if any(f"{place}/".startswith(inside) for place in places):
-                    points.append(" ".join([caller.name, *places]))
-                    if chosen in {str(len(points)), caller.name}:
-                        disturb(process, caller, verb, argument, places)
+                call = StoppedCall(tid)
+                paths = call.get_paths() if is_point(call) else []
+                if any(f"{path}/".startswith(inside) for path in paths):
+                    points.append(" ".join([call.name, *paths]))
+                    on_point(len(points), call)
         if deliver in {signal.SIGTRAP, signal.SIGSTOP}:
             deliver = 0
         with contextlib.suppress(ProcessLookupError):  # the thread was killed
@@ -287,9 +283,21 @@ def trace_command(process: int, directory: str, verb: str, chosen: str, argument
 
 def main() -> None:
     own, command = sys.argv[1 : sys.argv.index("--")], sys.argv[sys.argv.index("--") + 1 :]
-    directory, verb, chosen, argument = [*own, *("", "", "")[len(own) - 1 :]]
-    report = trace_command(start_traced_command(command), directory, verb, chosen, argument)
-    print(json.dumps(report))  # noqa: T201 - the report
+    directory, verb, chosen, filler = [*own, *("", "", "")[len(own) - 1 :]]
+    process = start_traced_process(lambda: os.execvp(command[0], command))  # noqa: S606 - no shell is needed
+
+    def disturb(number: int, call: StoppedCall) -> None:
+        if chosen not in {str(number), call.name}:
+            return
+        if verb in SIGNALS:
+            os.kill(process, SIGNALS[verb])
+        elif verb == "--fail-at":
+            call.fail_with_eio()
+        else:
+            fill_disk(filler)
+
+    points, status = trace_process(process, directory, StoppedCall.can_change_files, disturb)
+    print(json.dumps({"points": points, "status": status}))  # noqa: T201 - the report
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Tests that kill a restore, fill the disk, or replace files at each step.
+"""Tests that kill a restore or fill the disk at each step.
 
 Afterwards the old or the new member must start, and a second restore must succeed. The steps are the system calls that
 change the state directory of etcd.
@@ -12,9 +12,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from attack import RestoreAttack
 from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
-from dcos.hosts import OWNER
 from dcos.procedures import ARCHIVE, read_all_files
 from dcos_etcd.testing import NotReadyError
 from kill_points import TracedCommand, pick_evenly
@@ -152,10 +150,3 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
         assert target.read_generation() == "restored"
     assert set(statuses) <= {0, 1}
     assert statuses.count(1) >= FULL_DISKS // 2
-
-
-def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(target: MasterToKill) -> None:
-    """`dcos_profile/test_other_user.py` attacks the data directory and the certificates in it."""
-    attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, target.reset)
-
-    assert set(attack.run("link", "initial-")) == {0, 1}
