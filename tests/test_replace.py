@@ -16,6 +16,7 @@ import dcos_etcd
 from command_line import run
 from dcos_etcd.testing import Cluster, ClusterFactory
 from etcd_flags import QUICK_START
+from file_trees import read_tree
 from small_disk import mount_tmpfs
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
@@ -40,12 +41,6 @@ def stopped_cluster(etcd_cluster: ClusterFactory) -> Cluster:
 
 def replace_options(cluster: Cluster) -> dict[str, Any]:
     return {"existing": "keep", "copy_entries": ["fixtures"], **cluster.members[0].restore_arguments}
-
-
-def read_tree(directory: Path) -> dict[str, tuple[int, bytes]]:
-    """Returns the mode and the content of each file in a directory tree."""
-    files = (path for path in sorted(directory.rglob("*")) if path.is_file())
-    return {str(path.relative_to(directory)): (path.stat().st_mode, path.read_bytes()) for path in files}
 
 
 def list_related_dirs(data_dir: Path) -> list[str]:
@@ -186,6 +181,7 @@ def test_checks_free_space_before_writing(archive: Path, tmp_path: Path) -> None
         data_dir = small_disk / "m.etcd"
         data_dir.mkdir()
         (data_dir / "file").write_text("old")
+        before = read_tree(small_disk)
 
         with pytest.raises(dcos_etcd.NoDiskSpaceError, match=r"needs \d+ MB, and \d+ MB are free") as caught:
             dcos_etcd.restore(archive, data_dir=data_dir, existing="keep")
@@ -193,7 +189,7 @@ def test_checks_free_space_before_writing(archive: Path, tmp_path: Path) -> None
         assert caught.value.errno == 28
         assert 128_000_000 < caught.value.needed < 140_000_000
         assert 90 << 20 < caught.value.free <= 100 << 20
-        assert read_tree(small_disk) == {"m.etcd/file": (0o100644, b"old")}
+        assert read_tree(small_disk) == before
 
 
 @pytest.fixture
@@ -389,13 +385,14 @@ def test_discard_rejects_a_directory_without_a_member(archive: Path, tmp_path: P
     home = tmp_path / "home"
     (home / "docs").mkdir(parents=True)
     (home / "docs" / "thesis").write_text("years")
+    before = read_tree(tmp_path)
 
     for dry_run in (True, False):
         with pytest.raises(
             dcos_etcd.RestoreDestinationNotEmptyError, match=r"contains docs but no etcd member.*use --replace"
         ):
             dcos_etcd.restore(archive, data_dir=home, existing="discard", dry_run=dry_run)
-    assert read_tree(tmp_path) == {"home/docs/thesis": (0o100644, b"years")}
+    assert read_tree(tmp_path) == before
 
     report = dcos_etcd.restore(archive, data_dir=home, existing="discard", copy_entries=["docs"])
     assert report.replaced is None

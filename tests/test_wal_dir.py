@@ -10,7 +10,8 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import ClusterFactory, NotReadyError
 from etcd_flags import QUICK_START
-from test_replace import FailingHooks, HookError, read_tree
+from file_trees import read_tree
+from test_replace import FailingHooks, HookError
 
 UNFINISHED = ".restore-unfinished.wal"
 """Name of the WAL segment until the restore is complete. etcd does not start with it."""
@@ -114,13 +115,13 @@ def test_keeps_the_wal_of_a_member_that_ran(archive: Path, etcd_cluster: Cluster
     cluster.stop()
     (wal_dir / UNFINISHED).touch()
     member.data_dir.rename(tmp_path / "moved")
-    before = (wal_dir / SEGMENT).read_bytes()
+    before = read_tree(wal_dir)
 
     for dry_run in (True, False):
         with pytest.raises(dcos_etcd.RestoreDestinationNotEmptyError, match="wal-dir"):
             dcos_etcd.restore(archive, wal_dir=wal_dir, dry_run=dry_run, **member.restore_arguments)
 
-    assert (wal_dir / SEGMENT).read_bytes() == before
+    assert read_tree(wal_dir) == before
     assert not member.data_dir.exists()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import shutil
 from collections.abc import Callable, Iterable
@@ -164,24 +163,6 @@ def follow_advice(finding: dict[str, Any], master: Master) -> None:
 def run_command(command: str, master: Master) -> str:
     """Run a shell command, and repeat it after temporary errors. The backup directory replaces `/root`."""
     return run_until_accepted(lambda: master.machine.run("sh", "-ec", command.replace("/root/", f"{BACKUPS}/")))
-
-
-def read_all_files(master: Master, path: str = STATE) -> dict[str, tuple[str, int, int, str]]:
-    """Return type, mode, owner and a hash of the content of all files in a directory of a master."""
-    found = {}
-    base = master.path(path)
-    for place in [base, *sorted(base.rglob("*"))]:
-        info = place.lstat()
-        kind = "file" if place.is_file() else "directory"
-        content = hash_file(place) if kind == "file" else ""
-        found[str(place.relative_to(base))] = (kind, info.st_mode & 0o7777, info.st_uid, content)
-    return found
-
-
-def hash_file(path: Path) -> str:
-    """Return a hash of the content. Only the first 4 MB of a log file are read, because the rest of its 64 MB is 0."""
-    with path.open("rb") as file:
-        return hashlib.sha256(file.read(4_000_000 if path.suffix == ".wal" else -1)).hexdigest()
 
 
 def list_old_data_dirs(master: Master) -> list[str]:

@@ -13,10 +13,10 @@ from dcos.procedures import (
     check_members,
     check_owners,
     list_old_data_dirs,
-    read_all_files,
     restore_all,
     wait_until_healthy,
 )
+from file_trees import read_tree
 
 
 def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: SavedCluster) -> None:
@@ -25,7 +25,7 @@ def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: Saved
     intact, without_data, without_files = bed.masters
     without_data.lose_data()
     without_files.machine.run_checked("sh", "-c", f"rm -rf {STATE}/* {STATE}/.??*")
-    old = read_all_files(intact, DATA_DIR)
+    old = read_tree(intact.path(DATA_DIR))
 
     restore_all(bed)
 
@@ -34,9 +34,9 @@ def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: Saved
         check_owners(master)
         assert [nodes, "new"] == [master.path(path).read_text() for path in (NODES, CLUSTER_STATE)]
     [kept] = [path for master in bed.masters for path in list_old_data_dirs(master)]
-    assert read_all_files(intact, kept) == old
+    assert read_tree(intact.path(kept)) == old
     # etcd created these certificates for its peers and needs them again.
-    assert read_all_files(intact, f"{DATA_DIR}/fixtures") == read_all_files(intact, f"{kept}/fixtures")
+    assert read_tree(intact.path(f"{DATA_DIR}/fixtures")) == read_tree(intact.path(f"{kept}/fixtures"))
     assert intact.path(f"{DATA_DIR}/fixtures/peer/key.pem").exists()
     bed.enable_discovery()
     bed.start()

@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 import pytest
 
 from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
-from dcos.procedures import ARCHIVE, read_all_files
+from dcos.procedures import ARCHIVE
 from dcos_etcd.testing import NotReadyError
+from file_trees import read_tree
 from kill_points import TracedCommand, pick_evenly
 
 # A slow machine may need longer than the default timeout for all kills of a test.
@@ -53,7 +54,7 @@ class MasterToKill:
         only once for the same files.
         """
         paths = [path for path in (DATA_DIR, NODES, CLUSTER_STATE) if self.master.path(path).exists()]
-        files = {path: read_all_files(self.master, path) for path in paths}
+        files = {path: read_tree(self.master.path(path)) for path in paths}
         found = hashlib.sha256(repr(files).encode()).hexdigest()
         if found not in self.generations:
             self.generations[found] = self._start_and_read_generation()
@@ -136,7 +137,7 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
     statuses = []
     for number in pick_evenly(range(1, count + 1), FULL_DISKS):
         target.reset()
-        before = read_all_files(target.master)
+        before = read_tree(target.master.path(STATE))
         report, errors = target.restore.run("--fill-at", str(number), FILLER)
         # The file does not exist if this restore had fewer steps than the counted one.
         target.master.path(FILLER).unlink(missing_ok=True)
@@ -144,7 +145,7 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
         if report["status"] != 0:
             assert "No space left on device" in errors
             assert "Traceback" not in errors
-            assert read_all_files(target.master) == before
+            assert read_tree(target.master.path(STATE)) == before
             target.master.run_cli_checked("restore", ARCHIVE)
         # With the status 0, the restore did not need more space after this step.
         assert target.read_generation() == "restored"

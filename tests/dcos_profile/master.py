@@ -13,6 +13,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import dcos
+from file_trees import FileState, read_tree
 
 MASTERS = ("10.93.0.1", "10.93.0.2", "10.93.0.3")
 OWNER = (4242, 4343)
@@ -105,15 +106,8 @@ class FakeMaster:
             initial_cluster={f"etcd-{ip}": f"https://{ip}:2380" for ip in masters},
         )
 
-    def read_state_dir(self) -> dict[str, tuple[int, int, int, bytes]]:
-        """Return mode, owner, group and content of all files in the state directory of etcd."""
-        found = {}
-        for path in sorted(self.state_dir.rglob("*")):
-            status = path.lstat()
-            content = path.read_bytes() if path.is_file() else b""
-            name = str(path.relative_to(self.state_dir))
-            found[name] = (status.st_mode, status.st_uid, status.st_gid, content)
-        return found
+    def read_state_dir(self) -> dict[str, FileState]:
+        return read_tree(self.state_dir)
 
     def read_text(self, name: str) -> str:
         return (self.state_dir / name).read_text()

@@ -15,6 +15,7 @@ from command_line import call_main
 from dcos_etcd.dcos import _service
 from dcos_etcd.testing import Cluster
 from dcos_profile.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from file_trees import read_tree
 from gateway import connect
 from waiting import wait_for_time_between_changes, wait_until
 
@@ -22,7 +23,7 @@ from waiting import wait_for_time_between_changes, wait_until
 @needs_root
 def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
-    old = {name: value for name, value in machine.read_state_dir().items() if name.startswith("default.etcd/")}
+    old = read_tree(machine.data_dir)
 
     report = restore_on_master(machine, archive)
 
@@ -36,18 +37,13 @@ def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path)
     assert report.replaced is not None
     [old_data_dir] = machine.list_old_data_dirs()
     assert report.replaced == machine.state_dir / old_data_dir
+    assert read_tree(report.replaced) == old
+    new = read_tree(machine.data_dir)
+    assert new["fixtures/client/key.pem"] == (0o100600, OWNER, b"old fixtures/client/key.pem")
+    assert {file.owner for file in new.values()} == {OWNER}
+    assert (new["."].mode, new["member/snap/db"].mode) == (0o40700, 0o100600)
     after = machine.read_state_dir()
-    assert {
-        name.replace(old_data_dir, "default.etcd", 1): v
-        for name, v in after.items()
-        if name.startswith(f"{old_data_dir}/")
-    } == old
-    assert after["default.etcd/fixtures/client/key.pem"] == (0o100600, *OWNER, b"old fixtures/client/key.pem")
-    ours = {name: value for name, value in after.items() if not name.startswith("default.etcd.old-")}
-    assert {(user, group) for _, user, group, _ in ours.values()} == {OWNER}
-    assert {after[name][0] for name in ("initial-nodes", "initial-state")} == {0o100644}
-    assert after["default.etcd"][0] == 0o40700
-    assert after["default.etcd/member/snap/db"][0] == 0o100600
+    assert {(after[name].mode, after[name].owner) for name in ("initial-nodes", "initial-state")} == {(0o100644, OWNER)}
     assert sorted(path.name for path in machine.state_dir.iterdir()) == sorted(
         ["default.etcd", old_data_dir, "initial-nodes", "initial-state"]
     )

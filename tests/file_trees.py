@@ -1,0 +1,34 @@
+"""Reads all files of a directory tree, so that a test can check that they did not change."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import NamedTuple
+
+WAL_BYTES = 2_000_000
+"""Number of bytes that are read from a WAL segment. In tests, the rest of its 64 MB is zero."""
+
+
+class FileState(NamedTuple):
+    mode: int
+    owner: tuple[int, int]
+    content: bytes
+
+
+def read_tree(directory: Path) -> dict[str, FileState]:
+    """Returns a directory and all entries below it, by their relative paths. The directory itself is `.`."""
+    found = {}
+    for path in (directory, *sorted(directory.rglob("*"))):
+        status = path.lstat()
+        found[str(path.relative_to(directory))] = FileState(
+            status.st_mode, (status.st_uid, status.st_gid), read_content(path)
+        )
+    return found
+
+
+def read_content(path: Path) -> bytes:
+    if not path.is_file():
+        return b""
+    with path.open("rb") as file:
+        # etcd allocates its next segment as a `.tmp` file.
+        return file.read(WAL_BYTES).rstrip(b"\0") if path.suffix in {".wal", ".tmp"} else file.read()
