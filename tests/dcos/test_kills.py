@@ -33,7 +33,7 @@ FILLER = f"{STATE}/.filler"
 
 @dataclass
 class MasterToKill:
-    """A DC/OS cluster with one master, whose state directory is a separate file system in memory."""
+    """A DC/OS cluster with one master."""
 
     master: Master
     generations: dict[str, str] = field(default_factory=dict)
@@ -76,9 +76,6 @@ class MasterToKill:
 def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MasterToKill]:
     with DcosTestBed(tmp_path_factory.mktemp("target"), 1) as bed:
         master = bed.leader
-        master.machine.run_checked(
-            "sh", "-c", f"mount -t tmpfs -o size=700m,mode=755 tmpfs {STATE}; chown dcos_etcd: {STATE}"
-        )
         bed.create_cluster()
         gateway = master.connect()
         gateway.put(b"generation", b"restored")
@@ -131,6 +128,16 @@ def test_kill_without_old_data_creates_no_empty_cluster(target: MasterToKill) ->
     assert seen == {"", "does not start", "restored"}
 
 
+@pytest.fixture
+def small_disk(target: MasterToKill) -> Iterator[None]:
+    """Mounts a file system on the state directory that has space for the two WAL segments of a member."""
+    machine = target.master.machine
+    machine.run_checked("mount", "-t", "tmpfs", "-o", "size=150m", "tmpfs", STATE)
+    yield
+    machine.run_checked("umount", "--lazy", STATE)
+
+
+@pytest.mark.usefixtures("small_disk")
 def test_full_disk_changes_nothing(target: MasterToKill) -> None:
     target.reset()
     count = len(target.restore.list_points())
