@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import re
-import threading
 from collections.abc import Callable
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -14,6 +12,7 @@ import dcos_etcd
 from command_line import environment, run
 from dcos_etcd.testing import Cluster
 from faulty_servers import CountingProxy
+from http_server import FixedAnswerServer
 from object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
 from sample_cluster import SampleSnapshot
 
@@ -95,30 +94,13 @@ def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None
         "<LastModified>2026-12-17T06:00:00.000Z</LastModified></Contents>"
         for number in range(1000, 2000)
     )
-    answer = f"<ListBucketResult><IsTruncated>true</IsTruncated>{content}</ListBucketResult>".encode()
+    answer = f"<ListBucketResult><IsTruncated>true</IsTruncated>{content}</ListBucketResult>"
 
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(200)
-            self.send_header("Content-Length", str(len(answer)))
-            self.end_headers()
-            self.wfile.write(answer)
-
-        def log_message(self, *_: object) -> None:
-            """Prints nothing."""
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        variables = S3Server(f"http://127.0.0.1:{server.server_port}").environment
-        for name, value in variables.items():
+    with FixedAnswerServer(answer) as server:
+        for name, value in S3Server(server.url).environment.items():
             monkeypatch.setenv(name, value)
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        try:
-            with pytest.raises(OSError, match="only the first part of the list"):
-                dcos_etcd.Repository(f"s3://{BUCKET}/etcd").list()
-        finally:
-            server.shutdown()
-            thread.join()
+        with pytest.raises(OSError, match="only the first part of the list"):
+            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").list()
 
 
 def run_and_get_error_line(*arguments: str, **variables: str) -> str:

@@ -1,58 +1,25 @@
 from __future__ import annotations
 
-import threading
-from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-import pytest
-
-from command_line import run
+from command_line import call_main, run
 from dcos_etcd.testing import make_snapshot
+from http_server import FixedAnswerServer
 
 TOKEN = "s3cret-token"
 
 
-class MonitoringService(HTTPServer):
-    """A server that stores the method, the path and the body of each request."""
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), _RequestRecorder)
-        self.requests: list[tuple[str, str, str]] = []
-        self.url = f"http://127.0.0.1:{self.server_port}/{TOKEN}"
-
-
-class _RequestRecorder(BaseHTTPRequestHandler):
-    server: MonitoringService
-
-    def do_GET(self) -> None:
-        body = self.rfile.read(int(self.headers["Content-Length"] or 0)).decode()
-        self.server.requests.append((self.command, self.path, body))
-        self.send_response(200)
-        self.end_headers()
-
-    do_POST = do_GET  # noqa: N815
-
-
-@pytest.fixture
-def service() -> Iterator[MonitoringService]:
-    with MonitoringService() as server:
-        thread = threading.Thread(target=server.serve_forever, args=[0.01])
-        thread.start()
-        yield server
-        server.shutdown()
-        thread.join()
-
-
-def test_reports_successes_and_failures(service: MonitoringService, tmp_path: Path) -> None:
+def test_reports_successes_and_failures(tmp_path: Path) -> None:
     make_snapshot(tmp_path / "good.db", {"key": "value"})
 
-    statuses = [
-        run("drill", tmp_path / "good.db", "--members=1", "--ping-url", service.url).returncode,
-        run("check", tmp_path, "--ping-url", service.url).returncode,
-        run("backup", tmp_path / "x.zip", "--ping-url", f"{service.url}/").returncode,
-        run("check", tmp_path / "absent-\udcff", "--ping-url", service.url).returncode,
-    ]
+    with FixedAnswerServer() as service:
+        url = f"{service.url}/{TOKEN}"
+        statuses = [
+            call_main("drill", tmp_path / "good.db", "--members=1", "--ping-url", url).returncode,
+            call_main("check", tmp_path, "--ping-url", url).returncode,
+            call_main("backup", tmp_path / "x.zip", "--ping-url", f"{url}/").returncode,
+            run("check", tmp_path / "absent-\udcff", "--ping-url", url).returncode,
+        ]
 
     assert statuses == [0, 1, 2, 1]
     success, alarm, error, error_with_invalid_utf8 = service.requests
@@ -68,10 +35,10 @@ def test_reports_successes_and_failures(service: MonitoringService, tmp_path: Pa
 
 
 def test_warns_if_the_service_does_not_answer(tmp_path: Path) -> None:
-    checked = run("check", tmp_path, "--ping-url", f"http://127.0.0.1:1/{TOKEN}")
+    checked = call_main("check", tmp_path, "--ping-url", f"http://127.0.0.1:1/{TOKEN}")
 
     assert checked.returncode == 1
     assert checked.stderr.startswith("dcos-etcdctl: warning: the service at --ping-url did not get the result: ")
     assert TOKEN not in checked.stderr
-    wrong = run("check", tmp_path, "--ping-url", f"localhost/{TOKEN}")
+    wrong = call_main("check", tmp_path, "--ping-url", f"localhost/{TOKEN}")
     assert (wrong.returncode, TOKEN in wrong.stderr) == (2, False)

@@ -13,14 +13,12 @@ from dcos_profile.master import MASTERS, UNREACHABLE_URL, FakeMaster, FakeMesosD
 
 @pytest.fixture(autouse=True)
 def mesos_dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeMesosDns]:
-    serving = FakeMesosDns()
-    monkeypatch.setattr(_local_master, "MESOS_DNS", serving.url)
     # The proxy does not exist, so a request through it fails.
     monkeypatch.setenv("http_proxy", UNREACHABLE_URL)
-    serving.set_masters(*MASTERS)
-    yield serving
-    serving.server.shutdown()
-    serving.server.server_close()
+    with FakeMesosDns() as server:
+        monkeypatch.setattr(_local_master, "MESOS_DNS", f"{server.url}/v1/hosts/master.mesos")
+        server.set_masters(*MASTERS)
+        yield server
 
 
 @pytest.fixture

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -14,46 +12,19 @@ import pytest
 import dcos_etcd
 from dcos_etcd import dcos
 from file_trees import FileState, read_tree
+from http_server import FixedAnswerServer
 
 MASTERS = ("10.93.0.1", "10.93.0.2", "10.93.0.3")
 OWNER = (4242, 4343)
 UNREACHABLE_URL = "http://127.0.0.1:9/"
-
-STOP_POLL = 0.01
-"""Seconds after which the HTTP server checks for a shutdown. Every test waits this long."""
 
 needs_root = pytest.mark.skipif(
     os.geteuid() != 0, reason="a restore on a DC/OS master changes file owners, which needs root"
 )
 
 
-class FakeMesosDns:
+class FakeMesosDns(FixedAnswerServer):
     """An HTTP server that answers like Mesos-DNS, with the list of masters that a test sets."""
-
-    def __init__(self) -> None:
-        self.answer = "[]"
-        self.raw: bytes | None = None
-        """Bytes that are sent instead of an HTTP answer, before the connection is closed."""
-        outer = self
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_GET(self) -> None:
-                if outer.raw is not None:
-                    self.wfile.write(outer.raw)
-                    return
-                body = outer.answer.encode()
-                self.send_response(200)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            def log_message(self, *_: object) -> None:
-                pass
-
-        self.server = HTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}/v1/hosts/master.mesos"
-        self.thread = threading.Thread(target=self.server.serve_forever, args=(STOP_POLL,), daemon=True)
-        self.thread.start()
 
     def set_masters(self, *addresses: str) -> None:
         self.answer = json.dumps([{"host": "master.mesos.", "ip": address} for address in addresses])

@@ -130,7 +130,7 @@ def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Pat
 def test_fails_if_the_port_of_etcd_is_in_use(
     machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_service, "CLIENT_PORT", mesos_dns.server.server_port)
+    monkeypatch.setattr(_service, "CLIENT_PORT", mesos_dns.server_port)
 
     with pytest.raises(dcos_etcd.DataDirInUseError, match=r"a process listens on 127\.0\.0\.1:"):
         restore_on_master(machine, archive)

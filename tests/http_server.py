@@ -1,0 +1,49 @@
+"""An HTTP server that gives the same answer to all requests."""
+
+from __future__ import annotations
+
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+class FixedAnswerServer(HTTPServer):
+    """A server that runs within a `with` block."""
+
+    def __init__(self, answer: str = "") -> None:
+        super().__init__(("127.0.0.1", 0), _RequestHandler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.answer = answer
+        self.raw: bytes | None = None
+        """Bytes that are sent instead of an HTTP answer, before the connection is closed."""
+        self.requests: list[tuple[str, str, str]] = []
+        """The method, the path and the body of each request."""
+
+    def __enter__(self) -> Self:
+        threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+
+class _RequestHandler(BaseHTTPRequestHandler):
+    server: FixedAnswerServer
+
+    def do_GET(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"] or 0)).decode()
+        self.server.requests.append((self.command, self.path, body))
+        if self.server.raw is not None:
+            self.wfile.write(self.server.raw)
+            return
+        answer = self.server.answer.encode()
+        self.send_response_only(200)
+        self.send_header("Content-Length", str(len(answer)))
+        self.end_headers()
+        self.wfile.write(answer)
+
+    do_POST = do_GET  # noqa: N815 - name of the base class
