@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from command_line import run
+from command_line import call_main
 from dcos_etcd.testing import Cluster, ClusterFactory
 from etcd_flags import QUICK_START
 from file_trees import read_tree
@@ -409,7 +409,7 @@ def test_owner_option_sets_the_owner_of_all_files(archive: Path, tmp_path: Path,
         (data_dir / "fixtures").mkdir()
         (data_dir / "fixtures" / "key.pem").write_text("key")
 
-    result = run("restore", archive, f"--data-dir={data_dir}", "--replace", "--owner=65534:65534")
+    result = call_main("restore", archive, f"--data-dir={data_dir}", "--replace", "--owner=65534:65534")
 
     assert result.returncode == 0, result.stderr
     for path in (data_dir, *data_dir.rglob("*")):
@@ -430,7 +430,7 @@ def test_keeps_owner_and_mode_of_the_old_directory(archive: Path, tmp_path: Path
     data_dir.chmod(0o750)
     os.chown(data_dir, *NOBODY)
 
-    result = run("restore", archive, f"--data-dir={data_dir}", f"--wal-dir={wal_dir}", "--replace")
+    result = call_main("restore", archive, f"--data-dir={data_dir}", f"--wal-dir={wal_dir}", "--replace")
 
     assert result.returncode == 0, result.stderr
     assert data_dir.stat().st_mode & 0o777 == 0o750

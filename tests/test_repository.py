@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from command_line import cluster_flags, run
+from command_line import call_main, cluster_flags
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from documents import ROOT
@@ -73,7 +73,7 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     plan = repository.prune(keep_last=1, dry_run=True)
 
     assert [decision.keep for decision in plan.decisions] == [(), ("newest", "last")]
-    quiet = run("prune", repository.path, "--keep-last=1", "--quiet")
+    quiet = call_main("prune", repository.path, "--keep-last=1", "--quiet")
     assert (quiet.returncode, quiet.stdout, quiet.stderr) == (0, "", "")
     assert len(repository.list().snapshots) == 2
     assert asyncio.run(dcos_etcd.aio.Repository(repository.path).prune(keep_last=1)).decisions == plan.decisions
@@ -279,7 +279,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     backups = dcos_etcd.Repository(tmp_path).list()
 
     assert len(backups.spans) == 5
-    printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
+    printed = json.loads(call_main("list", tmp_path, "-w", "json").stdout)
     assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
     fields = ["first_revision", "last_revision", "started_at", "ended_at", "start_reason", "backup_names"]
     assert list(printed["spans"][0]) == fields
@@ -307,7 +307,7 @@ def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -
             add_data(**cluster.access)
     assert sorted(tmp_path.rglob("*")) == files
 
-    allowed = run("backup", repository.path, "--allow-other-cluster", *cluster_flags(cluster.access))
+    allowed = call_main("backup", repository.path, "--allow-other-cluster", *cluster_flags(cluster.access))
     assert (allowed.returncode, allowed.stderr) == (0, "")
     assert repository.backup(**cluster.access).warnings == ()
 
@@ -318,11 +318,14 @@ def test_selects_a_backup_by_its_time(tmp_path: Path) -> None:
 
     with pytest.raises(dcos_etcd.NotASnapshotError, match=old):
         dcos_etcd.Repository(tmp_path).open(at=datetime.now(timezone.utc) - 2 * hour)
-    assert f"{old}.tar.zst is not an etcd snapshot" in run("restore", tmp_path, "--at", "2h", "--dry-run").stderr
-    too_early = run("restore", tmp_path, "--at", "2020-12-01 06:30", "--dry-run").stderr
+    assert f"{old}.tar.zst is not an etcd snapshot" in call_main("restore", tmp_path, "--at", "2h", "--dry-run").stderr
+    too_early = call_main("restore", tmp_path, "--at", "2020-12-01 06:30", "--dry-run").stderr
     assert f"no backup from 2020-12-01T06:30:00Z or earlier; the oldest one is {old}" in too_early
-    assert "--at: 9999-12-01T06:30:00Z is in the future" in run("restore", tmp_path, "--at", "9999-12-01 06:30").stderr
-    assert "'monday' is not a time; write" in run("restore", tmp_path, "--at", "monday").stderr
+    assert (
+        "--at: 9999-12-01T06:30:00Z is in the future"
+        in call_main("restore", tmp_path, "--at", "9999-12-01 06:30").stderr
+    )
+    assert "'monday' is not a time; write" in call_main("restore", tmp_path, "--at", "monday").stderr
 
 
 def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
@@ -333,13 +336,13 @@ def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
         (tmp_path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
     path, at = tmp_path, "2020-01-01T12:00:00Z"
 
-    assert run("keys", path, "--at", at, "-w", "json").stdout.startswith(
+    assert call_main("keys", path, "--at", at, "-w", "json").stdout.startswith(
         '{"key":"/a","create_revision":2,"mod_revision":2'
     )
-    assert run("get", path, "/a", "--at", at, "--print-value-only").stdout == "old"
-    assert '"revision":2,' in run("stats", path, "--at", at, "-w", "json").stdout
-    assert "- old\n  + new" in run("diff", path, path, "--at-a", at, "--values").stdout
-    put_back = run("put-back", path, "--at", at, "--prefix=/a", "--dry-run", *cluster_flags(cluster.access))
+    assert call_main("get", path, "/a", "--at", at, "--print-value-only").stdout == "old"
+    assert '"revision":2,' in call_main("stats", path, "--at", at, "-w", "json").stdout
+    assert "- old\n  + new" in call_main("diff", path, path, "--at-a", at, "--values").stdout
+    put_back = call_main("put-back", path, "--at", at, "--prefix=/a", "--dry-run", *cluster_flags(cluster.access))
     assert " revision 2\n" in put_back.stdout
 
     with dcos_etcd.open(path) as snapshot:
@@ -352,7 +355,7 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     metrics = tmp_path / "etcd.prom"
 
     def check(*flags: str) -> int:
-        return run("check", tmp_path, "--max-age", "2h", "--textfile", metrics, *flags).returncode
+        return call_main("check", tmp_path, "--max-age", "2h", "--textfile", metrics, *flags).returncode
 
     assert check() == 1
     assert f'\ndcos_etcd_repository_alarms{{repository="{tmp_path}/"}} 1\n' in metrics.read_text()
@@ -452,9 +455,9 @@ def test_drill_finds_damage_without_starting_servers(
             dcos_etcd.verify(archive)
         assert drill_backup_and_store_result(archive).failure
 
-    drilled = run("drill", tmp_path)
+    drilled = call_main("drill", tmp_path)
     assert (drilled.returncode, "can't be restored" in drilled.stdout) == (1, True)
-    assert run("check", tmp_path).returncode == 1
+    assert call_main("check", tmp_path).returncode == 1
 
 
 def test_data_directory_of_etcd_is_no_repository(tmp_path: Path) -> None:

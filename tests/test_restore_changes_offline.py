@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import html
 import subprocess
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -12,7 +11,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from command_line import run
+from command_line import call_main, run_program
 from dcos_etcd.testing import make_snapshot
 from small_disk import mount_tmpfs
 
@@ -61,7 +60,7 @@ def test_token_contains_the_hash_of_the_snapshot(plan_restore: Callable[..., dco
 
 def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> None:
     options = (f"--data-dir={tmp_path / 'm'}", "--revision=6", "--prefix=/a/", "--prefix=/c")
-    done = run("restore", snapshot, *options, "--drop-leases", "--bump-revision=9", "--mark-compacted")
+    done = call_main("restore", snapshot, *options, "--drop-leases", "--bump-revision=9", "--mark-compacted")
 
     assert done.returncode == 0, done.stderr
     changes = [
@@ -231,8 +230,6 @@ def test_write_error_of_a_dry_run_names_the_directory(snapshot: Path, tmp_path: 
         "except OSError as error:\n"
         "    print(error.filename)\n"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", program, snapshot, tmp_path / "m"], capture_output=True, text=True, check=True
-    )
+    done = run_program(program, snapshot, tmp_path / "m")
 
     assert done.stdout == f"{tmp_path}\n"

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import io
 import itertools
 import json
 import subprocess
 import sys
+from contextlib import redirect_stdout
 from pathlib import Path
 
 import pytest
 
-from command_line import environment
+from dcos_etcd import cli
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_to_one_line
 from dcos_etcd.testing import make_snapshot
 
@@ -30,27 +32,17 @@ def snapshot(tmp_path: Path) -> Path:
     return path
 
 
-def run_with_stdout_charset(command: list[str], charset: str) -> bytes:
-    """Run a command whose stdout uses the given charset, and return its output."""
-    done = subprocess.run(
-        [sys.executable, "-m", "dcos_etcd", *command],
-        capture_output=True,
-        env=environment(PYTHONIOENCODING=charset),
-        timeout=60,
-        check=False,
-    )
-    assert (done.returncode, done.stderr) == (0, b"")
-    return done.stdout
-
-
 @pytest.mark.parametrize("charset", ["ascii", "latin-1", "utf-8"])
 def test_lists_all_keys_with_any_stdout_charset(snapshot: Path, charset: str) -> None:
-    table = run_with_stdout_charset(["keys", str(snapshot), "-w", "simple"], charset).decode(charset).splitlines()
-    rows = [
-        json.loads(line)
-        for line in run_with_stdout_charset(["keys", str(snapshot), "-w", "json"], charset).decode(charset).splitlines()
-    ]
-    entry = json.loads(run_with_stdout_charset(["get", str(snapshot), "\u00e9", "-w", "json"], charset).decode(charset))
+    def read_output(*arguments: str) -> list[str]:
+        with redirect_stdout(io.TextIOWrapper(io.BytesIO(), encoding=charset)) as stdout:
+            assert cli.main(arguments) == 0
+        stdout.seek(0)
+        return stdout.read().splitlines()
+
+    table = read_output("keys", str(snapshot), "-w", "simple")
+    rows = [json.loads(line) for line in read_output("keys", str(snapshot), "-w", "json")]
+    [entry] = map(json.loads, read_output("get", str(snapshot), "\u00e9", "-w", "json"))
 
     assert len(table) == len(KEYS)
     assert [row.get("key") for row in rows] == ["plain", "\u00e9", "\u65e5", "\U0001f600", None]

@@ -36,19 +36,14 @@ sys.exit(cli.main(["diagnostic", *sys.argv[1:]]))
 
 @pytest.mark.parametrize("name", [name for name in REPORTS if name != "hostile path"])
 def test_reports_fit_80_columns_without_losing_text(name: str) -> None:
-    code, shown = terminal.run_python(SHOW, name)
-    plain = terminal.remove_styles(shown)
+    blocks = REPORTS[name]._build_printable_report().blocks
 
-    assert code == 0
+    plain = terminal.remove_styles(format_blocks_as_text(blocks, terminal.COLUMNS)) + "\n"
+
     assert max(map(len, plain.splitlines())) <= terminal.COLUMNS
     assert {letter for letter in plain if not letter.isprintable()} == {"\n"}
     # Long text is wrapped, and no word is lost.
-    words = (
-        format_blocks_as_text(REPORTS[name]._build_printable_report().blocks)
-        .replace("+", " ")
-        .replace("|", " ")
-        .split()
-    )
+    words = format_blocks_as_text(blocks).replace("+", " ").replace("|", " ").split()
     assert [word for word in words if word not in "".join(plain.split()) and set(word) != {"-"}] == []
 
 
@@ -57,6 +52,7 @@ def test_long_keys_are_wrapped() -> None:
 
     assert "/long" * 60 in "".join(shown.split())
     assert "…" not in shown
+    assert max(map(len, shown.splitlines())) == terminal.COLUMNS
 
 
 def test_lists_of_urls_are_wrapped_after_a_comma() -> None:
