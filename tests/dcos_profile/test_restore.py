@@ -19,8 +19,9 @@ from file_trees import read_tree
 from gateway import connect
 from waiting import wait_for_time_between_changes, wait_until
 
+pytestmark = needs_root
 
-@needs_root
+
 def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
     old = read_tree(machine.data_dir)
@@ -49,7 +50,6 @@ def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path)
     )
 
 
-@needs_root
 def test_all_masters_get_the_same_cluster_id(tmp_path: Path, archive: Path) -> None:
     reports = [restore_on_master(FakeMaster(tmp_path / ip, ip), archive) for ip in MASTERS]
 
@@ -60,7 +60,6 @@ def test_all_masters_get_the_same_cluster_id(tmp_path: Path, archive: Path) -> N
     assert given.initial_cluster_token == "etcd-dcos"
 
 
-@needs_root
 def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archive: Path) -> None:
     first = restore_on_master(machine, archive, discard_old=True)
     second = restore_on_master(machine, archive, discard_old=True)
@@ -70,7 +69,6 @@ def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archiv
     assert machine.list_old_data_dirs() == []
 
 
-@needs_root
 @pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])
 def test_fails_if_the_unit_runs(machine: FakeMaster, archive: Path, state: str) -> None:
     machine.write_old_member()
@@ -82,7 +80,6 @@ def test_fails_if_the_unit_runs(machine: FakeMaster, archive: Path, state: str) 
     assert machine.read_state_dir() == before
 
 
-@needs_root
 def test_does_not_run_a_systemctl_on_the_path(
     machine: FakeMaster, archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,7 +92,6 @@ def test_does_not_run_a_systemctl_on_the_path(
     assert not (machine.root / "hostile/systemctl.was-run").exists()
 
 
-@needs_root
 @pytest.mark.parametrize("state", ["inactive", "failed", "unknown", ""])
 def test_accepts_a_stopped_or_unknown_unit(machine: FakeMaster, archive: Path, state: str) -> None:
     machine.set_unit_state(state)
@@ -105,7 +101,6 @@ def test_accepts_a_stopped_or_unknown_unit(machine: FakeMaster, archive: Path, s
     assert machine.read_text("initial-state") == "new"
 
 
-@needs_root
 def test_fails_if_another_etcd_locks_the_data_dir(machine: FakeMaster, archive: Path, etcd_state: Cluster) -> None:
     machine.data_dir.symlink_to(etcd_state.members[0].data_dir)
 
@@ -113,7 +108,6 @@ def test_fails_if_another_etcd_locks_the_data_dir(machine: FakeMaster, archive: 
         restore_on_master(machine, archive)
 
 
-@needs_root
 @pytest.mark.parametrize("file", ["member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"])
 def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Path, file: str) -> None:
     machine.write_old_member()
@@ -126,7 +120,6 @@ def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Pat
     assert machine.read_state_dir() == before
 
 
-@needs_root
 def test_fails_if_the_port_of_etcd_is_in_use(
     machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -136,7 +129,6 @@ def test_fails_if_the_port_of_etcd_is_in_use(
         restore_on_master(machine, archive)
 
 
-@needs_root
 def test_fails_if_this_master_is_not_listed(tmp_path: Path, archive: Path) -> None:
     unlisted = FakeMaster(tmp_path / "root", "10.93.0.9")
     unlisted.write_old_member()
@@ -150,7 +142,6 @@ def test_fails_if_this_master_is_not_listed(tmp_path: Path, archive: Path) -> No
     assert unlisted.read_state_dir() == before
 
 
-@needs_root
 def test_fails_if_not_run_as_root(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
     before = machine.read_state_dir()
@@ -163,7 +154,6 @@ def test_fails_if_not_run_as_root(machine: FakeMaster, archive: Path) -> None:
     assert machine.read_state_dir() == before
 
 
-@needs_root
 @pytest.mark.parametrize("lost", [False, True], ids=["member there", "data lost"])
 def test_damaged_archive_changes_nothing(machine: FakeMaster, archive: Path, tmp_path: Path, *, lost: bool) -> None:
     machine.write_old_member()
@@ -179,7 +169,6 @@ def test_damaged_archive_changes_nothing(machine: FakeMaster, archive: Path, tmp
     assert machine.read_state_dir() == before
 
 
-@needs_root
 def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
     before = machine.read_state_dir()
@@ -191,7 +180,6 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
     assert machine.read_state_dir() == before
 
 
-@needs_root
 def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
     with repository.archive_in_background(max_delay=0.01, **etcd_state.access):

@@ -18,11 +18,12 @@ from dcos_etcd import _core
 from dcos_etcd.dcos import _files, _restore
 from dcos_profile.master import OWNER, FakeMaster, needs_root, restore_on_master
 
+pytestmark = needs_root
+
 STEPS = 4
 """Number of calls that write or rename `initial-nodes` or `initial-state` in a restore of a master with old data."""
 
 
-@needs_root
 @pytest.mark.parametrize("step", range(STEPS))
 @pytest.mark.parametrize("failure", [OSError(28, "No space left on device"), KeyboardInterrupt()], ids=["full", "^C"])
 def test_undoes_all_steps_after_an_error(
@@ -57,7 +58,6 @@ def test_undoes_all_steps_after_an_error(
     assert signal.getsignal(signal.SIGINT) is not _restore._ignore_signal
 
 
-@needs_root
 def test_state_is_existing_until_the_data_dir_is_restored(machine: FakeMaster, archive: Path) -> None:
     machine.write("var/lib/dcos/etcd/initial-state", "new")
     seen = []
@@ -71,7 +71,6 @@ def test_state_is_existing_until_the_data_dir_is_restored(machine: FakeMaster, a
     assert (machine.data_dir.exists(), machine.read_text("initial-state")) == (True, "new")
 
 
-@needs_root
 @pytest.mark.parametrize("lost", ["nothing", "data", "home"])
 def test_only_one_of_two_simultaneous_restores_succeeds(machine: FakeMaster, archive: Path, lost: str) -> None:
     """The second restore starts while the first one builds its directory.
@@ -112,7 +111,6 @@ def test_only_one_of_two_simultaneous_restores_succeeds(machine: FakeMaster, arc
     assert len(machine.list_old_data_dirs()) == (1 if lost == "nothing" else 0)
 
 
-@needs_root
 def test_restore_changes_nothing_while_another_one_runs(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
     shutil.rmtree(machine.data_dir)
@@ -132,7 +130,6 @@ def test_restore_changes_nothing_while_another_one_runs(machine: FakeMaster, arc
     assert machine.read_text("initial-state") == "new"
 
 
-@needs_root
 def test_keeps_files_of_another_restore_in_a_new_state_dir(machine: FakeMaster, archive: Path) -> None:
     shutil.rmtree(machine.state_dir)
     written = {"initial-nodes": "of the other", "initial-state": "existing", ".initial-state.restore": "new"}
