@@ -62,11 +62,11 @@ def test_reads_a_single_key_without_the_rest_of_the_backup(
     assert proxy.count_received_bytes() < size / 2
 
 
-def test_encrypts_with_a_kms_key(object_store: S3Server, member: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_encrypts_with_a_kms_key(object_store: S3Server, etcd_state: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms")
     monkeypatch.setenv("AWS_SSE_KMS_KEY_ID", "backup-key")
 
-    dcos_etcd.backup(f"s3://{BUCKET}/kms/", **member.access)
+    dcos_etcd.backup(f"s3://{BUCKET}/kms/", **etcd_state.access)
 
     client = object_store.connect()
     names = [found["Key"] for found in client.list_objects_v2(Bucket=BUCKET, Prefix="kms/")["Contents"]]

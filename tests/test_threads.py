@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,6 +16,7 @@ import pytest
 import dcos_etcd
 from command_line import run_program
 from dcos_etcd.testing import Cluster
+from gateway import connect
 
 UNUSED_UID = (1 << 20) + os.getpid()
 """A user id without processes. Parallel test runs use different ids."""
@@ -102,7 +104,7 @@ def test_raises_an_os_error_and_works_after_the_limit_is_raised(member: Cluster,
     assert ran.stdout.split() == ["1", "EAGAIN", "EAGAIN"]
 
 
-def test_atexit_handler_can_await_a_backup(member: Cluster, tmp_path: Path) -> None:
+def test_atexit_handler_can_await_a_backup(etcd_state: Cluster, tmp_path: Path) -> None:
     ran = run_program(
         """
         import asyncio, atexit, sys
@@ -114,26 +116,29 @@ def test_atexit_handler_can_await_a_backup(member: Cluster, tmp_path: Path) -> N
         print(len(dcos_etcd.member_list(sys.argv[2]).members))
         """,
         tmp_path / "etcd.tar.gz",
-        member.endpoints[0],
+        etcd_state.endpoints[0],
     )
 
     assert (ran.returncode, ran.stderr) == (0, "")
-    assert ran.stdout.splitlines() == ["1", "last 41"]
+    assert ran.stdout.splitlines() == ["1", f"last {connect(etcd_state).read_revision()}"]
     dcos_etcd.verify(tmp_path / "etcd.tar.gz")
 
 
-def test_nested_calls_in_several_threads(member: Cluster, tmp_path: Path) -> None:
+def test_nested_calls_in_several_threads(etcd_state: Cluster, tmp_path: Path) -> None:
     """There are more simultaneous calls than runtime threads."""
+    all_are_running = threading.Barrier(4, timeout=TIMEOUT)
 
     def back_up_with_nested_calls(number: int) -> int:
-        members = []
-        dcos_etcd.backup(
-            tmp_path / f"{number}.tar.zst",
-            **member.access,
-            progress=lambda _: members.append(dcos_etcd.member_list(**member.access)),
-        )
+        members: list[object] = []
+
+        def list_members(_progress: dcos_etcd.Progress) -> None:
+            if not members:
+                all_are_running.wait()
+            members.append(dcos_etcd.member_list(**etcd_state.access))
+
+        dcos_etcd.backup(tmp_path / f"{number}.tar.zst", **etcd_state.access, progress=list_members)
         return len(members)
 
     with ThreadPoolExecutor(4) as pool:
-        assert min(pool.map(back_up_with_nested_calls, range(4))) > 1
+        assert all(pool.map(back_up_with_nested_calls, range(4)))
     assert len(list(tmp_path.iterdir())) == 4
