@@ -30,15 +30,8 @@ from gateway import connect, delete_op, put_op
 from sample_cluster import CAROL, add_user_carol
 from waiting import wait_until
 
-pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
-
 DELETED_TOKEN = "deleted a simple token"
 """A log message of etcd at the level debug."""
-
-
-@pytest.fixture
-def cluster(etcd_state: Cluster) -> Cluster:
-    return etcd_state
 
 
 def read_values(cluster: Cluster) -> dict[str, str]:
@@ -53,7 +46,7 @@ def back_up_cluster(cluster: Cluster, tmp_path: Path) -> Path:
 
 @each_line
 def test_writes_only_lost_and_changed_keys(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    with etcd_cluster(1) as cluster:
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
         for key in ("/a/gone", "/a/changed", "/a/same", "/b/gone"):
             cluster.etcdctl("put", key, "old")
         archive = back_up_cluster(cluster, tmp_path)
@@ -84,20 +77,20 @@ def test_writes_only_lost_and_changed_keys(etcd_cluster: ClusterFactory, tmp_pat
         assert read_values(cluster) == {"/a/changed": "old", "/a/gone": "old", "/a/same": "old", "/b/gone": "old"}
 
 
-def test_writes_keys_of_an_old_revision(cluster: Cluster, tmp_path: Path) -> None:
-    cluster.etcdctl("put", "/a/1", "first")
-    then = connect(cluster).read_revision()
-    cluster.etcdctl("put", "/a/1", "second")
-    with dcos_etcd.open(back_up_cluster(cluster, tmp_path)) as snapshot:
-        plan = dcos_etcd.plan_put_back(snapshot.at_revision(then), prefix="/a/", **cluster.access)
+def test_writes_keys_of_an_old_revision(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.etcdctl("put", "/a/1", "first")
+    then = connect(etcd_state).read_revision()
+    etcd_state.etcdctl("put", "/a/1", "second")
+    with dcos_etcd.open(back_up_cluster(etcd_state, tmp_path)) as snapshot:
+        plan = dcos_etcd.plan_put_back(snapshot.at_revision(then), prefix="/a/", **etcd_state.access)
     assert (len(plan), plan.revision) == (1, then)
     plan.apply()
-    assert read_values(cluster) == {"/a/1": "first"}
+    assert read_values(etcd_state) == {"/a/1": "first"}
 
 
 @oldest_and_newest
 def test_skips_keys_that_another_client_changed(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    with etcd_cluster(1) as cluster:
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         gateway.transact([put_op(b"/a/%d" % number, b"old") for number in range(6)])
         archive = back_up_cluster(cluster, tmp_path)
@@ -135,7 +128,7 @@ def test_skips_keys_that_another_client_changed(etcd_cluster: ClusterFactory, tm
 
 
 def test_transactions_respect_the_limits_of_etcd(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    with etcd_cluster(1) as cluster:
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         for number in range(6):
             gateway.put(b"/a/%d" % number, bytes([number]) * 1_400_000)
@@ -188,7 +181,7 @@ def test_stopped_run_reports_skipped_keys(etcd_cluster: ClusterFactory, tmp_path
 @oldest_and_newest
 def test_removes_missing_leases_from_keys(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     """A put with `ignore_lease` to a key with a missing lease crashes etcd, and it crashes again at each restart."""
-    with etcd_cluster(1) as source:
+    with etcd_cluster(1, extra_args=QUICK_START) as source:
         lease = source.etcdctl_json("lease", "grant", "3600")["ID"]
         source.etcdctl("put", "/a/gone", "then", f"--lease={lease:x}")
         then = connect(source).read_revision()
@@ -196,7 +189,7 @@ def test_removes_missing_leases_from_keys(etcd_cluster: ClusterFactory, tmp_path
         for key in ("/a/gone", "/a/leased", "/a/plain"):
             source.etcdctl("put", key, "now")
         archive = back_up_cluster(source, tmp_path)
-    cluster = etcd_cluster(1, binaries=source.binaries)
+    cluster = etcd_cluster(1, binaries=source.binaries, extra_args=QUICK_START)
     dcos_etcd.restore(archive, revision=then, **cluster.members[0].restore_arguments)
     with cluster:
         [there] = cluster.etcdctl_json("get", "/a/gone")["kvs"]
@@ -215,13 +208,13 @@ def test_removes_missing_leases_from_keys(etcd_cluster: ClusterFactory, tmp_path
         assert read_values(cluster) == {"/a/gone": "now", "/a/leased": "now", "/a/plain": "now"}
 
 
-def test_keeps_leases_of_the_cluster(cluster: Cluster, tmp_path: Path) -> None:
-    gateway = connect(cluster)
+def test_keeps_leases_of_the_cluster(etcd_state: Cluster, tmp_path: Path) -> None:
+    gateway = connect(etcd_state)
     lease = gateway.grant_lease(3600)
     gateway.transact([put_op(b"/a/there", b"old", lease), put_op(b"/a/gone", b"old", lease)])
-    archive = back_up_cluster(cluster, tmp_path)
+    archive = back_up_cluster(etcd_state, tmp_path)
     gateway.transact([delete_op(b"/a/gone"), put_op(b"/a/there", b"new", lease)])
-    report = dcos_etcd.put_back(archive, prefix="/a/", **cluster.access)
+    report = dcos_etcd.put_back(archive, prefix="/a/", **etcd_state.access)
 
     assert report.planned.leased == 1
     assert "1 keys had a lease in the snapshot" in report.warnings[0]
@@ -247,6 +240,7 @@ def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Pat
         assert stopped.value.completed_changes > 0
 
 
+@pytest.mark.etcd(extra_args=QUICK_START)
 def test_fails_without_a_quorum_or_a_server(etcd: Cluster, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
     make_snapshot(archive, {"/a/1": "old"})
@@ -260,7 +254,7 @@ def test_fails_without_a_quorum_or_a_server(etcd: Cluster, tmp_path: Path) -> No
 
 
 def test_needs_only_a_role_for_the_prefix(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    with etcd_cluster(1, tls=True, auth=True) as cluster:
+    with etcd_cluster(1, tls=True, auth=True, extra_args=QUICK_START) as cluster:
         cluster.etcdctl("put", "/a/1", "old")
         add_user_carol(cluster, "readwrite")
         archive = back_up_cluster(cluster, tmp_path)
@@ -289,27 +283,27 @@ def test_renews_an_expired_token(etcd_cluster: ClusterFactory, tmp_path: Path) -
         assert (report.created, report.transactions) == (300, 3)
 
 
-def test_rejects_a_snapshot_with_a_wrong_hash(cluster: Cluster, tmp_path: Path) -> None:
+def test_rejects_a_snapshot_with_a_wrong_hash(etcd_state: Cluster, tmp_path: Path) -> None:
     """Damaged values can look valid, so only the hash shows the damage."""
-    cluster.etcdctl("put", "/a/1", "replicas=3")
-    cluster.etcdctl("snapshot", "save", str(tmp_path / "saved.db"))
+    etcd_state.etcdctl("put", "/a/1", "replicas=3")
+    etcd_state.etcdctl("snapshot", "save", str(tmp_path / "saved.db"))
     content = (tmp_path / "saved.db").read_bytes()
     (tmp_path / "damaged.db").write_bytes(content.replace(b"replicas=3", b"replicas=9"))
     with pytest.raises(CorruptSnapshotError) as damaged:
-        dcos_etcd.put_back(tmp_path / "damaged.db", prefix="/a/", **cluster.access)
+        dcos_etcd.put_back(tmp_path / "damaged.db", prefix="/a/", **etcd_state.access)
     assert [defect.code for defect in damaged.value.defects] == ["hash-mismatch"]
-    assert read_values(cluster) == {"/a/1": "replicas=3"}
-    assert dcos_etcd.put_back(tmp_path / "saved.db", prefix="/a/", **cluster.access).planned.unchanged == 1
-    refused = run_put_back(cluster, tmp_path / "damaged.db", "--yes")
+    assert read_values(etcd_state) == {"/a/1": "replicas=3"}
+    assert dcos_etcd.put_back(tmp_path / "saved.db", prefix="/a/", **etcd_state.access).planned.unchanged == 1
+    refused = run_put_back(etcd_state, tmp_path / "damaged.db", "--yes")
     assert (refused.returncode, "sha256" in refused.stderr) == (1, True)
-    assert run_put_back(cluster, tmp_path / "damaged.db", "--yes", "--skip-hash-check").returncode == 0
-    assert read_values(cluster) == {"/a/1": "replicas=9"}
+    assert run_put_back(etcd_state, tmp_path / "damaged.db", "--yes", "--skip-hash-check").returncode == 0
+    assert read_values(etcd_state) == {"/a/1": "replicas=9"}
 
 
-def test_reports_a_compaction_during_the_read(cluster: Cluster, tmp_path: Path) -> None:
+def test_reports_a_compaction_during_the_read(etcd_state: Cluster, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
     make_snapshot(archive, {"/a/1": b"old"})
-    gateway = connect(cluster)
+    gateway = connect(etcd_state)
     then = gateway.transact([put_op(b"/a/%03d" % number, b"new") for number in range(100)])
 
     def compact_cluster(number: int) -> None:
@@ -318,7 +312,7 @@ def test_reports_a_compaction_during_the_read(cluster: Cluster, tmp_path: Path) 
             gateway.compact(gateway.put(b"/b", b""))
 
     with (
-        InterceptingProxy(cluster.endpoints[0], b"/a/", compact_cluster) as proxy,
+        InterceptingProxy(etcd_state.endpoints[0], b"/a/", compact_cluster) as proxy,
         pytest.raises(
             RequestRefusedError,
             match=f"compacted to revision {then + 1} while its keys were read at revision {then}: run",
@@ -327,11 +321,11 @@ def test_reports_a_compaction_during_the_read(cluster: Cluster, tmp_path: Path) 
         dcos_etcd.plan_put_back(archive, proxy.url, prefix="/a/")
 
 
-def test_plan_rejects_another_cluster(etcd_cluster: ClusterFactory, cluster: Cluster, tmp_path: Path) -> None:
-    cluster.etcdctl("put", "/a/1", "old")
-    archive = back_up_cluster(cluster, tmp_path)
-    with etcd_cluster(1, token="another") as other:
-        endpoints = [*other.endpoints, *cluster.endpoints]
+def test_plan_rejects_another_cluster(etcd_cluster: ClusterFactory, etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.etcdctl("put", "/a/1", "old")
+    archive = back_up_cluster(etcd_state, tmp_path)
+    with etcd_cluster(1, token="another", extra_args=QUICK_START) as other:
+        endpoints = [*other.endpoints, *etcd_state.endpoints]
         plan = dcos_etcd.plan_put_back(archive, endpoints, prefix="/a/")
         other.members[0].kill()
         with pytest.raises(InvalidArgumentError, match="belongs to cluster"):
@@ -345,51 +339,53 @@ def run_put_back(
     return call_main(*arguments) if stdin is None else run(*arguments, env=environment(), stdin=stdin)
 
 
-def test_command_line_writes_only_with_yes(cluster: Cluster, tmp_path: Path) -> None:
-    cluster.etcdctl("put", "/a/1", "old")
-    archive = back_up_cluster(cluster, tmp_path)
-    cluster.etcdctl("del", "/a/1")
-    without_yes = run_put_back(cluster, archive, stdin=subprocess.DEVNULL)
+def test_command_line_writes_only_with_yes(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.etcdctl("put", "/a/1", "old")
+    archive = back_up_cluster(etcd_state, tmp_path)
+    etcd_state.etcdctl("del", "/a/1")
+    without_yes = run_put_back(etcd_state, archive, stdin=subprocess.DEVNULL)
     assert (without_yes.returncode, without_yes.stdout) == (2, "")
     assert "--yes" in without_yes.stderr
     assert call_main("put-back", archive, "--yes").returncode == 2
 
-    preview = run_put_back(cluster, archive, "--dry-run")
+    preview = run_put_back(etcd_state, archive, "--dry-run")
     assert (preview.returncode, preview.stderr) == (0, "")
     assert preview.stdout.splitlines()[1] == "create            3  /a/1"
-    rows = [json.loads(line) for line in run_put_back(cluster, archive, "--dry-run", "-w", "json").stdout.splitlines()]
+    rows = [
+        json.loads(line) for line in run_put_back(etcd_state, archive, "--dry-run", "-w", "json").stdout.splitlines()
+    ]
     assert rows[0] == {"action": "create", "key": "/a/1", "size": 3, "mod_revision": 0}
-    assert (rows[1]["plan"]["create"], len(rows), read_values(cluster)) == (1, 2, {})
+    assert (rows[1]["plan"]["create"], len(rows), read_values(etcd_state)) == (1, 2, {})
 
-    done = run_put_back(cluster, archive, "--yes", "-w", "json")
+    done = run_put_back(etcd_state, archive, "--yes", "-w", "json")
     assert done.returncode == 0
     assert json.loads(done.stdout.splitlines()[-1])["summary"]["created"] == 1
-    assert read_values(cluster) == {"/a/1": "old"}
-    again = run_put_back(cluster, archive, "--yes")
+    assert read_values(etcd_state) == {"/a/1": "old"}
+    again = run_put_back(etcd_state, archive, "--yes")
     assert (again.returncode, "created" in again.stdout) == (0, False)
 
 
-def test_command_line_deletes_keys_only_with_delete_extra(cluster: Cluster, tmp_path: Path) -> None:
-    archive = back_up_cluster(cluster, tmp_path)
-    cluster.etcdctl("put", "/a/extra", "new")
-    assert run_put_back(cluster, archive, "--yes").returncode == 0
-    assert read_values(cluster) == {"/a/extra": "new"}
-    quiet = run_put_back(cluster, archive, "--yes", "--delete-extra", "--quiet")
+def test_command_line_deletes_keys_only_with_delete_extra(etcd_state: Cluster, tmp_path: Path) -> None:
+    archive = back_up_cluster(etcd_state, tmp_path)
+    etcd_state.etcdctl("put", "/a/extra", "new")
+    assert run_put_back(etcd_state, archive, "--yes").returncode == 0
+    assert read_values(etcd_state) == {"/a/extra": "new"}
+    quiet = run_put_back(etcd_state, archive, "--yes", "--delete-extra", "--quiet")
     assert (quiet.returncode, quiet.stdout, quiet.stderr) == (0, "", "")
-    assert read_values(cluster) == {}
+    assert read_values(etcd_state) == {}
 
 
 @pytest.mark.parametrize(("answer", "expected"), [(b"y\n", {"/a/1": "old"}), (b"\n", {})])
 def test_command_line_asks_on_a_terminal(
-    cluster: Cluster, tmp_path: Path, answer: bytes, expected: dict[str, str]
+    etcd_state: Cluster, tmp_path: Path, answer: bytes, expected: dict[str, str]
 ) -> None:
-    cluster.etcdctl("put", "/a/1", "old")
-    archive = back_up_cluster(cluster, tmp_path)
-    cluster.etcdctl("del", "/a/1")
+    etcd_state.etcdctl("put", "/a/1", "old")
+    archive = back_up_cluster(etcd_state, tmp_path)
+    etcd_state.etcdctl("del", "/a/1")
     controller, terminal = pty.openpty()
     try:
         os.write(controller, answer)
-        asked = run_put_back(cluster, archive, stdin=terminal)
+        asked = run_put_back(etcd_state, archive, stdin=terminal)
     finally:
         os.close(controller)
         os.close(terminal)
@@ -397,4 +393,4 @@ def test_command_line_asks_on_a_terminal(
     assert asked.returncode == 0
     assert "Make 1 changes? [y/N] " in asked.stderr
     assert ("nothing was written" in asked.stdout) is (not expected)
-    assert read_values(cluster) == expected
+    assert read_values(etcd_state) == expected

@@ -24,8 +24,6 @@ from gateway import connect, put_op
 from sample_cluster import CAROL, add_user_carol
 from waiting import wait_until
 
-pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
-
 MIDDLE = 11
 """The number of a request in the middle of a put-back: the first ones read keys, and each later one writes 128 keys."""
 
@@ -50,7 +48,7 @@ def test_reports_keys_whose_lease_needs_more_permissions(etcd_cluster: ClusterFa
     archive = tmp_path / "etcd.tar.zst"
     names = [b"/a/%03d" % number for number in range(200)]
     make_snapshot(archive, dict.fromkeys(names, b"old"))
-    with etcd_cluster(1) as cluster:
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         shared, second, own = (gateway.grant_lease(3600) for _ in range(3))
         leases = {b"/a/003": shared, b"/a/150": shared, b"/a/100": second, b"/a/004": own, b"/a/101": own}
@@ -81,7 +79,7 @@ def test_reports_keys_whose_lease_needs_more_permissions(etcd_cluster: ClusterFa
 
 
 def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
-    with etcd_cluster(1, auth=True) as cluster:
+    with etcd_cluster(1, auth=True, extra_args=QUICK_START) as cluster:
         add_user_carol(cluster, "read")
 
         def count_proposals() -> float:
