@@ -10,11 +10,16 @@ SPLIT = ("tests/dcos/", "tests/test_docs.py::", "tests/test_procedures.py::")
 NOT_SPLIT = ("tests/dcos/test_advice.py", "tests/dcos/test_enterprise.py", "tests/dcos/test_kills.py")
 """Exceptions from `SPLIT`: the tests of these files share fixtures."""
 
+WITH_OBJECT_STORE = ("tests/dcos_profile/test_live.py", "tests/test_object_store", "tests/test_repository.py")
+"""Files that run in the same worker, because each worker needs seconds to start its object store."""
+
 
 class WorkerScheduling(LoadScopeScheduling):  # type: ignore[misc]
     """Runs all tests of a file in one worker, because they share fixtures. Splits only the files in `SPLIT`."""
 
     def _split_scope(self, nodeid: str) -> str:
+        if nodeid.startswith(WITH_OBJECT_STORE):
+            return "object store"
         if nodeid.startswith(SPLIT) and not nodeid.startswith(NOT_SPLIT):
             return nodeid
         return nodeid.partition("::")[0]
