@@ -416,7 +416,8 @@ def main(directory: str, endpoint: str) -> None:
         with dcos_etcd.open(targets.db) as snapshot:
             outer_names = list(list_outer_calls(caller, targets, snapshot, InnerCall(int)))
         try_calls_with_different_files(caller, targets, outer_names)
-        try_calls_with_same_snapshot(caller, targets, outer_names)
+        if caller != "a __del__":  # it interrupts these calls at the same points as a signal handler
+            try_calls_with_same_snapshot(caller, targets, outer_names)
 
 
 if __name__ == "__main__":

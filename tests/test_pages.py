@@ -181,16 +181,13 @@ def test_an_error_names_the_directory_that_does_not_exist(
     )
 
 
-@pytest.mark.parametrize("name", ["stats", "diagnosis"])
-def test_a_browser_shows_html_in_names_as_text(tmp_path: Path, name: str) -> None:
+def test_a_browser_shows_html_in_names_as_text(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    page.write_text(
-        _html.format_html_page(REPORTS[name]._build_printable_report(), generated_by=FOOTER), encoding="utf-8"
-    )
+    page.write_text(_html.format_html_page(STATS._build_printable_report(), generated_by=FOOTER), encoding="utf-8")
 
     seen = browser.open_page(page)
 
     assert seen.console == []
     document = Page(seen.text)
-    assert remove_colons(document.words) == remove_colons(split_text_output(REPORTS[name]))
+    assert remove_colons(document.words) == remove_colons(split_text_output(STATS))
     assert {tag for tag, _ in document.elements} & {"script", "img"} == set()

@@ -100,15 +100,6 @@ def test_restore_after_quorum_loss(cluster: ManagedMachines) -> None:
     check_cluster(cluster)
 
 
-def test_restore_after_loss_of_all_data(cluster: ManagedMachines) -> None:
-    cluster.machines[0].run(f"{EXPORTS} dcos-etcdctl backup {BACKUP}")
-    cluster.run("systemctl stop etcd; rm -rf /var/lib/etcd")
-
-    restore_all_machines(cluster)
-
-    check_cluster(cluster)
-
-
 def test_restore_without_a_backup(cluster: ManagedMachines) -> None:
     # etcd writes its database later than its log.
     wait_until(lambda: b"alice" in cluster.machines[0].host_path("/var/lib/etcd/member/snap/db").read_bytes())

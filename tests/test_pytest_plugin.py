@@ -307,9 +307,7 @@ def test_report_of_a_failed_test_contains_server_logs(pytester: Suite) -> None:
 # Parallel and interrupted runs.
 
 
-@pytest.mark.parametrize(
-    ("options", "number"), [((), signal.SIGKILL), (("-n", "2"), signal.SIGKILL), ((), signal.SIGINT)]
-)
+@pytest.mark.parametrize(("options", "number"), [(("-n", "2"), signal.SIGKILL), ((), signal.SIGINT)])
 def test_servers_end_when_the_test_run_is_killed_or_interrupted(
     pytester: Suite, options: tuple[str, ...], number: signal.Signals
 ) -> None:

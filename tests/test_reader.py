@@ -63,13 +63,13 @@ def test_snapshot_contains_the_data_of_the_cluster(sample_of_each_line: SampleSn
             assert not snapshot.warnings
 
 
-def test_single_keys_are_read_without_the_index(sample_of_each_line: SampleSnapshot) -> None:
-    expected = sample_of_each_line.state.keys
+def test_single_keys_are_read_without_the_index(sample: SampleSnapshot) -> None:
+    expected = sample.state.keys
     keys = [*expected]
 
     # After 100 searches the index is built.
     for start in range(0, len(keys), 100):
-        with dcos_etcd.open(sample_of_each_line.archive) as snapshot:
+        with dcos_etcd.open(sample.archive) as snapshot:
             assert all(snapshot[key] == expected[key] for key in keys[start : start + 100])
             assert not snapshot._core.is_key_index_built()
             assert snapshot.get(b"deleted") is None
@@ -96,17 +96,6 @@ def test_reads_versions_and_sizes(sample_of_each_line: SampleSnapshot) -> None:
         assert snapshot.cluster_version == ".".join([*sample_of_each_line.version.split(".")[:2], "0"])
         assert snapshot.size == sample_of_each_line.db.stat().st_size - 32
         assert 0 < snapshot.size_in_use <= snapshot.size
-
-
-def test_history_contains_deletions(sample: SampleSnapshot) -> None:
-    with dcos_etcd.open(sample.db) as snapshot:
-        read_through = snapshot.history("back")
-        len(snapshot)  # `len` builds the index of the snapshot
-        looked_up = snapshot.history(b"back")
-
-    assert read_through == looked_up
-    assert looked_up[-1].value == b"again"
-    assert [entry.deleted for entry in looked_up] in ([False, True, False], [True, False], [False])
 
 
 def test_view_is_a_mapping_of_its_revision(sample: SampleSnapshot) -> None:

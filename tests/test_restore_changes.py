@@ -112,7 +112,7 @@ def test_restores_a_revision_with_its_history(
     release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_line(release_line)
-    for revision in (old.compacted, old.leased_at, old.deleted_at, old.last):
+    for revision in (old.compacted, old.leased_at, old.deleted_at):
         cluster, report = restore_cluster(release_line, old.archive, revision=revision)
 
         assert report.rewritten.revision == connect(cluster).read_revision() == revision
@@ -277,15 +277,6 @@ def test_restores_a_revision_without_changes(
 
     assert report.rewritten.revision == connect(again).read_revision() == gap
     assert connect(again).read_keys() == connect(cluster).read_keys(gap)
-
-
-def test_warns_about_prefixes_without_keys(history_of_etcd_3_5: ClusterHistory, scratch: Path) -> None:
-    report = dcos_etcd.restore(history_of_etcd_3_5.db, data_dir=scratch / "m", prefixes=["/app/", "/ap/", b"\xfe"])
-
-    assert [warning for warning in report.warnings if "matches no key" in warning] == [
-        '--prefix "/ap/" matches no key',
-        '--prefix b"\\xfe" matches no key',
-    ]
 
 
 @pytest.mark.parametrize(

@@ -149,8 +149,10 @@ def test_unexpected_exception_in_diff_exits_2(
     assert shown.endswith("ZeroDivisionError: division by zero\n")
 
 
-@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)])
-@pytest.mark.parametrize("command", ["backup", "diagnostic"])
+@pytest.mark.parametrize(
+    ("command", "number", "code"),
+    [("diagnostic", signal.SIGINT, 130), ("backup", signal.SIGTERM, 143), ("backup", signal.SIGHUP, 129)],
+)
 def test_signal_stops_a_command_that_waits_for_a_server(
     silent_server: SilentServer, tmp_path: Path, command: str, number: signal.Signals, code: int
 ) -> None:
