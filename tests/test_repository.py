@@ -321,10 +321,8 @@ def test_selects_a_backup_by_its_time(tmp_path: Path) -> None:
     assert f"{old}.tar.zst is not an etcd snapshot" in call_main("restore", tmp_path, "--at", "2h", "--dry-run").stderr
     too_early = call_main("restore", tmp_path, "--at", "2020-12-01 06:30", "--dry-run").stderr
     assert f"no backup from 2020-12-01T06:30:00Z or earlier; the oldest one is {old}" in too_early
-    assert (
-        "--at: 9999-12-01T06:30:00Z is in the future"
-        in call_main("restore", tmp_path, "--at", "9999-12-01 06:30").stderr
-    )
+    too_late = call_main("restore", tmp_path, "--at", "9999-12-01 06:30").stderr
+    assert "--at: 9999-12-01T06:30:00Z is in the future" in too_late
     assert "'monday' is not a time; write" in call_main("restore", tmp_path, "--at", "monday").stderr
 
 

@@ -38,10 +38,10 @@ sys.exit(cli.main(["diagnostic", *sys.argv[1:]]))
 def test_reports_fit_80_columns_without_losing_text(name: str) -> None:
     blocks = REPORTS[name]._build_printable_report().blocks
 
-    plain = terminal.remove_styles(format_blocks_as_text(blocks, terminal.COLUMNS)) + "\n"
+    plain = terminal.remove_styles(format_blocks_as_text(blocks, terminal.COLUMNS))
 
     assert max(map(len, plain.splitlines())) <= terminal.COLUMNS
-    assert {letter for letter in plain if not letter.isprintable()} == {"\n"}
+    assert {letter for letter in plain if not letter.isprintable()} <= {"\n"}
     # Long text is wrapped, and no word is lost.
     words = format_blocks_as_text(blocks).replace("+", " ").replace("|", " ").split()
     assert [word for word in words if word not in "".join(plain.split()) and set(word) != {"-"}] == []
