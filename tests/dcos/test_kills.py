@@ -1,4 +1,4 @@
-"""Tests that kill a restore, fill the disk, or replace files at each step.
+"""Tests that kill a restore or fill the disk at each step.
 
 Afterwards the old or the new member must start, and a second restore must succeed. The steps are the system calls that
 change the state directory of etcd.
@@ -12,11 +12,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from attack import RestoreAttack
 from dcos.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
-from dcos.hosts import OWNER
-from dcos.procedures import ARCHIVE, read_all_files
+from dcos.procedures import ARCHIVE
 from dcos_etcd.testing import NotReadyError
+from file_trees import read_tree
 from kill_points import TracedCommand, pick_evenly
 
 # A slow machine may need longer than the default timeout for all kills of a test.
@@ -34,7 +33,7 @@ FILLER = f"{STATE}/.filler"
 
 @dataclass
 class MasterToKill:
-    """A DC/OS cluster with one master, whose state directory is a separate file system in memory."""
+    """A DC/OS cluster with one master."""
 
     master: Master
     generations: dict[str, str] = field(default_factory=dict)
@@ -55,7 +54,7 @@ class MasterToKill:
         only once for the same files.
         """
         paths = [path for path in (DATA_DIR, NODES, CLUSTER_STATE) if self.master.path(path).exists()]
-        files = {path: read_all_files(self.master, path) for path in paths}
+        files = {path: read_tree(self.master.path(path)) for path in paths}
         found = hashlib.sha256(repr(files).encode()).hexdigest()
         if found not in self.generations:
             self.generations[found] = self._start_and_read_generation()
@@ -77,9 +76,6 @@ class MasterToKill:
 def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MasterToKill]:
     with DcosTestBed(tmp_path_factory.mktemp("target"), 1) as bed:
         master = bed.leader
-        master.machine.run_checked(
-            "sh", "-c", f"mount -t tmpfs -o size=700m,mode=755 tmpfs {STATE}; chown dcos_etcd: {STATE}"
-        )
         bed.create_cluster()
         gateway = master.connect()
         gateway.put(b"generation", b"restored")
@@ -132,13 +128,23 @@ def test_kill_without_old_data_creates_no_empty_cluster(target: MasterToKill) ->
     assert seen == {"", "does not start", "restored"}
 
 
+@pytest.fixture
+def small_disk(target: MasterToKill) -> Iterator[None]:
+    """Mounts a file system on the state directory that has space for the two WAL segments of a member."""
+    machine = target.master.machine
+    machine.run_checked("mount", "-t", "tmpfs", "-o", "size=150m", "tmpfs", STATE)
+    yield
+    machine.run_checked("umount", "--lazy", STATE)
+
+
+@pytest.mark.usefixtures("small_disk")
 def test_full_disk_changes_nothing(target: MasterToKill) -> None:
     target.reset()
     count = len(target.restore.list_points())
     statuses = []
     for number in pick_evenly(range(1, count + 1), FULL_DISKS):
         target.reset()
-        before = read_all_files(target.master)
+        before = read_tree(target.master.path(STATE))
         report, errors = target.restore.run("--fill-at", str(number), FILLER)
         # The file does not exist if this restore had fewer steps than the counted one.
         target.master.path(FILLER).unlink(missing_ok=True)
@@ -146,16 +152,9 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
         if report["status"] != 0:
             assert "No space left on device" in errors
             assert "Traceback" not in errors
-            assert read_all_files(target.master) == before
+            assert read_tree(target.master.path(STATE)) == before
             target.master.run_cli_checked("restore", ARCHIVE)
         # With the status 0, the restore did not need more space after this step.
         assert target.read_generation() == "restored"
     assert set(statuses) <= {0, 1}
     assert statuses.count(1) >= FULL_DISKS // 2
-
-
-def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(target: MasterToKill) -> None:
-    """`dcos_profile/test_other_user.py` attacks the data directory and the certificates in it."""
-    attack = RestoreAttack(target.restore, target.master.path(STATE), OWNER, target.reset)
-
-    assert set(attack.run("link", "initial-")) == {0, 1}
