@@ -169,7 +169,7 @@ impl SnapshotFile {
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
     }
 
-    /// Extracts the database into `target`, an empty file that is open for reading and writing.
+    /// Extracts the database into `target`, a file that is open for reading and writing. Its content is replaced.
     ///
     /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other
     /// files are extracted by one thread, which checks no hash. Then `sha256` in the result is `None`, and the caller
