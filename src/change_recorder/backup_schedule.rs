@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::RecordingOptions;
-use super::background_work::{BackgroundWork, wait_for_background_work};
+use super::background_work::{BackgroundWork, DoublingPause, wait_for_background_work};
 use super::backup_thread::{ScheduledBackupOutcome, back_up_if_due};
 use crate::error::Result;
 use crate::progress::Progress;
@@ -16,10 +16,9 @@ use crate::progress::Progress;
 /// deleted changes that the newest ones need.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Pause before a failed backup is repeated. It is doubled after each failure, up to the maximum. The first pauses are
-/// short, because a new history can't be restored without its backup.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
-const MAX_RETRY_PAUSE: Duration = Duration::from_mins(1);
+/// Pause before a failed backup is repeated. The first pauses are short, because a new history can't be restored
+/// without its backup.
+const RETRY_PAUSE: DoublingPause = DoublingPause { first: Duration::from_secs(5), max: Duration::from_mins(1) };
 
 /// Time in which a cancelled backup can delete its incomplete files.
 const MAX_CLEANUP_TIME: Duration = Duration::from_secs(10);
@@ -32,7 +31,7 @@ pub(super) struct BackupSchedule {
     /// True if the history needs a backup that was not started yet.
     is_required: bool,
     /// Number of backups, or checks whether one is due, that have failed since the last successful one.
-    failures: u32,
+    failures: usize,
 }
 
 impl BackupSchedule {
@@ -82,7 +81,7 @@ impl BackupSchedule {
 
     /// Schedules the next attempt after a failure, and returns the time until then.
     pub(super) fn schedule_after_failure(&mut self, has_backup: bool) -> Duration {
-        let pause = RETRY_PAUSE.saturating_mul(1 << self.failures.min(8)).min(MAX_RETRY_PAUSE);
+        let pause = RETRY_PAUSE.choose_duration(self.failures);
         self.failures = self.failures.saturating_add(1);
         let pause = self.schedule_check(pause);
         // A history without a backup can't be restored. So the next attempt does not check whether a backup is due.
@@ -112,7 +111,7 @@ mod tests {
         assert!(!schedule.is_backup_required());
 
         schedule.schedule_after_success(Duration::ZERO);
-        assert_eq!(schedule.schedule_after_failure(false), RETRY_PAUSE);
+        assert_eq!(schedule.schedule_after_failure(false), RETRY_PAUSE.first);
         assert!(schedule.is_backup_required());
     }
 

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use super::background_work::DoublingPause;
 use super::delayed_cancellation::Cancelled;
 use crate::client::RequestFailure;
 use crate::error::Error;
 
-/// Pause before the next endpoint is used. It is doubled each time all endpoints have failed, up to
-/// [`MAX_RECONNECT_PAUSE`]. Fast retries with a wrong password would cost etcd much CPU time.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-const MAX_RECONNECT_PAUSE: Duration = Duration::from_secs(5);
+/// Pause before the next endpoint is used. It is doubled each time all endpoints have failed. Fast retries with a wrong
+/// password would cost etcd much CPU time.
+const RECONNECT_PAUSE: DoublingPause = DoublingPause { first: Duration::from_millis(500), max: Duration::from_secs(5) };
 
 /// Reason why the recorder ends its connection to an endpoint. The reason decides whether the recorder stops or tries
 /// the next endpoint.
@@ -46,8 +46,7 @@ pub(super) type RecordingResult<T> = std::result::Result<T, ConnectionEndReason>
 
 /// Returns the pause after a connection that has failed.
 pub(super) fn choose_reconnect_pause(failed_connections_before: usize, endpoint_count: usize) -> Duration {
-    let doublings = failed_connections_before / endpoint_count.max(1);
-    RECONNECT_PAUSE.saturating_mul(1_u32 << doublings.min(8)).min(MAX_RECONNECT_PAUSE)
+    RECONNECT_PAUSE.choose_duration(failed_connections_before / endpoint_count.max(1))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::background_work::{BackgroundWork, wait_for_background_work};
+use super::background_work::{BackgroundWork, DoublingPause, wait_for_background_work};
 use super::history_position::HistoryPosition;
 use crate::change_log::MemberHash;
 use crate::client::{ClusterAccess, EndpointConnector};
@@ -17,9 +17,9 @@ const HASH_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time between two hashes if there is no compaction.
 const HASH_INTERVAL: Duration = Duration::from_mins(5);
 
-/// Pause after a request for which no member has computed a hash. It is doubled after each failure, up to
-/// [`HASH_INTERVAL`]. The first pauses are short, because a follower may only be a moment behind.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Pause after a request for which no member has computed a hash. The first pauses are short, because a follower may
+/// only be a moment behind.
+const RETRY_PAUSE: DoublingPause = DoublingPause { first: Duration::from_secs(1), max: HASH_INTERVAL };
 
 /// Ratio of the shortest pause after a request to its duration. It is high, because hashing delays a member's writes.
 const PAUSE_FACTOR: u32 = 1000;
@@ -34,7 +34,8 @@ pub(super) struct HashSchedule {
     due_at: Instant,
     /// End of the pause that follows from [`PAUSE_FACTOR`].
     allowed_at: Instant,
-    retry_pause: Duration,
+    /// Number of requests that have failed since the last successful one.
+    failures: usize,
     /// Revision of the last hash, or 0.
     hashed_revision: i64,
     new_hashes: Vec<MemberHash>,
@@ -44,8 +45,7 @@ impl HashSchedule {
     /// Creates a schedule whose first hash is due now.
     pub(super) fn new() -> Self {
         let now = Instant::now();
-        let (retry_pause, new_hashes) = (RETRY_PAUSE, Vec::new());
-        Self { running: None, due_at: now, allowed_at: now, retry_pause, hashed_revision: 0, new_hashes }
+        Self { running: None, due_at: now, allowed_at: now, failures: 0, hashed_revision: 0, new_hashes: Vec::new() }
     }
 
     /// Makes a hash due now. Call this after a compaction, because earlier hashes don't apply to the compacted data.
@@ -75,11 +75,11 @@ impl HashSchedule {
         let HashRequestResult { hash, duration } = wait_for_background_work(&mut self.running).await;
         self.allowed_at = Instant::now() + duration.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
         if let Some(hash) = hash {
-            (self.hashed_revision, self.retry_pause) = (hash.revision, RETRY_PAUSE);
+            (self.hashed_revision, self.failures) = (hash.revision, 0);
             self.new_hashes.push(hash);
         } else {
-            self.due_at = Instant::now() + self.retry_pause;
-            self.retry_pause = (2 * self.retry_pause).min(HASH_INTERVAL);
+            self.due_at = Instant::now() + RETRY_PAUSE.choose_duration(self.failures);
+            self.failures = self.failures.saturating_add(1);
         }
     }
 
