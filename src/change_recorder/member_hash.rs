@@ -59,12 +59,12 @@ impl HashSchedule {
     }
 
     /// Requests the hash at the last recorded revision, if a hash is due and this revision has none yet.
-    pub(super) fn start_request_if_due(&mut self, position: &HistoryPosition, access: &ClusterAccess) {
+    pub(super) fn start_request_if_due(&mut self, position: &HistoryPosition, access: &ClusterAccess, now: Instant) {
         let (revision, compact_revision) = (position.last_revision, position.compaction.revision);
-        let is_due = self.running.is_none() && Instant::now() >= self.due_at.max(self.allowed_at);
+        let is_due = self.running.is_none() && now >= self.due_at.max(self.allowed_at);
         // For the revision of a compaction, etcd returns a hash that it has computed before the compaction.
         if is_due && revision > compact_revision.max(self.hashed_revision) {
-            self.due_at = Instant::now() + HASH_INTERVAL;
+            self.due_at = now + HASH_INTERVAL;
             let (access, cluster_id) = (access.clone(), position.cluster_id.clone());
             self.running = Some(Box::pin(request_hash(access, cluster_id, revision, compact_revision)));
         }
@@ -72,13 +72,17 @@ impl HashSchedule {
 
     /// Waits for the end of the running request, and stores its hash. Waits forever if no request is running.
     pub(super) async fn wait_for_answer(&mut self) {
-        let HashRequestResult { hash, duration } = wait_for_background_work(&mut self.running).await;
-        self.allowed_at = Instant::now() + duration.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
+        let result = wait_for_background_work(&mut self.running).await;
+        self.store_result(result, Instant::now());
+    }
+
+    fn store_result(&mut self, HashRequestResult { hash, duration }: HashRequestResult, now: Instant) {
+        self.allowed_at = now + duration.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
         if let Some(hash) = hash {
             (self.hashed_revision, self.failures) = (hash.revision, 0);
             self.new_hashes.push(hash);
         } else {
-            self.due_at = Instant::now() + RETRY_PAUSE.choose_duration(self.failures);
+            self.due_at = now + RETRY_PAUSE.choose_duration(self.failures);
             self.failures = self.failures.saturating_add(1);
         }
     }
@@ -133,4 +137,45 @@ async fn request_hash(
         return HashRequestResult { hash, duration };
     }
     HashRequestResult::default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change_log::GapReason;
+
+    /// Simulates `seconds` of a recording, and returns the seconds in which a request has started. Each request is
+    /// answered at once, with a hash or without one. A cluster with changes has a new revision in each second.
+    fn list_request_times(seconds: u64, has_changes: bool, is_answered: bool) -> Vec<u64> {
+        let mut position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
+        let (mut schedule, mut request_times) = (HashSchedule::new(), Vec::new());
+        let (start, access) = (Instant::now(), ClusterAccess::new(Vec::new()));
+        for second in 0..seconds {
+            let now = start + Duration::from_secs(second);
+            schedule.start_request_if_due(&position, &access, now);
+            // The request is never polled, so it connects to no server.
+            if schedule.running.take().is_some() {
+                request_times.push(second);
+                let revision = position.last_revision;
+                let hash = MemberHash { revision, compact_revision: -1, hash: 1, etcd_version: String::new() };
+                let result = HashRequestResult { hash: is_answered.then_some(hash), duration: Duration::ZERO };
+                schedule.store_result(result, now);
+            }
+            if has_changes {
+                position.add_next_revision(b"change");
+            }
+        }
+        request_times
+    }
+
+    #[test]
+    fn requests_a_hash_every_five_minutes_if_the_cluster_changes() {
+        assert_eq!(list_request_times(1000, true, true), [0, 300, 600, 900]);
+        assert_eq!(list_request_times(1000, false, true), [0]);
+    }
+
+    #[test]
+    fn repeats_a_failed_request_soon_at_first() {
+        assert_eq!(list_request_times(1200, false, false), [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 811, 1111]);
+    }
 }

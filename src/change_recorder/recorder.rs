@@ -279,7 +279,7 @@ impl Recorder {
                         return Ok(());
                     }
                     if let Some(position) = self.position.as_ref().filter(|position| position.has_backup) {
-                        self.hashes.start_request_if_due(position, &self.options.backup.access);
+                        self.hashes.start_request_if_due(position, &self.options.backup.access, Instant::now());
                     }
                     let is_due = |open: &UnfinishedFile| open.started_at.elapsed() >= self.options.max_delay;
                     // While the queue is full, the file stays open, because a long wait for room would end the watch.
