@@ -7,16 +7,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::runtime::Builder;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::background_work::CancellableThread;
 use crate::backup::{BackupOptions, BackupReport, backup};
 use crate::change_log::{ChangeFileList, ChangeLog};
 use crate::clock::current_unix_seconds;
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, is_from_future};
-use crate::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_thread};
+use crate::threads::{CancelFlag, cancel_flag_of_this_thread};
 
 /// Time limit for the check whether the repository contains backups of another cluster.
 const MAX_CLUSTER_CHECK_TIME: Duration = Duration::from_secs(10);
@@ -68,15 +68,6 @@ impl Progress for BackupThreadProgress {
     }
 }
 
-/// Cancels a backup thread when the `CancelThreadOnDrop` is dropped.
-struct CancelThreadOnDrop(CancelFlag);
-
-impl Drop for CancelThreadOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Takes a backup if the newest one is as old as the interval, or if the recorded changes after it are missing. With
 /// `None` instead of an interval, a backup is due now. Another program may also back up to the repository.
 ///
@@ -88,8 +79,8 @@ pub(super) async fn back_up_if_due(
     progress: Arc<dyn Progress>,
 ) -> Result<ScheduledBackupOutcome> {
     let repository_path = path.clone();
-    let back_up = move |is_cancelled| {
-        let progress = Arc::new(BackupThreadProgress { progress, is_cancelled });
+    let back_up = move || {
+        let progress = Arc::new(BackupThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
         back_up_on_this_thread(&repository_path, &options, min_interval, progress)
     };
     run_on_new_thread(&path, back_up).await
@@ -99,27 +90,18 @@ pub(super) async fn back_up_if_due(
 /// read within a few seconds is accepted, because each backup checks this again.
 pub(super) async fn refuse_repository_of_other_cluster(path: PathBuf, cluster: ClusterIdAndMembers) -> Result<()> {
     let repository_path = path.clone();
-    let check = move |_| Repository::at_path_or_url(&repository_path)?.check_new_backup(&cluster, false).map(drop);
+    let check = move || Repository::at_path_or_url(&repository_path)?.check_new_backup(&cluster, false).map(drop);
     timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(&path, check)).await.unwrap_or(Ok(()))
 }
 
-/// Runs `work` on a new thread. Its argument is the flag that cancels the thread. If the returned future is dropped,
-/// the thread is cancelled.
+/// Runs `work` on a new thread. If the returned future is dropped, the thread is cancelled.
 async fn run_on_new_thread<T: Send + 'static>(
     path_in_errors: &Path,
-    work: impl FnOnce(CancelFlag) -> Result<T> + Send + 'static,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let is_cancelled = CancelFlag::default();
-    let _cancel_on_drop = CancelThreadOnDrop(Arc::clone(&is_cancelled));
-    let [start_error, panic_error] = [(); 2].map(|()| Error::io("backing up to", path_in_errors));
-    let (sender, result) = oneshot::channel();
-    let work_and_send_result = move || {
-        use_cancel_flag_for_this_thread(Arc::clone(&is_cancelled));
-        // Sending fails only if the recorder no longer waits for the result.
-        let _ = sender.send(work(is_cancelled));
-    };
-    start_named_thread("dcos-etcd-backup", work_and_send_result).map_err(start_error)?;
-    result.await.unwrap_or_else(|_| Err(panic_error(io::Error::other("the backup thread panicked"))))
+    let thread_error = |error| Error::io("backing up to", path_in_errors)(error);
+    let thread = CancellableThread::start("dcos-etcd-backup", work).map_err(thread_error)?;
+    thread.wait_for_result().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
 }
 
 fn back_up_on_this_thread(

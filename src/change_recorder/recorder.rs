@@ -270,7 +270,7 @@ impl Recorder {
                     // A history without a backup can't be restored. So a due backup is started even if the recorder was
                     // just cancelled.
                     self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
-                    let written = self.writer.report().size;
+                    let written = self.writer.written_size();
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
                             && self.has_reached_final_revision(&mut connection).await?)

@@ -2,19 +2,19 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
+use super::background_work::CancellableThread;
 use super::superseded_files::SupersededFileCleaner;
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::change_log::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
 use crate::encryption::Recipients;
 use crate::error::{Error, Result};
-use crate::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_thread};
+use crate::threads::is_this_thread_cancelled;
 
 /// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
 const MAX_QUEUED_TASKS: usize = 4;
@@ -86,7 +86,6 @@ struct WriterThread {
     recipients: Recipients,
     notify: NoticeFunction,
     report: Arc<Mutex<RecordingReport>>,
-    is_cancelled: CancelFlag,
 }
 
 impl WriterThread {
@@ -122,7 +121,7 @@ impl WriterThread {
         let size = loop {
             match self.change_log.write_file(name, compressed, &self.recipients) {
                 Ok(size) => break size,
-                Err(_) if self.is_cancelled.load(Ordering::Relaxed) => return Err(io::ErrorKind::Interrupted.into()),
+                Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) => {
                     notice_at = Some(Instant::now());
                     (self.notify)(format!("{error}; trying again until it succeeds"));
@@ -145,42 +144,25 @@ impl WriterThread {
 /// Sends change files and the recording status to the thread that writes them in their order. Dropping it cancels the
 /// writes.
 pub(super) struct ChangeFileWriter {
-    /// `None` after all files were queued.
-    queue: Option<mpsc::Sender<WriterTask>>,
-    /// Receives the result of the thread.
-    result: oneshot::Receiver<io::Result<()>>,
+    thread: CancellableThread<io::Result<()>>,
+    queue: mpsc::Sender<WriterTask>,
     report: Arc<Mutex<RecordingReport>>,
-    is_cancelled: CancelFlag,
-}
-
-impl Drop for ChangeFileWriter {
-    fn drop(&mut self) {
-        self.is_cancelled.store(true, Ordering::Relaxed);
-    }
 }
 
 impl ChangeFileWriter {
     pub(super) fn start(path: &Path, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
         let change_log = ChangeLog::at_path_or_url(path)?;
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
-        let (result_sender, result) = oneshot::channel();
-        let (report, is_cancelled) = (Arc::<Mutex<RecordingReport>>::default(), CancelFlag::default());
-        let (thread_report, cancel_flag) = (Arc::clone(&report), Arc::clone(&is_cancelled));
-        let thread = WriterThread { change_log, recipients, notify, report: thread_report, is_cancelled: cancel_flag };
-        let write_files = move || {
-            use_cancel_flag_for_this_thread(Arc::clone(&thread.is_cancelled));
-            // Sending fails if the recorder has already ended.
-            let _ = result_sender.send(thread.run_all_tasks(tasks));
-        };
-        start_named_thread("dcos-etcd-record", write_files).map_err(Error::io("writing", path))?;
-        Ok(Self { queue: Some(queue), result, report, is_cancelled })
+        let report = Arc::default();
+        let writer = WriterThread { change_log, recipients, notify, report: Arc::clone(&report) };
+        let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
+        Ok(Self { thread: thread.map_err(Error::io("writing", path))?, queue, report })
     }
 
     /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
     /// `unqueued_file`.
     pub(super) async fn queue_file(&self, unqueued_file: &mut Option<UnwrittenFile>) -> Result<()> {
-        let permit =
-            self.queue.as_ref().ok_or_else(thread_ended_error)?.reserve().await.map_err(|_| thread_ended_error())?;
+        let permit = self.queue.reserve().await.map_err(|_| thread_ended_error())?;
         if let Some(file) = unqueued_file.take() {
             permit.send(WriterTask::WriteFile(Box::new(file)));
         }
@@ -189,27 +171,27 @@ impl ChangeFileWriter {
 
     /// Returns whether the queue has room for a file.
     pub(super) fn has_room_in_queue(&self) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.capacity() > 0)
+        self.queue.capacity() > 0
     }
 
     /// Queues a status, which is written after all files that were queued before it. Returns false if the queue is
     /// full.
     pub(super) fn queue_status_if_room(&self, status: RecordingStatus) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.try_send(WriterTask::WriteStatus(status)).is_ok())
+        self.queue.try_send(WriterTask::WriteStatus(status)).is_ok()
     }
 
-    /// Returns the files that were written so far.
-    pub(super) fn report(&self) -> RecordingReport {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Returns the size of the files that were written so far, in bytes.
+    pub(super) fn written_size(&self) -> u64 {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner).size
     }
 
     /// Waits until all queued files and `last_file` are written.
-    pub(super) async fn finish(mut self, mut last_file: Option<UnwrittenFile>) -> Result<RecordingReport> {
+    pub(super) async fn finish(self, mut last_file: Option<UnwrittenFile>) -> Result<RecordingReport> {
         self.queue_file(&mut last_file).await?;
-        self.queue = None;
-        let result = (&mut self.result).await.map_err(|_| thread_ended_error())?;
+        drop(self.queue);
+        let result = self.thread.wait_for_result().await.ok_or_else(thread_ended_error)?;
         result.map_err(Error::io("writing", Path::new("changes")))?;
-        Ok(self.report())
+        Ok(self.report.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 }
 
