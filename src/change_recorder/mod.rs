@@ -10,7 +10,6 @@
 
 mod background_work;
 mod backup_schedule;
-mod backup_thread;
 mod connection_end;
 mod delayed_cancellation;
 mod history_position;

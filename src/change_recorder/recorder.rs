@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::backup_schedule::BackupSchedule;
-use super::backup_thread::{ScheduledBackupOutcome, refuse_repository_of_other_cluster};
+use super::backup_schedule::{BackupSchedule, ScheduledBackupOutcome, refuse_repository_of_other_cluster};
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::history_position::{GapReasonAndMessage, HistoryPosition};
