@@ -74,13 +74,13 @@ impl ChangeFileHeader {
         self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
-    /// Stores that the last revision was received late, and was written after `written_after` (Unix time in
-    /// milliseconds).
-    pub fn mark_last_revision_as_late(&mut self, written_after: u64) {
-        let revision = self.last_revision;
+    /// Stores that revisions were received late. They must not begin before the late revisions that are already stored.
+    pub fn add_late_revisions(&mut self, late: LateRevisions) {
         match self.late.last_mut() {
-            Some(late) if (late.last + 1, late.written_after) == (revision, written_after) => late.last = revision,
-            _ => self.late.push(LateRevisions { first: revision, last: revision, written_after }),
+            Some(stored) if stored.written_after == late.written_after && late.first <= stored.last + 1 => {
+                stored.last = stored.last.max(late.last);
+            }
+            _ => self.late.push(late),
         }
     }
 
@@ -254,5 +254,17 @@ mod tests {
             [999, 1000, 1099, 1100, 1200, 1300, 2999, 3050, 9000].map(|time| header.find_last_revision_at(time));
 
         assert_eq!(found, [4, 5, 5, 7, 8, 8, 8, 9, 11]);
+    }
+
+    #[test]
+    fn joins_late_revisions_with_the_same_time_and_no_gap() {
+        let make_late = |(first, last, written_after)| LateRevisions { first, last, written_after };
+        let mut header = ChangeFileHeader::default();
+
+        for late in [(5, 9, 1000), (5, 9, 1000), (10, 10, 1000), (12, 12, 1000), (13, 13, 2000)] {
+            header.add_late_revisions(make_late(late));
+        }
+
+        assert_eq!(header.late, [(5, 10, 1000), (12, 12, 1000), (13, 13, 2000)].map(make_late));
     }
 }

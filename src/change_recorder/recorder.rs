@@ -428,8 +428,12 @@ impl Recorder {
             position_before: position.clone(),
         });
         open.file.append_encoded_revision(&encoded);
-        if revision > self.before_watch.late.last && now > position.recorded_until + MAX_TIME_SINCE_CHECK {
-            open.file.header.mark_last_revision_as_late(position.recorded_until);
+        if revision <= self.before_watch.late.last {
+            // The whole range is stored, also the revisions that will be in later files.
+            open.file.header.add_late_revisions(self.before_watch.late);
+        } else if now > position.recorded_until + MAX_TIME_SINCE_CHECK {
+            let late = LateRevisions { first: revision, last: revision, written_after: position.recorded_until };
+            open.file.header.add_late_revisions(late);
         }
         position.add_next_revision(&encoded);
         open.lease_ids.extend(received.changes.iter().map(|change| change.lease).filter(|lease| *lease != 0));
@@ -463,15 +467,14 @@ impl Recorder {
             last_compaction = connection.find_last_compaction(position.compaction.revision).await.ok();
         }
         let RevisionsToCatchUp { late, can_lack_deletions } = self.before_watch;
-        if header.first_revision <= late.last {
-            header.late.push(late);
-            if can_lack_deletions && last_compaction.is_none() {
+        if can_lack_deletions && header.first_revision <= late.last {
+            if last_compaction.is_none() {
                 // The changes can't be checked now, so the next connection receives them again.
                 position.go_back_to(position_before);
                 self.hashes.discard_hashes();
                 return Err(ConnectionEndReason::Reconnect("the last compaction is unknown; reconnecting".to_owned()));
             }
-            if can_lack_deletions && last_compaction >= Some(late.first) {
+            if last_compaction >= Some(late.first) {
                 let message = "a compaction may have removed deletions before they were received".to_owned();
                 return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
             }
