@@ -287,27 +287,37 @@ impl Recorder {
                     }
                     if last_check.elapsed() >= CHECK_INTERVAL {
                         last_check = Instant::now();
-                        let read_at = current_unix_millis();
-                        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
-                        self.failed_connections = 0;
-                        if self.failure_notice_at.take().is_some() {
-                            (self.notify)(format!("{endpoint}: connected; recording continues"));
-                        }
-                        if let Some(position) = &mut self.position {
-                            position.set_awaited_revision_if_none(newest, read_at);
-                        }
-                        self.queue_changes_and_status_if_due(&connection).await?;
-                        let position = self.position.as_ref();
-                        let problem = position
-                            .and_then(|position| position.find_reason_to_end_watch(newest, last_message.elapsed()));
-                        if let Some(problem) = problem {
-                            return Err(ConnectionEndReason::Reconnect(format!("{endpoint}: {problem}; reconnecting")));
-                        }
+                        self.check_watch(endpoint, &mut connection, last_message).await?;
                     }
                 }
                 result = self.backups.wait_for_result() => self.handle_backup_result(result)?,
                 () = self.hashes.wait_for_answer() => {}
             }
+        }
+    }
+
+    /// Reads the newest revision of the cluster, and ends the connection if the watch no longer receives all changes.
+    /// `last_message` is the time of the last message of the watch. Also queues the recording status if it is due.
+    async fn check_watch(
+        &mut self,
+        endpoint: &EndpointUrl,
+        connection: &mut Connection,
+        last_message: Instant,
+    ) -> RecordingResult<()> {
+        let read_at = current_unix_millis();
+        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
+        self.failed_connections = 0;
+        if self.failure_notice_at.take().is_some() {
+            (self.notify)(format!("{endpoint}: connected; recording continues"));
+        }
+        if let Some(position) = &mut self.position {
+            position.set_awaited_revision_if_none(newest, read_at);
+        }
+        self.queue_changes_and_status_if_due(connection).await?;
+        let position = self.position.as_ref();
+        match position.and_then(|position| position.find_reason_to_end_watch(newest, last_message.elapsed())) {
+            Some(problem) => Err(ConnectionEndReason::Reconnect(format!("{endpoint}: {problem}; reconnecting"))),
+            None => Ok(()),
         }
     }
 
