@@ -23,13 +23,14 @@ mod compression;
 mod database;
 mod file_list;
 mod key_states;
-mod read_ahead;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::thread;
 use std::time::SystemTime;
 
 use bbolt::ReadAt;
@@ -47,6 +48,7 @@ use crate::clock::{current_unix_millis, format_rfc3339};
 use crate::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
 use crate::error::{Error, Result, convert_read_error};
 use crate::store::LocalOrRemoteDir;
+use crate::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
 
 /// Directory of the change files in a repository.
 const CHANGES_DIR: &str = "changes";
@@ -131,6 +133,29 @@ impl ChangeLog {
             return Err(corrupt_file_error(&path, message));
         }
         Ok(file)
+    }
+
+    /// Calls `visit` for each file in the order of `names`, while another thread reads the next file. Stops after the
+    /// first error.
+    fn read_files_ahead(
+        &self,
+        names: &[ChangeFileName],
+        identities: &Identities,
+        visit: &mut dyn FnMut(&ChangeFileName, &CompressedChangeFile) -> Result<()>,
+    ) -> Result<()> {
+        let Some(first_name) = names.first() else { return Ok(()) };
+        thread::scope(|scope| {
+            let (sender, files) = sync_channel(0);
+            let cancel_flag = cancel_flag_of_this_thread();
+            let read_files = move || {
+                use_cancel_flag_for_this_thread(cancel_flag);
+                // Sending fails after an error of `visit`. Then no more files are needed.
+                let _ = names.iter().try_for_each(|name| sender.send(self.read_file(name, identities)).map_err(drop));
+            };
+            let started = thread::Builder::new().name("dcos-etcd-read".to_owned()).spawn_scoped(scope, read_files);
+            started.map_err(Error::io("starting a thread to read", &self.path_or_url_of(first_name)))?;
+            names.iter().zip(files).try_for_each(|(name, file)| visit(name, &file?))
+        })
     }
 
     /// Replaces the status of the recorder. All changes before `status.saved_until` must already be written.
