@@ -13,7 +13,7 @@ use zstd::zstd_safe::DCtx;
 
 use super::background_writer::BackgroundWriter;
 use super::backup_comparison::BackupComparison;
-use super::change_file::{ChangeFileHeader, MemberHash, add_lease_ttls};
+use super::change_file::{MemberHash, add_lease_ttls};
 use super::file_list::ChangeFileName;
 use super::key_states::LiveKeyTracker;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
@@ -95,13 +95,12 @@ struct EntryWithSource<'a> {
 type EntryVisitor<'a> = dyn FnMut(&EntryWithSource<'_>) -> Result<()> + 'a;
 
 /// Values from the headers of the change files, which are needed to write and check a new database.
+#[derive(Default)]
 struct ChangeHeaderSummary {
-    /// Revision of the last compaction, or 0 if there was none.
-    compact_revision: i64,
     /// Recorded times to live of leases.
     lease_ttls: BTreeMap<i64, i64>,
-    /// The last hash that can be compared with the new database.
-    hash: Option<MemberHash>,
+    /// Hashes that members of the cluster have computed, oldest first.
+    hashes: Vec<MemberHash>,
 }
 
 impl BackupWithChanges<'_> {
@@ -117,23 +116,19 @@ impl BackupWithChanges<'_> {
         let compact_revision = self.find_last_compaction()?;
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
-        let mut header_values = ChangeHeaderSummary { compact_revision, lease_ttls: BTreeMap::new(), hash: None };
         let mut states = LiveKeyTracker::new(new_compaction);
         // The entries that a compaction removes are known only after all entries up to its revision were read.
         if new_compaction > 0 {
-            self.visit_entries(new_compaction, &mut header_values, progress, &mut |entry| {
-                self.add_entry(&mut states, entry)
-            })?;
+            self.visit_entries(new_compaction, progress, &mut |entry| self.add_entry(&mut states, entry))?;
         }
-        let leases_without_ttl = thread::scope(|scope| {
-            let output = BackgroundWriter::new(empty_file, scope);
-            self.write_buckets(new_compaction, &mut states, &mut header_values, output, progress)
+        let (headers, leases_without_ttl) = thread::scope(|scope| {
+            self.write_buckets(new_compaction, states, BackgroundWriter::new(empty_file, scope), progress)
         })?;
-        drop(states);
-        if let Some(expected) = &header_values.hash {
+        let hash = headers.find_newest_comparable_hash(compact_revision, self.revision);
+        if let Some(expected) = hash {
             self.compare_hash(expected, empty_file, progress)?;
         }
-        Ok(BuiltDatabaseFacts { hashed_revision: header_values.hash.map(|hash| hash.revision), leases_without_ttl })
+        Ok(BuiltDatabaseFacts { hashed_revision: hash.map(|hash| hash.revision), leases_without_ttl })
     }
 
     /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
@@ -143,8 +138,7 @@ impl BackupWithChanges<'_> {
     /// # Errors
     /// The errors of [`write_database`](Self::write_database).
     pub fn check_that_backup_contains_changes(&self, progress: &dyn Progress) -> Result<()> {
-        let mut unused = ChangeHeaderSummary { compact_revision: 0, lease_ttls: BTreeMap::new(), hash: None };
-        self.check_and_visit_changes_after_backup(self.revision, &mut unused, progress, &mut |_| Ok(()))
+        self.check_and_visit_changes_after_backup(self.revision, progress, &mut |_| Ok(())).map(drop)
     }
 
     /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.
@@ -174,15 +168,14 @@ impl BackupWithChanges<'_> {
     fn visit_entries(
         &self,
         last_revision: i64,
-        header_values: &mut ChangeHeaderSummary,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
-    ) -> Result<()> {
+    ) -> Result<ChangeHeaderSummary> {
         self.visit_backup_entries(last_revision, progress, visit)?;
         if last_revision <= self.backup.contents().current_revision() {
-            return Ok(());
+            return Ok(ChangeHeaderSummary::default());
         }
-        self.check_and_visit_changes_after_backup(last_revision, header_values, progress, visit)
+        self.check_and_visit_changes_after_backup(last_revision, progress, visit)
     }
 
     fn visit_backup_entries(
@@ -224,10 +217,9 @@ impl BackupWithChanges<'_> {
     fn check_and_visit_changes_after_backup(
         &self,
         last_revision: i64,
-        header_values: &mut ChangeHeaderSummary,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
-    ) -> Result<()> {
+    ) -> Result<ChangeHeaderSummary> {
         let backup_revision = self.backup.contents().current_revision();
         let last_compared = backup_revision.min(last_revision);
         let first_compared = last_compared + 1 - COMPARED_REVISIONS;
@@ -242,10 +234,12 @@ impl BackupWithChanges<'_> {
         let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
         let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
         let (mut read_files, mut zstd_context) = (0, DCtx::create());
+        let mut headers = ChangeHeaderSummary::default();
         self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
             progress.report_progress(ProgressStage::Read, read_files, Some(needed_files.len() as u64))?;
             read_files += 1;
-            header_values.add_ttls_and_hash(&file.header, self.revision);
+            add_lease_ttls(&mut headers.lease_ttls, &file.header.leases);
+            headers.hashes.extend_from_slice(&file.header.hashes);
             file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
                 let revision = recorded.revision;
                 if revision != next_revision {
@@ -280,7 +274,7 @@ impl BackupWithChanges<'_> {
             let message = format!("the changes of revision {next_revision} and later ones are missing");
             return Err(self.corrupt_backup_error(Defect::new("revision-missing", message)));
         }
-        Ok(())
+        Ok(headers)
     }
 
     /// Adds an entry to `states`. Checks that it follows from the entries before it, unless it is in the backup.
@@ -299,29 +293,29 @@ impl BackupWithChanges<'_> {
     }
 
     /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
-    /// entries are added to `states` while they are written. Returns the ids of the leases with an unknown TTL.
+    /// entries are added to `states` while they are written. Returns the values from the headers of the change files,
+    /// and the ids of the leases with an unknown TTL.
     fn write_buckets(
         &self,
         new_compaction: i64,
-        states: &mut LiveKeyTracker,
-        header_values: &mut ChangeHeaderSummary,
+        mut states: LiveKeyTracker,
         output: impl Write + Seek,
         progress: &dyn Progress,
-    ) -> Result<Vec<i64>> {
+    ) -> Result<(ChangeHeaderSummary, Vec<i64>)> {
         let write_error = |error| Error::io("writing the database of", self.backup_path)(error);
         let database = self.backup.database();
         let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
         let buckets = database.buckets().map_err(|defect| self.corrupt_backup_error(defect))?;
         let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
         names.extend([buckets::LEASE, buckets::META]);
-        let mut leases_without_ttl = Vec::new();
+        let (mut headers, mut leases_without_ttl) = (ChangeHeaderSummary::default(), Vec::new());
         for name in names {
             writer.begin_bucket(name, 0).map_err(write_error)?;
             if name == buckets::KEY {
                 let mut entry_count = 0;
-                self.visit_entries(self.revision, header_values, progress, &mut |entry| {
+                headers = self.visit_entries(self.revision, progress, &mut |entry| {
                     if entry.at.revision.main > new_compaction {
-                        self.add_entry(states, entry)?;
+                        self.add_entry(&mut states, entry)?;
                     }
                     entry_count += 1;
                     if states.is_kept_by_compaction(entry_count - 1) {
@@ -336,7 +330,7 @@ impl BackupWithChanges<'_> {
                 // This bucket comes after bucket `key`, so all leases of live keys are known.
                 buckets::LEASE => {
                     leases_without_ttl =
-                        add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &header_values.lease_ttls);
+                        add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &headers.lease_ttls);
                 }
                 buckets::META => set_compact_revision(&mut entries, new_compaction),
                 _ => {}
@@ -346,7 +340,7 @@ impl BackupWithChanges<'_> {
             }
         }
         writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)?;
-        Ok(leases_without_ttl)
+        Ok((headers, leases_without_ttl))
     }
 
     fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
@@ -389,17 +383,14 @@ impl BackupWithChanges<'_> {
 }
 
 impl ChangeHeaderSummary {
-    /// Takes the lease TTLs from the header of the next change file. Also takes the header's newest hash that can be
-    /// compared with the new database, whose revision is `last_revision`.
-    fn add_ttls_and_hash(&mut self, header: &ChangeFileHeader, last_revision: i64) {
-        add_lease_ttls(&mut self.lease_ttls, &header.leases);
-        let compact_revision = self.compact_revision;
+    /// Returns the newest hash that can be compared with a database at `last_revision`. `compact_revision` is the
+    /// revision of the last compaction in this database, or 0 if there was none.
+    fn find_newest_comparable_hash(&self, compact_revision: i64, last_revision: i64) -> Option<&MemberHash> {
         let is_comparable = |hash: &&MemberHash| {
             hash.compact_revision.max(0) == compact_revision
                 && (compact_revision + 1..=last_revision).contains(&hash.revision)
         };
-        let newest = header.hashes.iter().filter(is_comparable).max_by_key(|hash| hash.revision);
-        self.hash = newest.cloned().or(self.hash.take());
+        self.hashes.iter().filter(is_comparable).max_by_key(|hash| hash.revision)
     }
 }
 
