@@ -77,3 +77,59 @@ impl<'a> BackupComparison<'a> {
         self.keys_with_removed_change.is_empty() && (self.has_common_change || has_equal_id())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::fs;
+
+    use bbolt::build_database;
+
+    use super::super::change_file::RecordedChange;
+    use super::*;
+    use crate::progress::NoProgress;
+    use crate::schema::Revision;
+    use crate::snapshot::VerifyOptions;
+
+    fn encode_put(key: &[u8], create_revision: i64, mod_revision: i64, version: i64) -> Vec<u8> {
+        let mut stored_value = Vec::new();
+        KeyValue { key, create_revision, mod_revision, version, value: b"value", lease: 0 }.encode(&mut stored_value);
+        stored_value
+    }
+
+    /// Writes and opens a backup that was compacted at revision 3, with the puts of the revisions 3 and 4.
+    fn make_compacted_backup(puts: &[Vec<u8>; 2]) -> VerifiedSnapshot {
+        let encode = |main| Revision { main, sub: 0 }.to_bytes().to_vec();
+        let meta = EntryMap::from([
+            (buckets::META_CONSISTENT_INDEX.to_vec(), 8_u64.to_be_bytes().to_vec()),
+            (buckets::META_TERM.to_vec(), 2_u64.to_be_bytes().to_vec()),
+            (buckets::META_SCHEDULED_COMPACT.to_vec(), encode(3)),
+            (buckets::META_FINISHED_COMPACT.to_vec(), encode(3)),
+        ]);
+        let mut contents = BTreeMap::from(buckets::ALL.map(|name| (name.to_vec(), EntryMap::new())));
+        contents.insert(buckets::META.to_vec(), meta);
+        contents.insert(buckets::KEY.to_vec(), (3..).map(encode).zip(puts.clone()).collect());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), build_database(4096, &contents).unwrap()).unwrap();
+        let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
+        VerifiedSnapshot::open_and_verify(file.path(), &options, &NoProgress).unwrap()
+    }
+
+    #[test]
+    fn only_a_change_up_to_the_compaction_explains_a_missing_put() {
+        let in_backup = [encode_put(b"a", 2, 3, 2), encode_put(b"b", 4, 4, 1)];
+        let backup = make_compacted_backup(&in_backup);
+        // The backup lacks the put of revision 2. The compaction can have removed a put of `a`, but not one of `b`.
+        for (key, is_same_history) in [(b"a", true), (b"b", false)] {
+            let mut comparison = BackupComparison::new(&backup);
+
+            for (revision, stored_value) in (2..).zip([&encode_put(key, 2, 2, 1), &in_backup[0], &in_backup[1]]) {
+                let changes = vec![RecordedChange { is_deletion: false, stored_value }];
+                let recorded = RecordedRevision { revision, changes, encoded: &[] };
+                assert!(comparison.compare_next_revision(&recorded).unwrap());
+            }
+
+            assert_eq!(comparison.has_same_history("a1"), is_same_history);
+        }
+    }
+}
