@@ -6,9 +6,11 @@ use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
-use crate::change_log::{ChangeLog, RecordingStatus};
+use crate::change_log::ChangeLog;
 use crate::clock::{current_unix_seconds, format_rfc3339};
-use crate::repository::{DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup};
+use crate::repository::{
+    DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup, find_end_of_saved_data,
+};
 
 /// The backups of a repository, the results of its test restores, and its recorded changes.
 #[derive(IntoPyObject)]
@@ -33,21 +35,6 @@ pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask 
             status.map(|status| format_rfc3339(find_end_of_saved_data(status, &spans, &snapshots)));
         Ok(RepositoryContents { snapshots, drills, spans, changes_saved_until })
     })
-}
-
-/// Returns the time until which all changes are saved, as Unix time in seconds. This is the time in `status`, unless
-/// the newest change files were deleted.
-fn find_end_of_saved_data(status: RecordingStatus, ranges: &[RecordedRevisionRange], backups: &[StoredBackup]) -> u64 {
-    // Older ranges and backups are ignored, because they can have higher revisions from before a restore.
-    let newest_range = ranges.last();
-    let start = newest_range.map_or(0, |range| range.started_at);
-    let backups = backups.iter().filter(|backup| backup.created_at >= start);
-    let range_end = newest_range.map(|range| (range.last_revision, range.ended_at));
-    let revisions_and_times = backups.map(|backup| (backup.revision, backup.created_at)).chain(range_end);
-    if revisions_and_times.clone().any(|(revision, _)| revision >= status.last_revision) {
-        return status.saved_until;
-    }
-    revisions_and_times.map(|(_, time)| time).max().unwrap_or_default().min(status.saved_until)
 }
 
 /// Rules of `prune`, from a Python dictionary.

@@ -1,6 +1,6 @@
 //! Finds the nearest revisions that can be restored, for the message about one that can't.
 
-use super::revision::is_backup_of_recorded_cluster;
+use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{Repository, StoredBackup};
 use crate::change_log::ChangeLog;
 use crate::clock::format_rfc3339;

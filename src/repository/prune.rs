@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::catalog::{BackupsAndOrphanedManifests, manifest_file_name};
 use super::problem::{MAX_CLOCK_DIFFERENCE, mark_future_and_unrestorable_backups};
-use super::revision::is_backup_of_recorded_cluster;
+use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{BackupProblem, DrillResult, KeepRules, Repository, StoredBackup};
 use crate::change_log::{COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog};
 use crate::error::Result;

@@ -3,14 +3,11 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
-
-use super::catalog::serialize_rfc3339;
 use super::data_at_time::choose_data_at_time;
-use super::problem::MAX_CLOCK_DIFFERENCE;
+use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{Repository, StoredBackup};
 use crate::change_log::{
-    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, GapReason, OTHER_HISTORY,
+    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY,
 };
 use crate::durable::proc_fd_path;
 use crate::encryption::Identities;
@@ -18,49 +15,6 @@ use crate::error::{Error, Result};
 use crate::history::SnapshotReader;
 use crate::progress::Progress;
 use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
-
-/// Consecutive revisions whose changes were recorded.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct RecordedRevisionRange {
-    /// First revision.
-    pub first_revision: i64,
-    /// Last revision.
-    pub last_revision: i64,
-    /// Time at which the first revision was received, as Unix time in seconds.
-    #[serde(serialize_with = "serialize_rfc3339")]
-    pub started_at: u64,
-    /// Time at which the last revision was received, as Unix time in seconds.
-    #[serde(serialize_with = "serialize_rfc3339")]
-    pub ended_at: u64,
-    /// Reason why the range does not continue an earlier one.
-    pub start_reason: GapReason,
-    /// Names of the backups to which the changes can be added. Without a backup, the range can't be restored.
-    pub backup_names: Vec<String>,
-}
-
-impl RecordedRevisionRange {
-    /// Returns the range of revisions in `files_newest_first`, which must be a part of `all_files` without a gap.
-    /// Returns `None` if `files_newest_first` is empty.
-    fn from_gapless_files(
-        files_newest_first: &[ChangeFileName],
-        all_files: &ChangeFileList,
-        backups: &[StoredBackup],
-    ) -> Option<Self> {
-        let (first, last) = files_newest_first.last().zip(files_newest_first.first())?;
-        // If two ranges continue the same file, only one of them contains the files up to it. A restore of either range
-        // uses these files.
-        let usable_files: Vec<_> = all_files.list_files_back_to_gap(*last).collect();
-        let matching_backups = backups.iter().filter(|backup| is_backup_of_recorded_cluster(backup, &usable_files));
-        Some(Self {
-            first_revision: first.first_revision,
-            last_revision: last.last_revision,
-            started_at: first.first_arrival,
-            ended_at: last.last_arrival,
-            start_reason: all_files.find_reason_for_gap_before(first),
-            backup_names: matching_backups.map(|backup| backup.name.clone()).collect(),
-        })
-    }
-}
 
 /// A snapshot file, and the revision at which it must be read.
 #[derive(Debug)]
@@ -163,30 +117,6 @@ pub(super) fn find_snapshot_or_call_build<T>(
 }
 
 impl Repository {
-    /// Lists the ranges of recorded revisions. The oldest range is the first. No revision is missing inside a range. A
-    /// restore of the cluster begins a new range, which can contain the same revisions as an older one. Each
-    /// range names those of `backups` that belong to it.
-    pub fn list_recorded_revision_ranges(&self, backups: &[StoredBackup]) -> Result<Vec<RecordedRevisionRange>> {
-        let all_files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
-        let sequences = all_files.split_at_gaps_newest_first();
-        Ok(sequences
-            .iter()
-            .rev()
-            .filter_map(|files| RecordedRevisionRange::from_gapless_files(files, &all_files, backups))
-            .collect())
-    }
-
-    /// Returns the newest recorded range that began before the time `at` (Unix time in seconds). The range can end
-    /// after `at`, because change files are not split. Returns `None` if there is no such range, or if no backup fits
-    /// to it, so that it can't be restored. Older ranges are not searched.
-    pub fn find_newest_range_if_restorable(&self, at: Option<u64>) -> Result<Option<RecordedRevisionRange>> {
-        let files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
-        let Some(newest_file) = files.find_newest_file_started_before(at.unwrap_or(u64::MAX)) else { return Ok(None) };
-        let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
-        let range = RecordedRevisionRange::from_gapless_files(&newest_files, &files, &self.list_unchecked_backups()?);
-        Ok(range.filter(|range| !range.backup_names.is_empty()))
-    }
-
     /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no
     /// backup for the revision, or if a later backup is closer to the time.
     ///
@@ -388,21 +318,6 @@ pub(super) fn has_backup_after_changes(
             // it a later time.
             && (backup.revision >= newest_file.last_revision || !is_backup_of_recorded_cluster(backup, &newest_files))
     })
-}
-
-/// Returns whether the change files contain the revision of a backup or the next one, and their times match the time of
-/// the backup. The times are compared because a cluster uses old revisions again after a restore.
-pub(super) fn is_backup_of_recorded_cluster(backup: &StoredBackup, files_newest_first: &[ChangeFileName]) -> bool {
-    let find_file = |revision| {
-        let index = files_newest_first.partition_point(|file| file.first_revision > revision);
-        files_newest_first.get(index).filter(|file| file.contains_revision(revision))
-    };
-    let (before, after) = (find_file(backup.revision), find_file(backup.revision + 1));
-    // If the clock was set back, the later file can have the earlier times.
-    let arrivals = || before.iter().chain(&after).flat_map(|file| [file.first_arrival, file.last_arrival]);
-    let (Some(first), Some(last)) = (arrivals().min(), arrivals().max()) else { return false };
-    (before.is_none() || first <= backup.created_at + MAX_CLOCK_DIFFERENCE)
-        && (after.is_none() || last + MAX_CLOCK_DIFFERENCE >= backup.created_at)
 }
 
 /// Returns whether the snapshot can perhaps be built from another backup, after an error with this one.

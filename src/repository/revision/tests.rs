@@ -8,8 +8,8 @@ use super::super::catalog::generate_backup_name;
 use super::super::restore_from_file_or_repository;
 use super::*;
 use crate::change_log::{
-    ChangeFile, ChangeFileId, LateRevisions, MemberHash, MergedChangeFile, RecordedChange, RecordedCompaction,
-    RecordingStatus, encode_revision,
+    ChangeFile, ChangeFileId, GapReason, LateRevisions, MemberHash, MergedChangeFile, RecordedChange,
+    RecordedCompaction, RecordingStatus, encode_revision,
 };
 use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use crate::encryption::Recipients;
