@@ -16,7 +16,6 @@
 
 mod catalog;
 mod cluster_check;
-mod data_at_time;
 mod drill;
 mod nearest_revisions;
 mod problem;

@@ -31,16 +31,8 @@ pub fn restore_from_file_or_repository(
     let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
         Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, move_hooks)
     };
-    let mut warnings = Vec::new();
-    let found = find_snapshot_or_call_build(
-        path,
-        at,
-        revision,
-        &options.identities,
-        progress,
-        &restore_changes,
-        &mut warnings,
-    )?;
+    let (found, warning) =
+        find_snapshot_or_call_build(path, at, revision, &options.identities, progress, &restore_changes)?;
     let mut report = match found {
         ExistingOrBuilt::Built(report) => report,
         ExistingOrBuilt::Existing(snapshot) => {
@@ -52,7 +44,7 @@ pub fn restore_from_file_or_repository(
             Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, progress, move_hooks)?
         }
     };
-    report.warnings.extend(warnings);
+    report.warnings.extend(warning);
     Ok(report)
 }
 

@@ -1,14 +1,21 @@
-//! Finds the snapshot file for a revision, or builds it from a backup and the recorded changes.
+//! Finds the snapshot file for a revision or a time, or builds it from a backup and the recorded changes.
+//!
+//! For a time, the last known data before it is chosen: a recorded revision, or a backup that is newer than the
+//! recording. The next recorded change decides whether this data is right:
+//!
+//! - If this change was written after the time, the data is proven.
+//! - If it may have been written before the time, the time is refused.
+//! - If there is no such change, because the recording ends or the cluster was restored, a restore warns.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::data_at_time::choose_data_at_time;
 use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{Repository, StoredBackup};
 use crate::change_log::{
-    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY,
+    BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY, RevisionAtTime,
 };
+use crate::clock::format_rfc3339;
 use crate::durable::proc_fd_path;
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
@@ -32,8 +39,12 @@ pub struct SnapshotFileAtRevision {
 }
 
 impl SnapshotFileAtRevision {
-    fn in_backup(backup: StoredBackup, revision: Option<i64>) -> Self {
-        Self { path: backup.path.clone(), revision, backup: Some(backup), warnings: Vec::new(), _built_file: None }
+    fn in_file(path: &Path, revision: Option<i64>) -> Self {
+        Self { path: path.to_owned(), revision, backup: None, warnings: Vec::new(), _built_file: None }
+    }
+
+    fn in_backup(backup: &StoredBackup, revision: Option<i64>) -> Self {
+        Self { backup: Some(backup.clone()), ..Self::in_file(&backup.path, revision) }
     }
 }
 
@@ -65,16 +76,15 @@ pub fn find_or_build_snapshot(
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
     let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
-    let mut warnings = Vec::new();
-    let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot)) =
-        find_snapshot_or_call_build(path, at, revision, identities, progress, &build, &mut warnings)?;
-    Ok(SnapshotFileAtRevision { warnings, ..snapshot })
+    let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot), warning) =
+        find_snapshot_or_call_build(path, at, revision, identities, progress, &build)?;
+    Ok(SnapshotFileAtRevision { warnings: Vec::from_iter(warning), ..snapshot })
 }
 
-/// Does the same as [`find_or_build_snapshot`], but calls `build` instead of building a temporary file.
+/// Does the same as [`find_or_build_snapshot`], but calls `build` instead of building a temporary file. Also returns a
+/// warning if the data is not proven to be that of the time `at`.
 ///
 /// If `build` finds that the changes do not belong to the backup, it is called again with the next best backup.
-/// If the data is not proven to be that of the time `at`, a warning is added to `warnings`.
 pub(super) fn find_snapshot_or_call_build<T>(
     path: &Path,
     at: Option<u64>,
@@ -82,8 +92,7 @@ pub(super) fn find_snapshot_or_call_build<T>(
     identities: &Identities,
     progress: &dyn Progress,
     build: BuildFunction<'_, T>,
-    warnings: &mut Vec<String>,
-) -> Result<ExistingOrBuilt<T>> {
+) -> Result<(ExistingOrBuilt<T>, Option<String>)> {
     let Some(repository) = Repository::at_path_if_repository(path)? else {
         if at.is_some() {
             let path = path.display();
@@ -91,20 +100,16 @@ pub(super) fn find_snapshot_or_call_build<T>(
                 format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
-        let file = SnapshotFileAtRevision {
-            path: path.to_owned(),
-            revision,
-            backup: None,
-            warnings: Vec::new(),
-            _built_file: None,
-        };
-        return Ok(ExistingOrBuilt::Existing(file));
+        return Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_file(path, revision)), None));
     };
-    if (at.is_some() || revision.is_some())
-        && let Some(snapshot) =
-            repository.build_snapshot_if_recorded(at, revision, identities, progress, build, warnings)?
-    {
-        return Ok(snapshot);
+    let start_search = || RecordingSearch::list_files_and_backups(&repository, at, identities, progress);
+    let (recorded, warning) = match (revision, at) {
+        (Some(revision), _) => (start_search()?.find_snapshot_at_revision(revision, build)?, None),
+        (None, Some(_)) => start_search()?.find_snapshot_at_time(build)?,
+        (None, None) => (None, None),
+    };
+    if let Some(snapshot) = recorded {
+        return Ok((snapshot, warning));
     }
     let backup = repository.find_backup(at, revision)?;
     if let Some(revision) = revision {
@@ -113,211 +118,310 @@ pub(super) fn find_snapshot_or_call_build<T>(
         let resolved = reader.resolve_revision(Some(revision));
         resolved.map_err(|error| repository.explain_missing_revision(error, at, revision))?;
     }
-    Ok(ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(backup, revision)))
+    Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(&backup, revision)), warning))
 }
 
-impl Repository {
-    /// Builds the snapshot at a time or a revision. Returns `None` if the changes were not recorded, if there is no
-    /// backup for the revision, or if a later backup is closer to the time.
+/// The data that is chosen for a time.
+struct DataAtTime {
+    /// The recorded revision. `None` if the newest backup up to the time is used instead.
+    recorded_revision: Option<i64>,
+    /// Warning if the data is not proven.
+    warning: Option<String>,
+}
+
+/// A search for a revision or a time in the recorded changes of a repository.
+struct RecordingSearch<'a> {
+    repository: &'a Repository,
+    change_log: ChangeLog,
+    files: ChangeFileList,
+    /// All backups. The oldest backup is the first.
+    backups: Vec<StoredBackup>,
+    /// The wanted time as Unix time in seconds.
+    at: Option<u64>,
+    identities: &'a Identities,
+    progress: &'a dyn Progress,
+}
+
+impl<'a> RecordingSearch<'a> {
+    fn list_files_and_backups(
+        repository: &'a Repository,
+        at: Option<u64>,
+        identities: &'a Identities,
+        progress: &'a dyn Progress,
+    ) -> Result<Self> {
+        let change_log = ChangeLog::at_path_or_url(&repository.path)?;
+        let (files, backups) = (change_log.list_files()?, repository.list_unchecked_backups()?);
+        Ok(Self { repository, change_log, files, backups, at, identities, progress })
+    }
+
+    /// Returns the wanted time, or the latest possible time if only a revision is wanted.
+    fn until(&self) -> u64 {
+        self.at.unwrap_or(u64::MAX)
+    }
+
+    /// Returns `last_file` and the files before it, newest first. Ends at the first gap.
+    fn list_files_back_to_gap(&self, last_file: ChangeFileName) -> Vec<ChangeFileName> {
+        self.files.list_files_back_to_gap(last_file).collect()
+    }
+
+    /// Finds or builds the snapshot at a revision. Returns `None` if the revision was not recorded, or if there is no
+    /// backup for it.
+    fn find_snapshot_at_revision<T>(
+        &self,
+        revision: i64,
+        build: BuildFunction<'_, T>,
+    ) -> Result<Option<ExistingOrBuilt<T>>> {
+        let Some(newest_file) = self.files.find_newest_file_started_before(self.until()) else { return Ok(None) };
+        let files_until = self.files.clone().keep_files_started_before(self.until());
+        let Some(last_file) = files_until.find_newest_file_with_revision(revision) else {
+            let current_revision = newest_file.last_revision;
+            if revision <= current_revision || self.has_backup_after_changes(newest_file) {
+                return Ok(None);
+            }
+            let error = Error::FutureRevision { revision, current_revision };
+            return Err(self.repository.explain_missing_revision(error, self.at, revision));
+        };
+        let is_in_newest_changes =
+            self.files.list_files_back_to_gap(newest_file).any(|file| file.contains_revision(revision));
+        if !is_in_newest_changes && self.has_later_backup_with_other_data(last_file, revision)? {
+            return Ok(None);
+        }
+        let (files, backups) = self.choose_files_and_backups(last_file, revision)?;
+        if let Some(snapshot) = self.use_first_suitable_backup(&backups, &files, revision, build)? {
+            return Ok(Some(snapshot));
+        }
+        // No backup matches the change files by time. A clock may have been wrong, so search a backup by revision, and
+        // compare its data with the changes.
+        let backup = self.repository.find_backup(self.at, Some(revision))?;
+        if backup.revision < revision {
+            return Ok(None);
+        }
+        let snapshot = self.use_backup_or_build_snapshot(&backup, &files, revision, build);
+        snapshot.map(Some).map_err(|error| self.repository.add_nearest_revisions(error, revision))
+    }
+
+    /// Finds or builds the snapshot at the wanted time. It is `None` if no changes were recorded before the time, or if
+    /// a backup must be used instead. Also returns a warning if the chosen data is not proven.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if changes are missing between the time and the backup before it.
-    fn build_snapshot_if_recorded<T>(
+    fn find_snapshot_at_time<T>(
         &self,
-        at: Option<u64>,
-        revision: Option<i64>,
-        identities: &Identities,
-        progress: &dyn Progress,
         build: BuildFunction<'_, T>,
-        warnings: &mut Vec<String>,
-    ) -> Result<Option<ExistingOrBuilt<T>>> {
-        let change_log = ChangeLog::at_path_or_url(&self.path)?;
-        let (files, backups, until) =
-            (change_log.list_files()?, self.list_unchecked_backups()?, at.unwrap_or(u64::MAX));
-        let Some(newest_file) = files.find_newest_file_started_before(until) else { return Ok(None) };
-        let is_time_of_backup = backups.iter().any(|backup| backup.created_at == until);
-        let (last_file, chosen_revision) = if let Some(revision) = revision {
-            let files_until = files.clone().keep_files_started_before(until);
-            let Some(last_file) = files_until.find_newest_file_with_revision(revision) else {
-                let current_revision = newest_file.last_revision;
-                if revision <= current_revision || has_backup_after_changes(&backups, until, &files, newest_file) {
-                    return Ok(None);
-                }
-                return Err(self.explain_missing_revision(
-                    Error::FutureRevision { revision, current_revision },
-                    at,
-                    revision,
-                ));
-            };
-            let is_in_newest_changes =
-                files.list_files_back_to_gap(newest_file).any(|file| file.contains_revision(revision));
-            let recorded_files: Vec<_> = files.list_files_back_to_gap(last_file).collect();
-            if !is_in_newest_changes
-                && self.has_later_backup_with_other_data(
-                    at,
-                    revision,
-                    &change_log,
-                    &recorded_files,
-                    identities,
-                    progress,
-                )?
-            {
-                return Ok(None);
-            }
-            (last_file, revision)
-        } else {
-            let data = choose_data_at_time(until, &change_log, &files, newest_file, &backups, identities)?;
-            warnings.extend(data.warning);
-            let Some(recorded_revision) = data.recorded_revision else { return Ok(None) };
-            (newest_file, recorded_revision)
-        };
-        let (files, backups) = choose_files_and_backups_for_revision(
-            &change_log,
-            &files,
-            last_file,
-            chosen_revision,
-            until,
-            backups,
-            identities,
-        )?;
-        let recording_start = files.last().map_or(0, |first_file| first_file.first_arrival);
-        let mut first_error = None;
-        for backup in backups {
-            match use_backup_or_build_snapshot(
-                &backup,
-                &change_log,
-                &files,
-                chosen_revision,
-                identities,
-                progress,
-                build,
-            ) {
-                Err(error) if can_other_backup_be_used(&error, &backup) => {
-                    first_error.get_or_insert(error);
-                }
-                // If this backup has compacted the revision, later backups have too, so the search ends. A backup from
-                // before the recording does not end it, because the cluster may have been restored since then.
-                Err(Error::Compacted { .. })
-                    if backup.revision > chosen_revision && backup.created_at >= recording_start =>
-                {
-                    break;
-                }
-                Err(Error::Compacted { .. }) => {}
-                Err(error) => return Err(self.add_nearest_revisions(error, chosen_revision)),
-                Ok(snapshot) => return Ok(Some(snapshot)),
-            }
-        }
-        match first_error {
-            Some(error) => Err(self.add_nearest_revisions(error, chosen_revision)),
-            None if revision.is_some() => {
-                // No backup matches the change files by time. A clock may have been wrong, so search a backup by
-                // revision, and compare its data with the changes.
-                let backup = self.find_backup(at, revision)?;
-                if backup.revision < chosen_revision {
-                    return Ok(None);
-                }
-                use_backup_or_build_snapshot(&backup, &change_log, &files, chosen_revision, identities, progress, build)
-                    .map(Some)
-                    .map_err(|error| self.add_nearest_revisions(error, chosen_revision))
-            }
-            None if is_time_of_backup => Ok(None),
-            None => Err(Error::invalid_argument(format!(
-                "--at: the cluster was at revision {chosen_revision}, but not all changes since the last backup were \
+    ) -> Result<(Option<ExistingOrBuilt<T>>, Option<String>)> {
+        let Some(last_file) = self.files.find_newest_file_started_before(self.until()) else { return Ok((None, None)) };
+        let DataAtTime { recorded_revision, warning } = self.choose_data_at_time(last_file)?;
+        let Some(revision) = recorded_revision else { return Ok((None, warning)) };
+        let (files, backups) = self.choose_files_and_backups(last_file, revision)?;
+        let snapshot = self.use_first_suitable_backup(&backups, &files, revision, build)?;
+        let is_time_of_backup = self.backups.iter().any(|backup| backup.created_at == self.until());
+        if snapshot.is_none() && !is_time_of_backup {
+            return Err(Error::invalid_argument(format!(
+                "--at: the cluster was at revision {revision}, but not all changes since the last backup were \
                  recorded; {}",
-                self.describe_nearest_revisions(chosen_revision, true, None)?
-            ))),
+                self.repository.describe_nearest_revisions(revision, true, None)?
+            )));
+        }
+        Ok((snapshot, warning))
+    }
+
+    /// Chooses the data for the wanted time. `last_file` is the newest file that began before it.
+    ///
+    /// # Errors
+    /// The errors of [`ChangeLog::find_last_revision_at`].
+    fn choose_data_at_time(&self, last_file: ChangeFileName) -> Result<DataAtTime> {
+        let (at, change_log) = (self.until(), &self.change_log);
+        let use_recording = |found: RevisionAtTime| DataAtTime {
+            recorded_revision: Some(found.revision),
+            warning: self.warn_if_not_proven(found, last_file.last_arrival),
+        };
+        let find_recorded_revision = || change_log.find_last_revision_at(at, &last_file, &self.files, self.identities);
+        let has_later_backup = self.has_backup_after_changes(last_file);
+        match self.backups.iter().rfind(|backup| backup.created_at <= at) {
+            // The time of a backup is rounded down, so this backup can contain changes after `at`, and the recording is
+            // more exact. But the time of a backup is never refused.
+            Some(backup) if backup.created_at == at => match find_recorded_revision() {
+                Ok(found) if !has_later_backup || (found.is_proven && found.revision < backup.revision) => {
+                    Ok(use_recording(found))
+                }
+                Ok(_) | Err(Error::InvalidArgument { .. } | Error::Corrupt { .. }) => {
+                    Ok(DataAtTime { recorded_revision: None, warning: None })
+                }
+                Err(error) => Err(error),
+            },
+            Some(backup) if has_later_backup => {
+                let found =
+                    change_log.check_revision_with_next_file(at, backup.revision, &self.files, self.identities)?;
+                Ok(DataAtTime { recorded_revision: None, warning: self.warn_if_not_proven(found, backup.created_at) })
+            }
+            _ => find_recorded_revision().map(use_recording),
         }
     }
 
-    /// Returns whether a backup after the recorded changes has other data at a revision. Then the cluster was restored,
-    /// and has used the revision again before recording continued.
-    fn has_later_backup_with_other_data(
-        &self,
-        at: Option<u64>,
-        revision: i64,
-        change_log: &ChangeLog,
-        recorded_files: &[ChangeFileName],
-        identities: &Identities,
-        progress: &dyn Progress,
-    ) -> Result<bool> {
-        let backup = self.find_backup(at, Some(revision))?;
-        let recorded_at = recorded_files.first().map_or(0, |last_file| last_file.last_arrival);
-        if backup.revision < revision || backup.created_at <= recorded_at {
+    /// Returns a warning if the cluster may have changed between `known_at`, when it had the found revision, and the
+    /// wanted time.
+    fn warn_if_not_proven(&self, found: RevisionAtTime, known_at: u64) -> Option<String> {
+        let (RevisionAtTime { revision, is_proven }, at) = (found, self.until());
+        if is_proven {
+            return None;
+        }
+        // The status describes only the end of the newest recording. It never decides which data is restored, because
+        // it can change between the restores of two members.
+        let is_newest_recording = self.files.find_first_file_started_since(at).is_none();
+        let status = if is_newest_recording { self.change_log.read_status().ok().flatten() } else { None };
+        let status = status.filter(|status| status.last_revision == revision);
+        let known_until = status.map_or(known_at, |status| status.saved_until.max(known_at));
+        (known_until < at).then(|| {
+            let [known_until, at] = [known_until, at].map(format_rfc3339);
+            format!(
+                "the data is that of {known_until} (revision {revision}): nothing was recorded between then and {at}, \
+                 so any changes in between are missing"
+            )
+        })
+    }
+
+    /// Returns whether any backup was taken after the changes up to `newest_file`, and not after the wanted time.
+    fn has_backup_after_changes(&self, newest_file: ChangeFileName) -> bool {
+        let newest_files = self.list_files_back_to_gap(newest_file);
+        self.backups.iter().any(|backup| {
+            let is_taken_later = (newest_file.last_arrival + 1..=self.until()).contains(&backup.created_at);
+            // A backup of the same cluster with a lower revision is older than the changes, even if a wrong clock gave
+            // it a later time.
+            let has_older_data =
+                backup.revision < newest_file.last_revision && is_backup_of_recorded_cluster(backup, &newest_files);
+            is_taken_later && !has_older_data
+        })
+    }
+
+    /// Returns whether a backup after `last_file` has other data at a revision of this file. Then the cluster was
+    /// restored, and has used the revision again before recording continued.
+    fn has_later_backup_with_other_data(&self, last_file: ChangeFileName, revision: i64) -> Result<bool> {
+        let backup = self.repository.find_backup(self.at, Some(revision))?;
+        if backup.revision < revision || backup.created_at <= last_file.last_arrival {
             return Ok(false);
         }
-        let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
-        match use_backup_or_build_snapshot(&backup, change_log, recorded_files, revision, identities, progress, &build)
-        {
+        let build =
+            |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, self.progress);
+        match self.use_backup_or_build_snapshot(&backup, &self.list_files_back_to_gap(last_file), revision, &build) {
             Err(Error::Corrupt { defects, .. }) => Ok(defects.iter().any(|defect| defect.code == OTHER_HISTORY)),
             Err(Error::Interrupted) => Err(Error::Interrupted),
             // Without the revision, the backup can't be compared.
             _ => Ok(false),
         }
     }
-}
 
-/// Returns the change files from which the snapshot at a revision is built, newest first, and the backups to which they
-/// can be added. The best backup is the first. `until_unix_seconds` is the wanted time.
-///
-/// Older files and backups are preferred, because new ones can appear between the restores of two members, above all if
-/// the restored members already run. All members must use the same backup, or else their users, roles and cluster id
-/// would differ.
-fn choose_files_and_backups_for_revision(
-    change_log: &ChangeLog,
-    files: &ChangeFileList,
-    last_file: ChangeFileName,
-    revision: i64,
-    until_unix_seconds: u64,
-    mut backups: Vec<StoredBackup>,
-    identities: &Identities,
-) -> Result<(Vec<ChangeFileName>, Vec<StoredBackup>)> {
-    let files_with_revision: Vec<_> = files.iter().copied().filter(|file| file.contains_revision(revision)).collect();
-    let recorded_at = files_with_revision.iter().map(|file| file.last_arrival).min().unwrap_or(until_unix_seconds);
-    // A backup of `revision` that was taken after the revision was recorded may come from the restored cluster.
-    let is_late = |backup: &StoredBackup| {
-        backup.created_at > until_unix_seconds || (backup.revision == revision && backup.created_at > recorded_at)
-    };
-    let list_files = |last_file| -> Vec<_> { files.list_files_back_to_gap(last_file).collect() };
-    let has_backup = |files: &[ChangeFileName]| {
-        let mut earlier_backups = backups.iter().filter(|backup| backup.revision <= revision && !is_late(backup));
-        earlier_backups.any(|backup| is_backup_of_recorded_cluster(backup, files))
-    };
-    let mut chosen_files = list_files(last_file);
-    if !has_backup(&chosen_files) {
-        // Another recorder may have recorded the same changes after a backup.
-        let mut other_recordings: Vec<_> = files_with_revision.into_iter().map(list_files).collect();
-        other_recordings.retain(|files| has_backup(files));
-        other_recordings.sort_by_key(|files| (files.last().map(|file| file.first_arrival), files.first().copied()));
-        for other_files in other_recordings {
-            if change_log.have_same_last_changes([&chosen_files, &other_files], revision, identities)? {
-                chosen_files = other_files;
-                break;
+    /// Returns the change files from which the snapshot at a revision is built, newest first, and the backups to which
+    /// they can be added. The best backup is the first.
+    ///
+    /// Older files and backups are preferred, because new ones can appear between the restores of two members, above
+    /// all if the restored members already run. All members must use the same backup, or else their users, roles and
+    /// cluster id would differ.
+    fn choose_files_and_backups(
+        &self,
+        last_file: ChangeFileName,
+        revision: i64,
+    ) -> Result<(Vec<ChangeFileName>, Vec<StoredBackup>)> {
+        let files_with_revision: Vec<_> =
+            self.files.iter().copied().filter(|file| file.contains_revision(revision)).collect();
+        let recorded_at = files_with_revision.iter().map(|file| file.last_arrival).min().unwrap_or(self.until());
+        // A backup of `revision` that was taken after the revision was recorded may come from the restored cluster.
+        let is_late = |backup: &StoredBackup| {
+            backup.created_at > self.until() || (backup.revision == revision && backup.created_at > recorded_at)
+        };
+        let has_backup = |files: &[ChangeFileName]| {
+            let mut earlier_backups =
+                self.backups.iter().filter(|backup| backup.revision <= revision && !is_late(backup));
+            earlier_backups.any(|backup| is_backup_of_recorded_cluster(backup, files))
+        };
+        let mut chosen_files = self.list_files_back_to_gap(last_file);
+        if !has_backup(&chosen_files) {
+            // Another recorder may have recorded the same changes after a backup.
+            let mut other_recordings: Vec<_> =
+                files_with_revision.into_iter().map(|file| self.list_files_back_to_gap(file)).collect();
+            other_recordings.retain(|files| has_backup(files));
+            other_recordings.sort_by_key(|files| (files.last().map(|file| file.first_arrival), files.first().copied()));
+            for other_files in other_recordings {
+                if self.change_log.have_same_last_changes([&chosen_files, &other_files], revision, self.identities)? {
+                    chosen_files = other_files;
+                    break;
+                }
             }
         }
+        let mut backups = self.backups.clone();
+        backups.retain(|backup| is_backup_of_recorded_cluster(backup, &chosen_files));
+        // A backup before the revision is preferred, because a later one may have compacted the revision.
+        backups.sort_by_key(|backup| {
+            let age_order = if is_late(backup) { backup.created_at } else { u64::MAX - backup.created_at };
+            (backup.revision > revision, is_late(backup), backup.revision.abs_diff(revision), age_order)
+        });
+        Ok((chosen_files, backups))
     }
-    backups.retain(|backup| is_backup_of_recorded_cluster(backup, &chosen_files));
-    // A backup before the revision is preferred, because a later one may have compacted the revision.
-    backups.sort_by_key(|backup| {
-        let age_order = if is_late(backup) { backup.created_at } else { u64::MAX - backup.created_at };
-        (backup.revision > revision, is_late(backup), backup.revision.abs_diff(revision), age_order)
-    });
-    Ok((chosen_files, backups))
-}
 
-/// Returns whether any backup was taken after the changes up to `newest_file`, and not after `until_unix_seconds`.
-pub(super) fn has_backup_after_changes(
-    backups: &[StoredBackup],
-    until_unix_seconds: u64,
-    files: &ChangeFileList,
-    newest_file: ChangeFileName,
-) -> bool {
-    let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
-    backups.iter().any(|backup| {
-        (newest_file.last_arrival + 1..=until_unix_seconds).contains(&backup.created_at)
-            // A backup of the same cluster with a lower revision is older than the changes, even if a wrong clock gave
-            // it a later time.
-            && (backup.revision >= newest_file.last_revision || !is_backup_of_recorded_cluster(backup, &newest_files))
-    })
+    /// Calls [`Self::use_backup_or_build_snapshot`] for one backup after the other, until it succeeds. Returns `None`
+    /// if there is no backup, or if the backups have compacted the revision.
+    fn use_first_suitable_backup<T>(
+        &self,
+        backups: &[StoredBackup],
+        files_newest_first: &[ChangeFileName],
+        revision: i64,
+        build: BuildFunction<'_, T>,
+    ) -> Result<Option<ExistingOrBuilt<T>>> {
+        let recording_start = files_newest_first.last().map_or(0, |first_file| first_file.first_arrival);
+        let mut first_error = None;
+        for backup in backups {
+            match self.use_backup_or_build_snapshot(backup, files_newest_first, revision, build) {
+                Err(error) if can_other_backup_be_used(&error, backup) => {
+                    first_error.get_or_insert(error);
+                }
+                // If this backup has compacted the revision, later backups have too, so the search ends. A backup from
+                // before the recording does not end it, because the cluster may have been restored since then.
+                Err(Error::Compacted { .. }) if backup.revision > revision && backup.created_at >= recording_start => {
+                    break;
+                }
+                Err(Error::Compacted { .. }) => {}
+                Err(error) => return Err(self.repository.add_nearest_revisions(error, revision)),
+                Ok(snapshot) => return Ok(Some(snapshot)),
+            }
+        }
+        first_error.map_or(Ok(None), |error| Err(self.repository.add_nearest_revisions(error, revision)))
+    }
+
+    /// Returns the backup if it contains the revision. Otherwise calls `build` with the backup and the change files up
+    /// to this revision, which have no gap.
+    fn use_backup_or_build_snapshot<T>(
+        &self,
+        stored_backup: &StoredBackup,
+        files_newest_first: &[ChangeFileName],
+        revision: i64,
+        build: BuildFunction<'_, T>,
+    ) -> Result<ExistingOrBuilt<T>> {
+        let Self { ref change_log, identities, progress, .. } = *self;
+        let backup_path = stored_backup.path.as_path();
+        let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
+        let backup = VerifiedSnapshot::open_and_verify(backup_path, &options, progress)?;
+        let contents = backup.contents();
+        // A backup can be newer than the revision in its name, or older if its server had lost writes.
+        let first_needed = contents.current_revision().min(revision) + 1 - COMPARED_REVISIONS;
+        let mut change_files: Vec<_> =
+            files_newest_first.iter().copied().take_while(|file| file.last_revision >= first_needed).collect();
+        change_files.reverse();
+        let with_changes = BackupWithChanges {
+            backup: &backup,
+            backup_path,
+            change_log,
+            change_files: &change_files,
+            identities,
+            revision,
+        };
+        if contents.current_revision() >= revision {
+            if let Some(compact_revision) = contents.meta.compact_revision().filter(|compacted| *compacted > revision) {
+                return Err(Error::Compacted { revision, compact_revision });
+            }
+            with_changes.check_that_backup_contains_changes(progress)?;
+            return Ok(ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(stored_backup, Some(revision))));
+        }
+        build(stored_backup, &with_changes).map(ExistingOrBuilt::Built)
+    }
 }
 
 /// Returns whether the snapshot can perhaps be built from another backup, after an error with this one.
@@ -332,44 +436,6 @@ fn can_other_backup_be_used(error: &Error, backup: &StoredBackup) -> bool {
     }
 }
 
-/// Returns the backup if it contains the revision. Otherwise calls `build` with the backup and the change files up to
-/// this revision, which have no gap.
-fn use_backup_or_build_snapshot<T>(
-    stored_backup: &StoredBackup,
-    change_log: &ChangeLog,
-    files_newest_first: &[ChangeFileName],
-    revision: i64,
-    identities: &Identities,
-    progress: &dyn Progress,
-    build: BuildFunction<'_, T>,
-) -> Result<ExistingOrBuilt<T>> {
-    let backup_path = stored_backup.path.as_path();
-    let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-    let backup = VerifiedSnapshot::open_and_verify(backup_path, &options, progress)?;
-    let contents = backup.contents();
-    // A backup can be newer than the revision in its name, or older if its server had lost writes.
-    let first_needed = contents.current_revision().min(revision) + 1 - COMPARED_REVISIONS;
-    let mut change_files: Vec<_> =
-        files_newest_first.iter().copied().take_while(|file| file.last_revision >= first_needed).collect();
-    change_files.reverse();
-    let with_changes = BackupWithChanges {
-        backup: &backup,
-        backup_path,
-        change_log,
-        change_files: &change_files,
-        identities,
-        revision,
-    };
-    if contents.current_revision() >= revision {
-        if let Some(compact_revision) = contents.meta.compact_revision().filter(|compacted| *compacted > revision) {
-            return Err(Error::Compacted { revision, compact_revision });
-        }
-        with_changes.check_that_backup_contains_changes(progress)?;
-        return Ok(ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_backup(stored_backup.clone(), Some(revision))));
-    }
-    build(stored_backup, &with_changes).map(ExistingOrBuilt::Built)
-}
-
 /// Writes the database of a backup with recorded changes into a temporary file.
 fn build_temp_file(
     backup: &StoredBackup,
@@ -381,11 +447,7 @@ fn build_temp_file(
         file.try_clone().map_err(Error::io("opening", &backup.path))
     })?;
     let path = proc_fd_path(&file);
-    Ok(SnapshotFileAtRevision {
-        path,
-        _built_file: Some(file),
-        ..SnapshotFileAtRevision::in_backup(backup.clone(), None)
-    })
+    Ok(SnapshotFileAtRevision { path, _built_file: Some(file), ..SnapshotFileAtRevision::in_backup(backup, None) })
 }
 
 #[cfg(test)]
