@@ -1,15 +1,17 @@
 //! Restores a member from a repository: from its newest backup, or at any recorded time or revision.
 
-use std::cell::Cell;
+use std::fs::File;
 use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{RecordedRevisionRange, Repository, StoredBackup};
-use crate::change_log::{BackupWithChanges, BuiltDatabaseFacts};
+use crate::change_log::BackupWithChanges;
 use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::restore::{DatabaseWithChanges, MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks};
+use crate::restore::{
+    BuildNotes, DatabaseWithChanges, MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks,
+};
 
 /// Says in a report what happens to the data that is not recorded.
 const UNRECORDED_DATA_NOTE: &str =
@@ -104,22 +106,20 @@ impl Repository {
         options.rewrite.revision = None;
         // No single file has this data, so only a derived token can keep members with different data apart.
         options.derive_token |= has_several_members(&options);
-        let facts = Cell::new(BuiltDatabaseFacts::default());
+        let write_database = |file: &File| {
+            let facts = changes.write_database(file, progress)?;
+            let mut warnings = Vec::from_iter(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+            warnings.extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
+            Ok(BuildNotes { steps: vec![facts.describe_hash_comparison()], warnings })
+        };
         let database = DatabaseWithChanges {
             backup: changes.backup,
             backup_path: changes.backup_path,
-            write_database: &|file| changes.write_database(file, progress).map(|built| facts.set(built)),
+            write_database: &write_database,
         };
         let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
-        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
         let source = format!("add the recorded changes after {} up to revision {}", backup.name, report.revision);
         add_source_of_data(&mut report, &source);
-        let facts = facts.take();
-        // The first two steps are the verification of the backup, and the source of the data.
-        report.steps.insert(2, facts.describe_hash_comparison());
-        report
-            .warnings
-            .extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
         Ok(report)
     }
 }

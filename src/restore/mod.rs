@@ -26,7 +26,7 @@ mod source;
 mod staged_member;
 
 pub use options::{
-    ClusterMemberInRestoreReport, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport,
+    BuildNotes, ClusterMemberInRestoreReport, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport,
 };
 pub use rewrite::{AuthAndLeaseOptions, NewDatabaseReport, RewriteOptions};
 pub use run::{restore, restore_with_changes_and_hooks};

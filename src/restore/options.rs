@@ -81,7 +81,25 @@ pub struct DatabaseWithChanges<'a> {
     /// Path or URL of the backup.
     pub backup_path: &'a Path,
     /// Writes the database into an empty file.
-    pub write_database: &'a dyn Fn(&File) -> Result<()>,
+    pub write_database: &'a dyn Fn(&File) -> Result<BuildNotes>,
+}
+
+/// Steps and warnings about a database that was built with recorded changes, for the report of the restore.
+#[derive(Debug, Default)]
+pub struct BuildNotes {
+    /// Steps that follow the verification of the backup.
+    pub steps: Vec<String>,
+    /// Warnings about the built data.
+    pub warnings: Vec<String>,
+}
+
+impl BuildNotes {
+    pub(super) fn add_to_report(self, mut report: RestoreReport) -> RestoreReport {
+        // The first step is the verification of the backup.
+        report.steps.splice(1..1, self.steps);
+        report.warnings.extend(self.warnings);
+        report
+    }
 }
 
 impl RestoreOptions {

@@ -41,10 +41,11 @@ pub fn restore_with_changes_and_hooks(
         return simulate_restore(&inputs, progress);
     }
     let staged = StagedMember::create(&inputs)?;
-    let snapshot = verify_snapshot_and_copy_if_needed(&staged, progress)?;
+    let (snapshot, build_notes) = verify_snapshot_and_copy_if_needed(&staged, progress)?;
     let written = write_member_files(staged, &snapshot, progress)?;
     let checked = verify_new_member_files(written)?;
-    move_member_and_handle_old_dir(checked, move_hooks, progress)
+    let report = move_member_and_handle_old_dir(checked, move_hooks, progress)?;
+    Ok(build_notes.add_to_report(report))
 }
 
 impl RestoreOptions {
@@ -58,10 +59,10 @@ impl RestoreOptions {
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
 fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
-    let snapshot = verify_snapshot_without_copy(inputs, progress)?;
+    let (snapshot, build_notes) = verify_snapshot_without_copy(inputs, progress)?;
     let plan = RestorePlan::new(inputs, &snapshot)?;
     let rewritten = snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
-    Ok(build_restore_report(&plan, rewritten.as_ref()))
+    Ok(build_notes.add_to_report(build_restore_report(&plan, rewritten.as_ref())))
 }
 
 /// A new member whose files are written but not yet checked.
