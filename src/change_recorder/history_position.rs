@@ -29,6 +29,8 @@ pub(super) struct HistoryPosition {
     pub(super) cluster_id: String,
     /// Last recorded revision.
     pub(super) last_revision: i64,
+    /// Highest revision that was received, but was then discarded, or 0.
+    last_discarded_revision: i64,
     /// Id of the last change file. In a new history, the reason why it has begun.
     pub(super) last_file_id: ChangeFileId,
     /// Time until which all changes were recorded, as Unix time in milliseconds.
@@ -187,7 +189,13 @@ impl HistoryPosition {
 
     /// Forgets the changes after an earlier position of the same history.
     pub(super) fn go_back_to(&mut self, earlier: Self) {
-        *self = Self { has_backup: self.has_backup, ..earlier };
+        let last_discarded_revision = self.last_discarded_revision.max(self.last_revision);
+        *self = Self { has_backup: self.has_backup, last_discarded_revision, ..earlier };
+    }
+
+    /// Returns whether received changes were discarded by [`Self::go_back_to`], and were not received again.
+    pub(super) fn lacks_discarded_changes(&self) -> bool {
+        self.last_discarded_revision > self.last_revision
     }
 
     /// Stores that the recording status will be written.
@@ -251,5 +259,19 @@ mod tests {
         position.set_awaited_revision_if_none(9, 3000);
         assert_eq!(position.get_status_to_write(), None);
         assert_eq!(position.recorded_until, 1000);
+    }
+
+    #[test]
+    fn lacks_discarded_changes_until_they_are_received_again() {
+        let start = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
+        let mut position = start.clone();
+        position.add_next_revision(b"6");
+        position.add_next_revision(b"7");
+        position.go_back_to(start);
+
+        position.add_next_revision(b"6");
+        assert!(position.lacks_discarded_changes());
+        position.add_next_revision(b"7");
+        assert!(!position.lacks_discarded_changes());
     }
 }

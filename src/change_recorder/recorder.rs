@@ -1,6 +1,7 @@
 //! Watches a cluster, and passes the changes to the thread that writes them.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,6 +100,8 @@ pub(super) struct Recorder {
     hashes: HashSchedule,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision_to_record: Option<i64>,
+    /// True if a new history has begun after the cancellation, and discarded changes are missing before it.
+    has_lost_changes_while_stopping: bool,
 }
 
 impl Recorder {
@@ -145,6 +148,7 @@ impl Recorder {
             failure_notice_at: None,
             hashes: HashSchedule::new(),
             final_revision_to_record: None,
+            has_lost_changes_while_stopping: false,
         })
     }
 
@@ -158,9 +162,19 @@ impl Recorder {
             }
             return Err(error);
         }
+        let has_unsaved_changes = self.lacks_discarded_changes() || self.has_lost_changes_while_stopping;
         let report = self.writer.finish(self.unqueued_file).await?;
         self.backups.wait_for_cleanup().await;
+        if has_unsaved_changes {
+            let message = "the last received changes were not saved, because this etcd release may have left out \
+                           deletions: start the recording again, or take a backup";
+            return Err(Error::io("recording changes in", &self.path)(io::Error::other(message)));
+        }
         Ok(report)
+    }
+
+    fn lacks_discarded_changes(&self) -> bool {
+        self.position.as_ref().is_some_and(HistoryPosition::lacks_discarded_changes)
     }
 
     /// Receives changes from one endpoint after the other, until the progress callback cancels the recorder.
@@ -368,6 +382,7 @@ impl Recorder {
             (self.notify)(format!("a new backup is needed, because {message}"));
             // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.
             self.restart_reason = None;
+            self.has_lost_changes_while_stopping |= self.progress.is_requested() && self.lacks_discarded_changes();
             // Recording begins a few revisions before the backup, so that a restore can compare the overlap.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
@@ -477,17 +492,16 @@ impl Recorder {
             last_compaction = connection.find_last_compaction(position.compaction.revision).await.ok();
         }
         let RevisionsToCatchUp { late, can_lack_deletions } = self.before_watch;
-        if can_lack_deletions && header.first_revision <= late.last {
+        let can_be_compacted = last_compaction.is_none_or(|compacted| compacted >= late.first);
+        if can_lack_deletions && header.first_revision <= late.last && can_be_compacted {
+            position.go_back_to(position_before);
+            self.hashes.discard_hashes();
             if last_compaction.is_none() {
                 // The changes can't be checked now, so the next connection receives them again.
-                position.go_back_to(position_before);
-                self.hashes.discard_hashes();
                 return Err(ConnectionEndReason::Reconnect("the last compaction is unknown; reconnecting".to_owned()));
             }
-            if last_compaction >= Some(late.first) {
-                let message = "a compaction may have removed deletions before they were received".to_owned();
-                return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
-            }
+            let message = "a compaction may have removed deletions before they were received".to_owned();
+            return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
         }
         if position.set_compaction_if_newer(last_compaction.unwrap_or_default()) {
             header.compactions.push(position.compaction);
@@ -552,3 +566,6 @@ impl Recorder {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,49 @@
+//! Tests of a recorder that need no etcd server.
+
+use tokio::runtime::Builder;
+
+use super::*;
+use crate::backup::BackupOptions;
+use crate::client::{ClusterAccess, ReceivedChange};
+
+struct CancelAtOnce;
+
+impl Progress for CancelAtOnce {
+    fn should_continue_after_report(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
+        false
+    }
+}
+
+/// Lets a recorder receive the old revision 6, and then stops it while no server answers.
+fn stop_after_old_revision(can_lack_deletions: bool) -> Result<RecordingReport> {
+    let repository = tempfile::tempdir().unwrap();
+    let backup = BackupOptions {
+        access: ClusterAccess::new(vec!["http://127.0.0.1:1".to_owned()]),
+        stall_timeout: Duration::from_mins(1),
+        max_rate: None,
+        as_database: false,
+        recipients: Vec::new(),
+        allow_other_cluster: false,
+    };
+    let options = RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) };
+    let progress = Arc::new(DelayedCancellation::new(Arc::new(CancelAtOnce), Box::new(|| ())));
+    let mut recorder = Recorder::start(repository.path(), &options, progress, Arc::new(|_| ())).unwrap();
+    recorder.has_started = true;
+    recorder.position = Some(HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted));
+    let late = LateRevisions { first: 6, last: 6, written_after: 0 };
+    recorder.before_watch = RevisionsToCatchUp { late, can_lack_deletions };
+    let changes = vec![ReceivedChange { is_deletion: false, lease: 0, stored_value: b"value".to_vec() }];
+    assert!(recorder.handle_received_revision(&ReceivedRevision { revision: 6, changes }).is_ok());
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(recorder.record_until_cancelled())
+}
+
+#[test]
+fn saves_old_revisions_when_it_stops() {
+    assert_eq!(stop_after_old_revision(false).unwrap().last_revision, 6);
+}
+
+#[test]
+fn fails_if_it_discards_unchecked_revisions_when_it_stops() {
+    let error = stop_after_old_revision(true).unwrap_err().to_string();
+    assert!(error.contains("the last received changes were not saved"), "{error}");
+}
