@@ -1,14 +1,14 @@
 //! Watches a cluster, and passes the changes to the thread that writes them.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::backup_schedule::BackupSchedule;
-use super::backup_thread::{ScheduledBackupOutcome, refuse_repository_of_other_cluster};
+use super::backup_schedule::{BackupSchedule, ScheduledBackupOutcome, refuse_repository_of_other_cluster};
 use super::connection_end::{ConnectionEndReason, RecordingResult, choose_reconnect_pause};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::history_position::{GapReasonAndMessage, HistoryPosition};
@@ -100,6 +100,8 @@ pub(super) struct Recorder {
     hashes: HashSchedule,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision_to_record: Option<i64>,
+    /// True if a new history has begun after the cancellation, and discarded changes are missing before it.
+    has_lost_changes_while_stopping: bool,
 }
 
 impl Recorder {
@@ -146,6 +148,7 @@ impl Recorder {
             failure_notice_at: None,
             hashes: HashSchedule::new(),
             final_revision_to_record: None,
+            has_lost_changes_while_stopping: false,
         })
     }
 
@@ -159,9 +162,19 @@ impl Recorder {
             }
             return Err(error);
         }
+        let has_unsaved_changes = self.lacks_discarded_changes() || self.has_lost_changes_while_stopping;
         let report = self.writer.finish(self.unqueued_file).await?;
         self.backups.wait_for_cleanup().await;
+        if has_unsaved_changes {
+            let message = "the last received changes were not saved, because this etcd release may have left out \
+                           deletions: start the recording again, or take a backup";
+            return Err(Error::io("recording changes in", &self.path)(io::Error::other(message)));
+        }
         Ok(report)
+    }
+
+    fn lacks_discarded_changes(&self) -> bool {
+        self.position.as_ref().is_some_and(HistoryPosition::lacks_discarded_changes)
     }
 
     /// Receives changes from one endpoint after the other, until the progress callback cancels the recorder.
@@ -270,7 +283,7 @@ impl Recorder {
                     // A history without a backup can't be restored. So a due backup is started even if the recorder was
                     // just cancelled.
                     self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
-                    let written = self.writer.report().size;
+                    let written = self.writer.written_size();
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
                             && self.has_reached_final_revision(&mut connection).await?)
@@ -279,7 +292,7 @@ impl Recorder {
                         return Ok(());
                     }
                     if let Some(position) = self.position.as_ref().filter(|position| position.has_backup) {
-                        self.hashes.start_request_if_due(position, &self.options.backup.access);
+                        self.hashes.start_request_if_due(position, &self.options.backup.access, Instant::now());
                     }
                     let is_due = |open: &UnfinishedFile| open.started_at.elapsed() >= self.options.max_delay;
                     // While the queue is full, the file stays open, because a long wait for room would end the watch.
@@ -288,27 +301,37 @@ impl Recorder {
                     }
                     if last_check.elapsed() >= CHECK_INTERVAL {
                         last_check = Instant::now();
-                        let read_at = current_unix_millis();
-                        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
-                        self.failed_connections = 0;
-                        if self.failure_notice_at.take().is_some() {
-                            (self.notify)(format!("{endpoint}: connected; recording continues"));
-                        }
-                        if let Some(position) = &mut self.position {
-                            position.set_awaited_revision_if_none(newest, read_at);
-                        }
-                        self.queue_changes_and_status_if_due(&connection).await?;
-                        let position = self.position.as_ref();
-                        let problem = position
-                            .and_then(|position| position.find_reason_to_end_watch(newest, last_message.elapsed()));
-                        if let Some(problem) = problem {
-                            return Err(ConnectionEndReason::Reconnect(format!("{endpoint}: {problem}; reconnecting")));
-                        }
+                        self.check_watch(endpoint, &mut connection, last_message).await?;
                     }
                 }
                 result = self.backups.wait_for_result() => self.handle_backup_result(result)?,
                 () = self.hashes.wait_for_answer() => {}
             }
+        }
+    }
+
+    /// Reads the newest revision of the cluster, and ends the connection if the watch no longer receives all changes.
+    /// `last_message` is the time of the last message of the watch. Also queues the recording status if it is due.
+    async fn check_watch(
+        &mut self,
+        endpoint: &EndpointUrl,
+        connection: &mut Connection,
+        last_message: Instant,
+    ) -> RecordingResult<()> {
+        let read_at = current_unix_millis();
+        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
+        self.failed_connections = 0;
+        if self.failure_notice_at.take().is_some() {
+            (self.notify)(format!("{endpoint}: connected; recording continues"));
+        }
+        if let Some(position) = &mut self.position {
+            position.set_awaited_revision_if_none(newest, read_at);
+        }
+        self.queue_changes_and_status_if_due(connection).await?;
+        let position = self.position.as_ref();
+        match position.and_then(|position| position.find_reason_to_end_watch(newest, last_message.elapsed())) {
+            Some(problem) => Err(ConnectionEndReason::Reconnect(format!("{endpoint}: {problem}; reconnecting"))),
+            None => Ok(()),
         }
     }
 
@@ -359,6 +382,7 @@ impl Recorder {
             (self.notify)(format!("a new backup is needed, because {message}"));
             // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.
             self.restart_reason = None;
+            self.has_lost_changes_while_stopping |= self.progress.is_requested() && self.lacks_discarded_changes();
             // Recording begins a few revisions before the backup, so that a restore can compare the overlap.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
@@ -429,8 +453,12 @@ impl Recorder {
             position_before: position.clone(),
         });
         open.file.append_encoded_revision(&encoded);
-        if revision > self.before_watch.late.last && now > position.recorded_until + MAX_TIME_SINCE_CHECK {
-            open.file.header.mark_last_revision_as_late(position.recorded_until);
+        if revision <= self.before_watch.late.last {
+            // The whole range is stored, also the revisions that will be in later files.
+            open.file.header.add_late_revisions(self.before_watch.late);
+        } else if now > position.recorded_until + MAX_TIME_SINCE_CHECK {
+            let late = LateRevisions { first: revision, last: revision, written_after: position.recorded_until };
+            open.file.header.add_late_revisions(late);
         }
         position.add_next_revision(&encoded);
         open.lease_ids.extend(received.changes.iter().map(|change| change.lease).filter(|lease| *lease != 0));
@@ -464,18 +492,16 @@ impl Recorder {
             last_compaction = connection.find_last_compaction(position.compaction.revision).await.ok();
         }
         let RevisionsToCatchUp { late, can_lack_deletions } = self.before_watch;
-        if header.first_revision <= late.last {
-            header.late.push(late);
-            if can_lack_deletions && last_compaction.is_none() {
+        let can_be_compacted = last_compaction.is_none_or(|compacted| compacted >= late.first);
+        if can_lack_deletions && header.first_revision <= late.last && can_be_compacted {
+            position.go_back_to(position_before);
+            self.hashes.discard_hashes();
+            if last_compaction.is_none() {
                 // The changes can't be checked now, so the next connection receives them again.
-                position.go_back_to(position_before);
-                self.hashes.discard_hashes();
                 return Err(ConnectionEndReason::Reconnect("the last compaction is unknown; reconnecting".to_owned()));
             }
-            if can_lack_deletions && last_compaction >= Some(late.first) {
-                let message = "a compaction may have removed deletions before they were received".to_owned();
-                return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
-            }
+            let message = "a compaction may have removed deletions before they were received".to_owned();
+            return Err(self.reconnect_with_new_history(GapReason::Compacted, message));
         }
         if position.set_compaction_if_newer(last_compaction.unwrap_or_default()) {
             header.compactions.push(position.compaction);
@@ -540,3 +566,6 @@ impl Recorder {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

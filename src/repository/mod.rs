@@ -16,11 +16,11 @@
 
 mod catalog;
 mod cluster_check;
-mod data_at_time;
 mod drill;
 mod nearest_revisions;
 mod problem;
 mod prune;
+mod recorded_ranges;
 mod restoring;
 mod retention;
 mod revision;
@@ -39,9 +39,10 @@ pub use self::drill::DrillResult;
 pub use self::problem::BackupProblem;
 pub(crate) use self::problem::is_from_future;
 pub use self::prune::{PruneDecision, PruneReport};
+pub use self::recorded_ranges::{RecordedRevisionRange, find_end_of_saved_data};
 pub use self::restoring::restore_from_file_or_repository;
 pub use self::retention::KeepRules;
-pub use self::revision::{RecordedRevisionRange, SnapshotFileAtRevision, find_or_build_snapshot};
+pub use self::revision::{SnapshotFileAtRevision, find_or_build_snapshot};
 use crate::archive::Manifest;
 use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::error::{Error, Result};

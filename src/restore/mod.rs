@@ -25,7 +25,9 @@ mod run;
 mod source;
 mod staged_member;
 
-pub use options::{AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions};
+pub use options::{
+    AuthAndLeaseOptions, BuildNotes, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions,
+};
 pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
 pub use run::{restore, restore_with_changes_and_hooks};
 pub use staged_member::{MoveHooks, NoMoveHooks};
