@@ -144,6 +144,11 @@ impl Connection {
         &self.endpoint
     }
 
+    /// Returns the id of the cluster that has answered [`Connection::read_revision_and_store_cluster_id`], or 0.
+    pub fn cluster_id_or_zero(&self) -> u64 {
+        self.expected_cluster_id.unwrap_or_default()
+    }
+
     /// Returns the reason why the member could not check the user's password and issue an auth token. `None` means that
     /// the connection has a token or needs none.
     ///
@@ -208,25 +213,21 @@ impl Connection {
 }
 
 /// Connects to the endpoints of a cluster in the given order and calls `send_request` with each connection, until a
-/// request succeeds. Returns this connection and the answer.
+/// request succeeds. Returns its answer.
 ///
 /// # Errors
 /// The errors of [`EndpointConnector::new`] and [`all_endpoints_failed_error`].
 pub(super) async fn try_endpoints_in_order<T, R: Future<Output = RequestResult<T>>>(
     access: &ClusterAccess,
     send_request: impl Fn(Connection) -> R,
-) -> Result<(Connection, T)> {
+) -> Result<T> {
     let connector = EndpointConnector::new(access)?;
     let mut failures = Vec::new();
     for endpoint in connector.endpoints() {
-        let failure = match Box::pin(connector.connect(endpoint)).await {
-            Ok(connection) => match Box::pin(send_request(connection.clone())).await {
-                Ok(answer) => return Ok((connection, answer)),
-                Err(failure) => failure,
-            },
-            Err(failure) => failure,
-        };
-        failures.push((endpoint.to_string(), failure));
+        match Box::pin(async { send_request(connector.connect(endpoint).await?).await }).await {
+            Ok(answer) => return Ok(answer),
+            Err(failure) => failures.push((endpoint.to_string(), failure)),
+        }
     }
     Err(all_endpoints_failed_error(&failures))
 }

@@ -132,6 +132,11 @@ impl RequestFailure {
         texts.iter().any(|text| self.message.contains(text))
     }
 
+    /// Returns whether the requested revision was removed by a compaction.
+    pub(super) fn is_revision_compacted(&self) -> bool {
+        self.message.contains("required revision has been compacted")
+    }
+
     /// Returns whether the answer was larger than the client accepts.
     pub fn is_answer_too_large(&self) -> bool {
         self.message.contains(MESSAGE_TOO_LARGE)

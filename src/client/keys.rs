@@ -1,12 +1,12 @@
 //! Reads the keys of a running cluster at one revision, page by page.
 
+use etcd_client::GetOptions;
 use etcd_client::proto::PbKeyValue;
-use etcd_client::{GetOptions, KvClient, WatchOptions};
 
 use super::access::{ClusterAccess, EndpointUrl};
-use super::connect::{Connection, try_endpoints_in_order};
-use super::failure::{RequestFailure, RequestResult};
-use super::requests::ClusterMetadata;
+use super::connect::Connection;
+use super::failure::RequestFailure;
+use super::requests::{ClusterMetadata, SMALLEST_KEY, connect_and_read_newest_revision};
 use crate::error::{Error, Result};
 use crate::schema::KeyVersion;
 
@@ -17,11 +17,6 @@ const FIRST_PAGE_KEYS: i64 = 64;
 /// Maximum number of keys in a page. The size of the next keys is estimated from the keys in the last page. The maximum
 /// limits the size of a page if this estimate is far too low.
 const MAX_PAGE_KEYS: i64 = 16384;
-/// Maximum size of an answer from etcd in bytes. If a page of keys is larger, it is requested again with fewer keys. A
-/// single key fits, because etcd accepts only requests up to 1.5 MiB by default (`--max-request-bytes`).
-pub(super) const MAX_MESSAGE_BYTES: usize = 64 << 20;
-/// Smallest possible key. As the `range_end` of a request, it means that the range has no upper limit.
-pub(super) const SMALLEST_KEY: &[u8] = b"\0";
 
 /// Reads the keys of a range in key order, one page at a time. All pages show the keys at the same revision.
 ///
@@ -77,7 +72,7 @@ impl ClusterKeyReader {
 
     /// Returns the id of the cluster that the keys come from.
     pub fn cluster_id(&self) -> u64 {
-        self.connection.expected_cluster_id.unwrap_or_default()
+        self.connection.cluster_id_or_zero()
     }
 
     /// Returns the endpoint that the keys come from.
@@ -120,12 +115,7 @@ impl ClusterKeyReader {
                 .with_revision(self.revision)
                 .with_limit(self.limit)
                 .with_serializable();
-            let get = |client: KvClient| {
-                let (start, options) = (start.clone(), options.clone());
-                async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(start, Some(options)).await }
-            };
-            let answer = self.connection.send_kv_request("Range", get).await;
-            let page = match answer {
+            let page = match self.connection.send_range_request("Range", &start, options).await {
                 Ok(page) => page.0,
                 Err(failure) if failure.is_answer_too_large() && self.limit > 1 => {
                     self.limit /= 2;
@@ -166,7 +156,7 @@ impl ClusterKeyReader {
     /// Converts the failure of a key page request to an [`Error`]. If the requested revision was compacted, the
     /// revision of the last compaction is requested from the server, and is part of the error.
     async fn explain_key_page_failure(&self, failure: RequestFailure) -> Error {
-        if failure.message.contains("required revision has been compacted")
+        if failure.is_revision_compacted()
             && let Ok(Some(compact_revision)) =
                 self.connection.fetch_last_compacted_revision(&self.start, self.revision).await
         {
@@ -181,59 +171,6 @@ impl ClusterKeyReader {
             return Error::Refused { endpoint: self.endpoint().to_string(), message };
         }
         failure.into_error(self.endpoint())
-    }
-}
-
-/// Connects to the first endpoint that answers a read of `readable_key`, which can be any key that the user may read.
-/// Returns the connection and the newest revision.
-///
-/// The connection accepts only answers of the cluster that answered this read.
-pub(super) async fn connect_and_read_newest_revision(
-    access: &ClusterAccess,
-    readable_key: &[u8],
-) -> Result<(Connection, i64)> {
-    let request = |mut connection: Connection| async move {
-        let newest_revision = connection.read_revision_and_store_cluster_id(readable_key).await?;
-        Ok((connection.expected_cluster_id, newest_revision))
-    };
-    let (mut connection, (cluster_id, newest_revision)) = try_endpoints_in_order(access, request).await?;
-    connection.expected_cluster_id = cluster_id;
-    Ok((connection, newest_revision))
-}
-
-impl Connection {
-    /// Returns the newest revision of the cluster, with a linearizable read of `readable_key`. From now on, the
-    /// connection accepts only answers of this cluster.
-    pub async fn read_revision_and_store_cluster_id(&mut self, readable_key: &[u8]) -> RequestResult<i64> {
-        let get = |mut client: KvClient| async move {
-            client.get(readable_key, Some(GetOptions::new().with_count_only())).await
-        };
-        let answer = self.send_kv_request("a linearizable read", get).await?.0;
-        let header = answer.header.unwrap_or_default();
-        self.expected_cluster_id = Some(header.cluster_id);
-        Ok(header.revision)
-    }
-
-    /// Returns the revision of the last compaction. To find it, the function starts a watch of `readable_key` at
-    /// `revision_rejected_as_compacted`. etcd ends this watch, and its answer contains the revision of the last
-    /// compaction. The result is `None` if etcd ends the watch for another reason.
-    pub(super) async fn fetch_last_compacted_revision(
-        &self,
-        readable_key: &[u8],
-        revision_rejected_as_compacted: i64,
-    ) -> RequestResult<Option<i64>> {
-        let options = WatchOptions::new().with_start_revision(revision_rejected_as_compacted);
-        let mut client = self.client.watch_client();
-        let asked = async {
-            let mut stream = client.watch(readable_key, Some(options)).await?;
-            while let Some(answer) = stream.message().await? {
-                if answer.canceled() {
-                    return Ok(Some(answer.compact_revision()).filter(|compacted| *compacted > 0));
-                }
-            }
-            Ok(None)
-        };
-        self.send_request("Watch", asked).await
     }
 }
 

@@ -1,6 +1,9 @@
 //! Sends requests to one etcd member. The command timeout limits each request.
 
-use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, KvClient, SnapshotStreaming, WatchStream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+
+use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, GetResponse, KvClient, WatchStream};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::time::timeout;
 
@@ -17,7 +20,14 @@ use crate::schema::{StoredPermission, StoredRole, StoredUser};
 const MAX_NEW_TOKENS: u32 = 5;
 
 /// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
-pub(super) const MAX_PARALLEL_REQUESTS: usize = 16;
+const MAX_PARALLEL_REQUESTS: usize = 16;
+
+/// Maximum size of an answer from etcd in bytes. If a page of keys is larger, it is requested again with fewer keys. A
+/// single key fits, because etcd accepts only requests up to 1.5 MiB by default (`--max-request-bytes`).
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
+
+/// Smallest possible key. As the `range_end` of a request, it means that the range has no upper limit.
+pub(super) const SMALLEST_KEY: &[u8] = b"\0";
 
 /// Members, alarms, leases, users, roles and versions of a running cluster or of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -76,7 +86,22 @@ impl MayContainClusterId for WatchStream {}
 /// every endpoint.
 pub async fn member_list(access: &ClusterAccess) -> Result<MemberList> {
     let request = |connection: Connection| async move { connection.local_member_list().await };
-    Ok(try_endpoints_in_order(access, request).await?.1)
+    try_endpoints_in_order(access, request).await
+}
+
+/// Connects to the first endpoint that answers a read of `readable_key`, which can be any key that the user may read.
+/// Returns the connection and the newest revision.
+///
+/// The connection accepts only answers of the cluster that answered this read.
+pub(super) async fn connect_and_read_newest_revision(
+    access: &ClusterAccess,
+    readable_key: &[u8],
+) -> Result<(Connection, i64)> {
+    let request = |mut connection: Connection| async move {
+        let newest_revision = connection.read_revision_and_store_cluster_id(readable_key).await?;
+        Ok((connection, newest_revision))
+    };
+    try_endpoints_in_order(access, request).await
 }
 
 impl Connection {
@@ -130,6 +155,30 @@ impl Connection {
                 answer => return answer,
             }
         }
+    }
+
+    /// Sends `KV.Range`, which reads `key` or a range that starts at `key`.
+    pub(super) async fn send_range_request(
+        &self,
+        request_name: &str,
+        key: &[u8],
+        options: GetOptions,
+    ) -> RequestResult<GetResponse> {
+        let get = |client: KvClient| {
+            let options = options.clone();
+            async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(key, Some(options)).await }
+        };
+        Box::pin(self.send_kv_request(request_name, get)).await
+    }
+
+    /// Returns the newest revision of the cluster, with a linearizable read of `readable_key`. From now on, the
+    /// connection accepts only answers of this cluster.
+    pub async fn read_revision_and_store_cluster_id(&mut self, readable_key: &[u8]) -> RequestResult<i64> {
+        let options = GetOptions::new().with_count_only();
+        let answer = self.send_range_request("a linearizable read", readable_key, options).await?.0;
+        let header = answer.header.unwrap_or_default();
+        self.expected_cluster_id = Some(header.cluster_id);
+        Ok(header.revision)
     }
 
     /// Sends `Maintenance.Status`, which returns the version, the database size and the raft indexes of the member.
@@ -201,11 +250,7 @@ impl Connection {
         } else {
             ("a serializable read", GetOptions::new().with_keys_only().with_serializable())
         };
-        let get = |mut client: KvClient| {
-            let options = options.clone();
-            async move { client.get("health", Some(options)).await }
-        };
-        match self.send_kv_request(request_name, get).await {
+        match self.send_range_request(request_name, b"health", options).await {
             Err(failure) if failure.kind != FailureKind::PermissionDenied => Err(failure),
             _ => Ok(()),
         }
@@ -215,11 +260,6 @@ impl Connection {
     pub async fn hash_kv(&self, positive_revision: i64) -> RequestResult<HashKv> {
         let answer = self.send_request("HashKV", self.client.maintenance_client().hash_kv(positive_revision)).await?.0;
         Ok(HashKv { hash: answer.hash, revision: positive_revision, compact_revision: answer.compact_revision })
-    }
-
-    /// Opens the `Maintenance.Snapshot` stream. This function has no time limit, so the caller must set one.
-    pub(super) async fn request_snapshot_without_timeout(&self) -> RequestResult<SnapshotStreaming> {
-        self.convert_result_and_mark_answered(self.client.maintenance_client().snapshot().await)
     }
 
     /// Reads the members, alarms, leases, users, roles and storage version of the cluster.
@@ -237,19 +277,32 @@ impl Connection {
 
     async fn fetch_lease_ids_and_granted_ttls(&self) -> RequestResult<Vec<(i64, i64)>> {
         let listed = self.send_request("LeaseLeases", self.client.lease_client().leases()).await?.0.leases;
-        let granted = listed.into_iter().map(|lease| async move {
-            let answer =
-                self.send_request("LeaseTimeToLive", self.client.lease_client().time_to_live(lease.id, None)).await?.0;
-            // etcd returns a time to live of -1 for a lease that has expired after the list of leases was read.
-            Ok((answer.ttl >= 0).then_some((lease.id, answer.granted_ttl)))
-        });
-        let mut leases: Vec<_> = stream::iter(granted)
-            .buffered(MAX_PARALLEL_REQUESTS)
-            .try_filter_map(async |one| Ok(one))
-            .try_collect()
-            .await?;
+        let answers = listed.iter().map(|lease| self.fetch_granted_ttl(lease.id));
+        let ttls: Vec<Option<i64>> = stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS).try_collect().await?;
+        // A lease is left out if it has expired after the list of leases was read.
+        let mut leases: Vec<_> = listed.iter().zip(ttls).filter_map(|(lease, ttl)| Some((lease.id, ttl?))).collect();
         leases.sort_unstable();
         Ok(leases)
+    }
+
+    /// Returns the granted time to live in seconds for each lease id, or 0 for an expired lease. If a request fails,
+    /// the function returns the results that it has so far.
+    pub async fn fetch_granted_ttls_until_failure(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
+        let answers = lease_ids.iter().map(|&id| async move { (id, self.fetch_granted_ttl(id).await) });
+        let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS));
+        let mut ttls = BTreeMap::new();
+        while let Some((id, Ok(ttl))) = answers.next().await {
+            ttls.insert(id, ttl.unwrap_or(0));
+        }
+        ttls
+    }
+
+    /// Returns the granted time to live of a lease in seconds, or `None` if the lease has expired.
+    async fn fetch_granted_ttl(&self, lease_id: i64) -> RequestResult<Option<i64>> {
+        let mut client = self.client.lease_client();
+        let answer = self.send_request("LeaseTimeToLive", client.time_to_live(lease_id, None)).await?.0;
+        // etcd returns a time to live of -1 for a lease that does not exist.
+        Ok((answer.ttl >= 0).then_some(answer.granted_ttl))
     }
 
     async fn fetch_users_with_roles(&self) -> RequestResult<Vec<StoredUser>> {

@@ -67,7 +67,8 @@ impl SnapshotStream {
         // etcd checks the user after it has sent the response headers. So "permission denied" arrives instead of the
         // first message, and not as an error of the request.
         let first_message = async {
-            let mut messages = connection.request_snapshot_without_timeout().await?;
+            let opened = connection.client.maintenance_client().snapshot().await;
+            let mut messages = connection.convert_result_and_mark_answered(opened)?;
             let first = messages.message().await.map_err(|error| connection.convert_client_error(&error))?;
             Ok((messages, first))
         };

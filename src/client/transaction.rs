@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
 use super::failure::{RequestFailure, RequestResult};
-use super::keys::{MAX_MESSAGE_BYTES, connect_and_read_newest_revision};
+use super::requests::connect_and_read_newest_revision;
 use crate::error::Result;
 use crate::schema::KeyVersion;
 
@@ -84,7 +84,7 @@ impl ClusterWriter {
 
     /// Returns the id of the cluster that receives the writes.
     pub fn cluster_id(&self) -> u64 {
-        self.connection.expected_cluster_id.unwrap_or_default()
+        self.connection.cluster_id_or_zero()
     }
 
     /// Returns the endpoint that receives the writes.
@@ -134,10 +134,12 @@ impl ClusterWriter {
     pub async fn read_key(&mut self, key: &[u8]) -> RequestResult<Option<KeyVersion>> {
         let mut tries = 0;
         loop {
-            let found = self.send_read_request(key).await;
-            let Err(failure) = &found else { return found };
-            if !Box::pin(self.try_reconnect_if_transient(failure, &mut tries)).await {
-                return found;
+            let failure = match self.connection.send_range_request("Range", key, GetOptions::new()).await {
+                Ok(answer) => return Ok(answer.0.kvs.into_iter().next().map(KeyVersion::from)),
+                Err(failure) => failure,
+            };
+            if !Box::pin(self.try_reconnect_if_transient(&failure, &mut tries)).await {
+                return Err(failure);
             }
         }
     }
@@ -190,12 +192,5 @@ impl ClusterWriter {
             }
         }
         Ok(TransactionOutcome::ConditionFailed(found))
-    }
-
-    async fn send_read_request(&self, key: &[u8]) -> RequestResult<Option<KeyVersion>> {
-        let get =
-            |client: KvClient| async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(key, None).await };
-        let answer = self.connection.send_kv_request("Range", get).await?.0;
-        Ok(answer.kvs.into_iter().next().map(KeyVersion::from))
     }
 }

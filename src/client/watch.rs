@@ -1,19 +1,15 @@
-//! Watches all keys of a cluster, and finds compactions and the times to live of leases.
+//! Watches all keys of a cluster, and finds the last compaction.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::time::Duration;
 
 use etcd_client::proto::PbEvent;
-use etcd_client::{GetOptions, KvClient, WatchOptions, WatchStream};
+use etcd_client::{GetOptions, WatchOptions, WatchStream};
 use futures::FutureExt;
-use futures::stream::{self, StreamExt};
 use tonic::Code;
 
 use super::connect::Connection;
 use super::failure::{FailureKind, RequestFailure, RequestResult, failure_from_server_error};
-use super::keys::SMALLEST_KEY;
-use super::requests::MAX_PARALLEL_REQUESTS;
+use super::requests::SMALLEST_KEY;
 use crate::schema::KeyValue;
 
 /// Maximum size of a message of a watch in bytes. etcd sends all changes of up to 1000 revisions in one message.
@@ -154,23 +150,14 @@ impl Connection {
         Ok(KeySpaceWatch { connection: self.clone(), stream, needs_pause: false })
     }
 
-    /// Returns the id of the cluster that has answered [`Connection::read_revision_and_store_cluster_id`], or 0.
-    pub fn cluster_id_or_zero(&self) -> u64 {
-        self.expected_cluster_id.unwrap_or_default()
-    }
-
     /// Returns the revision of the last compaction on this member. `known_compaction` is an earlier result, or 0. It is
     /// returned unchanged if there was no newer compaction.
     pub async fn find_last_compaction(&self, known_compaction: i64) -> RequestResult<i64> {
         let revision = known_compaction.max(1);
         let options = GetOptions::new().with_count_only().with_serializable().with_revision(revision);
-        let get = |mut client: KvClient| {
-            let options = options.clone();
-            async move { client.get(SMALLEST_KEY, Some(options)).await }
-        };
-        match self.send_kv_request("a serializable read", get).await {
+        match self.send_range_request("a serializable read", SMALLEST_KEY, options).await {
             Ok(_) => Ok(known_compaction),
-            Err(failure) if failure.message.contains("required revision has been compacted") => {
+            Err(failure) if failure.is_revision_compacted() => {
                 let found = self.fetch_last_compacted_revision(SMALLEST_KEY, revision).await?;
                 Ok(found.unwrap_or(known_compaction))
             }
@@ -178,23 +165,25 @@ impl Connection {
         }
     }
 
-    /// Returns the granted time to live in seconds for each lease id, or 0 for an expired lease. If a request fails,
-    /// the function returns the results that it has so far.
-    pub async fn fetch_granted_ttls_until_failure(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
-        let answers = lease_ids.iter().map(|&id| async move { (id, self.fetch_granted_ttl_or_zero(id).await) });
-        let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS));
-        let mut ttls = BTreeMap::new();
-        while let Some((id, Ok(ttl))) = answers.next().await {
-            ttls.insert(id, ttl);
-        }
-        ttls
-    }
-
-    /// Returns the granted time to live of a lease in seconds, or 0 if the lease has expired.
-    async fn fetch_granted_ttl_or_zero(&self, lease_id: i64) -> RequestResult<i64> {
-        let mut client = self.client.lease_client();
-        let answer = self.send_request("LeaseTimeToLive", client.time_to_live(lease_id, None)).await?.0;
-        // etcd returns a time to live of -1 for a lease that does not exist.
-        Ok(if answer.ttl >= 0 { answer.granted_ttl } else { 0 })
+    /// Returns the revision of the last compaction. To find it, the function starts a watch of `readable_key` at
+    /// `revision_rejected_as_compacted`. etcd ends this watch, and its answer contains the revision of the last
+    /// compaction. The result is `None` if etcd ends the watch for another reason.
+    pub(super) async fn fetch_last_compacted_revision(
+        &self,
+        readable_key: &[u8],
+        revision_rejected_as_compacted: i64,
+    ) -> RequestResult<Option<i64>> {
+        let options = WatchOptions::new().with_start_revision(revision_rejected_as_compacted);
+        let mut client = self.client.watch_client();
+        let asked = async {
+            let mut stream = client.watch(readable_key, Some(options)).await?;
+            while let Some(answer) = stream.message().await? {
+                if answer.canceled() {
+                    return Ok(Some(answer.compact_revision()).filter(|compacted| *compacted > 0));
+                }
+            }
+            Ok(None)
+        };
+        self.send_request("Watch", asked).await
     }
 }
