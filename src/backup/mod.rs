@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use self::sender::{StartedDownload, start_download_from_best_member};
-use self::writer::{SnapshotChunks, UncommittedBackupFile, WriterThreadChannels, start_writer_thread};
+use self::writer::{BackupFileWriter, SnapshotChunks, UncommittedBackupFile, WriterThreadChannels};
 use crate::archive::{Codec, Manifest, SnapshotFileFormat};
 use crate::client::{ClusterAccess, EndpointConnector, SnapshotStream};
 use crate::encryption::{self, Recipients};
@@ -156,11 +156,10 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         duration_seconds: 0.0,
         warnings,
     };
-    let WriterThreadChannels { snapshot_sender, mut result } =
-        start_writer_thread(new_file, format, recipients, report, Arc::clone(&state))?;
-    let max_rate = options.max_rate;
+    let writer = BackupFileWriter { format, recipients, report, state: Arc::clone(&state) };
+    let WriterThreadChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
     let work = async {
-        forward_snapshot_to_writer(stream, snapshot_sender, max_rate, &state).await?;
+        forward_snapshot_to_writer(stream, snapshot_sender, options.max_rate, &state).await?;
         let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
         result.recv().await.unwrap_or_else(|| Err(no_result()))
     };

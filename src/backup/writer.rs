@@ -54,105 +54,98 @@ pub(super) struct WriterThreadChannels {
     pub(super) result: mpsc::Receiver<Result<BackupReport>>,
 }
 
-/// Starts the thread that writes the archive.
-///
-/// `incomplete_report` lacks the values that are known only at the end. The thread adds them.
-pub(super) fn start_writer_thread(
-    new_file: UncommittedBackupFile,
-    format: SnapshotFileFormat,
-    recipients: Recipients,
-    incomplete_report: BackupReport,
-    state: Arc<SharedBackupState>,
-) -> Result<WriterThreadChannels> {
-    let (snapshot_sender, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
-    let (result_sender, result) = mpsc::channel(1);
-    let path = incomplete_report.path.clone();
-    // This is an ordinary thread and not a blocking task of tokio, because tokio panics or blocks if it can't start a
-    // thread for such a task.
-    start_named_thread("dcos-etcd-write", move || {
-        // If the backup is cancelled, this thread stops waiting for the object store.
-        use_cancel_flag_for_this_thread(Arc::clone(&state.is_cancelled));
-        let written = write_backup_file(new_file, format, &recipients, incomplete_report, &state, messages);
-        let _ = result_sender.try_send(written);
-    })
-    .map_err(Error::io("writing", &path))?;
-    Ok(WriterThreadChannels { snapshot_sender, result })
+/// Writes the received snapshot to a backup file.
+pub(super) struct BackupFileWriter {
+    pub(super) format: SnapshotFileFormat,
+    pub(super) recipients: Recipients,
+    /// Report of the backup. The writer adds the values that are known only at the end.
+    pub(super) report: BackupReport,
+    pub(super) state: Arc<SharedBackupState>,
 }
 
-/// Writes the snapshot to a new file while it is hashed and encrypted, and gives the file its name.
-fn write_backup_file(
-    new_file: UncommittedBackupFile,
-    format: SnapshotFileFormat,
-    recipients: &Recipients,
-    report: BackupReport,
-    state: &SharedBackupState,
-    messages: mpsc::Receiver<SnapshotChunks>,
-) -> Result<BackupReport> {
-    let path = report.path.clone();
-    match new_file {
-        UncommittedBackupFile::Local(file) => {
-            let out = WritebackWriter::new(file.file());
-            let (_, mut report) = write_snapshot_and_check_hash(out, format, recipients, report, state, messages)?;
-            report.archive_size = file.file().metadata().map_err(Error::io("writing", &path))?.len();
-            file.file().sync_all().map_err(Error::io("syncing", &path))?;
-            // Syncing can take long, and the user may have cancelled the backup in the meantime.
-            state.mark_commit_started_unless_cancelled()?;
-            file.commit_without_overwriting()?;
-            Ok(report)
-        }
-        UncommittedBackupFile::InObjectStore(upload) => {
-            let (upload, mut report) =
-                write_snapshot_and_check_hash(*upload, format, recipients, report, state, messages)?;
-            report.archive_size = upload.finish_and_check_upload(|| state.mark_commit_started_unless_cancelled())?;
-            Ok(report)
-        }
+impl BackupFileWriter {
+    /// Starts the thread that writes `new_file`.
+    pub(super) fn start_thread(self, new_file: UncommittedBackupFile) -> Result<WriterThreadChannels> {
+        let (snapshot_sender, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
+        let (result_sender, result) = mpsc::channel(1);
+        let start_error = Error::io("writing", &self.report.path);
+        // This is an ordinary thread and not a blocking task of tokio, because tokio panics or blocks if it can't start
+        // a thread for such a task.
+        start_named_thread("dcos-etcd-write", move || {
+            // If the backup is cancelled, this thread stops waiting for the object store.
+            use_cancel_flag_for_this_thread(Arc::clone(&self.state.is_cancelled));
+            let _ = result_sender.try_send(self.write_and_commit_file(new_file, messages));
+        })
+        .map_err(start_error)?;
+        Ok(WriterThreadChannels { snapshot_sender, result })
     }
-}
 
-/// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Returns `out`, and the
-/// report with the complete manifest.
-fn write_snapshot_and_check_hash<W: Write>(
-    out: W,
-    format: SnapshotFileFormat,
-    recipients: &Recipients,
-    mut report: BackupReport,
-    state: &SharedBackupState,
-    mut messages: mpsc::Receiver<SnapshotChunks>,
-) -> Result<(W, BackupReport)> {
-    let path = report.path.clone();
-    let write_error = |error: io::Error| Error::io("writing", &path)(error);
-    let database_bytes = report.manifest.size;
-    let out = OptionallyEncryptedWriter::start_output_file(out, recipients).map_err(write_error)?;
-    let mut writer = SnapshotWriter::new(out, format, database_bytes + HASH_LEN).map_err(write_error)?;
-    let (mut hasher, mut received_hash, mut missing_bytes) = (Context::new(&SHA256), Vec::new(), database_bytes);
-    let mut revision_finder = NewestRevisionFinder::new(database_bytes, format.is_written_with_block_index());
-    while let Some(chunks) = messages.blocking_recv() {
-        if state.is_cancelled.load(Ordering::SeqCst) {
+    /// Writes the snapshot to a new file while it is hashed and encrypted, and gives the file its name.
+    fn write_and_commit_file(
+        mut self,
+        new_file: UncommittedBackupFile,
+        messages: mpsc::Receiver<SnapshotChunks>,
+    ) -> Result<BackupReport> {
+        self.report.archive_size = match new_file {
+            UncommittedBackupFile::Local(file) => {
+                self.write_snapshot_and_check_hash(WritebackWriter::new(file.file()), messages)?;
+                let size = file.file().metadata().map_err(Error::io("writing", &self.report.path))?.len();
+                file.file().sync_all().map_err(Error::io("syncing", &self.report.path))?;
+                // Syncing can take long, and the user may have cancelled the backup in the meantime.
+                self.state.mark_commit_started_unless_cancelled()?;
+                file.commit_without_overwriting()?;
+                size
+            }
+            UncommittedBackupFile::InObjectStore(mut upload) => {
+                self.write_snapshot_and_check_hash(&mut upload, messages)?;
+                upload.finish_and_check_upload(|| self.state.mark_commit_started_unless_cancelled())?
+            }
+        };
+        Ok(self.report)
+    }
+
+    /// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Completes the manifest
+    /// in the report.
+    fn write_snapshot_and_check_hash(
+        &mut self,
+        out: impl Write,
+        mut messages: mpsc::Receiver<SnapshotChunks>,
+    ) -> Result<()> {
+        let Self { format, recipients, report, state } = self;
+        let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
+        let database_bytes = report.manifest.size;
+        let out = OptionallyEncryptedWriter::start_output_file(out, recipients).map_err(write_error)?;
+        let mut writer = SnapshotWriter::new(out, *format, database_bytes + HASH_LEN).map_err(write_error)?;
+        let (mut hasher, mut received_hash, mut missing_bytes) = (Context::new(&SHA256), Vec::new(), database_bytes);
+        let mut revision_finder = NewestRevisionFinder::new(database_bytes, format.is_written_with_block_index());
+        while let Some(chunks) = messages.blocking_recv() {
+            if state.is_cancelled.load(Ordering::SeqCst) {
+                return Err(Error::Interrupted);
+            }
+            for chunk in chunks {
+                writer.write_chunk(&chunk).map_err(write_error)?;
+                let (database, hash) =
+                    chunk.split_at(chunk.len().min(usize::try_from(missing_bytes).unwrap_or(usize::MAX)));
+                hasher.update(database);
+                revision_finder.add_received_bytes(database);
+                missing_bytes -= database.len() as u64;
+                received_hash.extend_from_slice(hash);
+            }
+        }
+        if !state.is_snapshot_received.load(Ordering::SeqCst) {
             return Err(Error::Interrupted);
         }
-        for chunk in chunks {
-            writer.write_chunk(&chunk).map_err(write_error)?;
-            let (database, hash) =
-                chunk.split_at(chunk.len().min(usize::try_from(missing_bytes).unwrap_or(usize::MAX)));
-            hasher.update(database);
-            revision_finder.add_received_bytes(database);
-            missing_bytes -= database.len() as u64;
-            received_hash.extend_from_slice(hash);
+        let (computed, announced) = (hex(hasher.finish().as_ref()), hex(&received_hash));
+        if computed != announced {
+            let reason = format!("the received data has the SHA-256 {computed}, but the server sent {announced}");
+            let endpoint = report.endpoint.clone();
+            return Err(Error::SnapshotTransfer { endpoint, received: database_bytes + HASH_LEN, reason });
         }
+        report.manifest.sha256 = computed;
+        report.warnings.extend(revision_finder.correct_manifest_revision(&mut report.manifest));
+        let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions_if_complete());
+        finished.and_then(OptionallyEncryptedWriter::finish_file).map(drop).map_err(write_error)
     }
-    if !state.is_snapshot_received.load(Ordering::SeqCst) {
-        return Err(Error::Interrupted);
-    }
-    report.manifest.sha256 = hex(hasher.finish().as_ref());
-    if report.manifest.sha256 != hex(&received_hash) {
-        let (computed, announced) = (&report.manifest.sha256, hex(&received_hash));
-        let reason = format!("the received data has the SHA-256 {computed}, but the server sent {announced}");
-        return Err(Error::SnapshotTransfer { endpoint: report.endpoint, received: database_bytes + HASH_LEN, reason });
-    }
-    report.warnings.extend(revision_finder.correct_manifest_revision(&mut report.manifest));
-    let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions_if_complete());
-    let out = finished.and_then(OptionallyEncryptedWriter::finish_file).map_err(write_error)?;
-    Ok((out, report))
 }
 
 /// Writes the snapshot as an archive, or without changes as a `.db` file.
