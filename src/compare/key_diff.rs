@@ -3,10 +3,7 @@
 use std::cmp::Ordering;
 use std::vec::IntoIter;
 
-use super::source::KeySource;
-use crate::error::Result;
 use crate::history::KeyMetadataAndValueHash;
-use crate::progress::Progress;
 
 /// Kind of difference between a key in key space A (the old state) and in key space B (the new state).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +106,7 @@ impl KeyDiffCounts {
 
 /// Keys of one key space that were read and not compared yet.
 #[derive(Debug, Default)]
-struct KeysWaitingForComparison {
+pub(super) struct KeysWaitingForComparison {
     keys: IntoIter<(Vec<u8>, KeyMetadataAndValueHash)>,
     /// True if the key space has no more keys to read.
     is_complete: bool,
@@ -121,77 +118,34 @@ impl KeysWaitingForComparison {
         self.keys.as_slice().first().map(|(key, _)| key)
     }
 
-    fn needs_more_keys(&self) -> bool {
+    pub(super) fn needs_more_keys(&self) -> bool {
         !self.is_complete && self.keys.as_slice().is_empty()
     }
 
-    /// Replaces the waiting keys with `batch`. An empty batch marks the end of the key space.
-    fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyMetadataAndValueHash)>) {
-        *self = Self { is_complete: batch.is_empty(), keys: batch.into_iter() };
+    /// Returns the waiting key that follows after `key_count` keys, or the last waiting key if there are not so many.
+    pub(super) fn find_key_after(&self, key_count: usize) -> Option<&[u8]> {
+        let keys = self.keys.as_slice();
+        keys.get(key_count).or(keys.last()).map(|(key, _)| key.as_slice())
     }
 
-    /// Reads the next keys from `source`, one of the two compared key spaces. A request to a cluster ends near the last
-    /// loaded key of the other key space, because later keys can't be compared yet.
-    async fn read_next_keys(
-        &mut self,
-        source: &mut KeySource,
-        end_near_last_key_of: &Self,
-        keep_values: bool,
-        progress: &dyn Progress,
-    ) -> Result<()> {
-        let other_keys = end_near_last_key_of.keys.as_slice();
-        let page_end_hint =
-            source.cluster_page_key_limit().and_then(|max_keys| other_keys.iter().take(max_keys + 1).next_back());
-        let keys = source.next_key_digests(page_end_hint.map(|(key, _)| key.as_slice()), keep_values, progress).await?;
-        self.store_next_batch(keys);
-        Ok(())
+    /// Replaces the waiting keys with `batch`. An empty batch marks the end of the key space.
+    pub(super) fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyMetadataAndValueHash)>) {
+        *self = Self { is_complete: batch.is_empty(), keys: batch.into_iter() };
     }
 }
 
 /// Finds the differences between two key spaces, A and B. Keeps one batch of keys of each key space in memory.
 #[derive(Debug, Default)]
-pub struct KeyDifferenceFinder {
-    a: KeysWaitingForComparison,
-    b: KeysWaitingForComparison,
-    counts: KeyDiffCounts,
+pub(super) struct KeyDifferenceFinder {
+    pub(super) a: KeysWaitingForComparison,
+    pub(super) b: KeysWaitingForComparison,
+    pub(super) counts: KeyDiffCounts,
 }
 
 impl KeyDifferenceFinder {
-    /// Returns whether more keys of A or B must be read before the comparison can continue. Returns false at the end of
-    /// both key spaces, and if the loaded keys must be compared first.
-    #[must_use]
-    pub fn needs_more_keys(&self) -> bool {
-        self.a.needs_more_keys() || self.b.needs_more_keys()
-    }
-
-    /// Reads the next keys of A or B. If both need more keys, this function must be called again for the other one.
-    /// Does nothing unless [`needs_more_keys`](Self::needs_more_keys) returns true.
-    ///
-    /// With `keep_values`, a source keeps the values of the returned keys in memory until its next keys are read.
-    ///
-    /// # Errors
-    /// The errors of [`KeySource::next_key_digests`].
-    pub async fn read_next_keys_of_one_source(
-        &mut self,
-        source_a: &mut KeySource,
-        source_b: &mut KeySource,
-        keep_values: bool,
-        progress: &dyn Progress,
-    ) -> Result<()> {
-        let (needs_a, needs_b) = (self.a.needs_more_keys(), self.b.needs_more_keys());
-        // If a cluster is compared with a snapshot and both need new keys, the snapshot is read first. Then the next
-        // request to the cluster can end at the last key that was read from the snapshot.
-        if needs_a && !(needs_b && source_a.cluster_page_key_limit().is_some()) {
-            self.a.read_next_keys(source_a, &self.b, keep_values, progress).await?;
-        } else if needs_b {
-            self.b.read_next_keys(source_b, &self.a, keep_values, progress).await?;
-        }
-        Ok(())
-    }
-
     /// Compares the loaded keys until a key differs, and returns this difference. Returns `None` if more keys must be
     /// read, or if there are no more keys.
-    pub fn find_next_difference_in_loaded_keys(&mut self) -> Option<KeyDifference> {
+    pub(super) fn find_next_difference_in_loaded_keys(&mut self) -> Option<KeyDifference> {
         while !self.a.needs_more_keys() && !self.b.needs_more_keys() {
             let order = match (self.a.next_key_to_compare(), self.b.next_key_to_compare()) {
                 (None, None) => return None,
@@ -208,12 +162,6 @@ impl KeyDifferenceFinder {
             }
         }
         None
-    }
-
-    /// Returns the number of keys that were compared so far, by kind of change.
-    #[must_use]
-    pub fn counts_so_far(&self) -> KeyDiffCounts {
-        self.counts
     }
 }
 
@@ -251,7 +199,7 @@ mod tests {
             } else if finder.b.needs_more_keys() {
                 finder.b.store_next_batch(b.next().unwrap_or_default().to_vec());
             } else {
-                return (found, finder.counts_so_far());
+                return (found, finder.counts);
             }
         }
     }

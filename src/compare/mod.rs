@@ -1,6 +1,6 @@
 //! Compares the keys of two snapshots or live clusters, and returns the differences in batches.
 //!
-//! [`KeyDifferenceFinder`] finds the differences between two sorted streams of key digests. [`KeySpaceComparer`]
+//! `KeyDifferenceFinder` finds the differences between two sorted streams of key digests. [`KeySpaceComparer`]
 //! reads these streams from two [`KeySource`]s. Memory holds one batch of keys for each source, and the index of each
 //! snapshot. A digest has the hash of a value and not the value, so the values can be larger than the memory.
 
@@ -9,7 +9,8 @@ mod source;
 
 use std::collections::VecDeque;
 
-pub use key_diff::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeyDifferenceFinder};
+use key_diff::KeyDifferenceFinder;
+pub use key_diff::{KeyChangeKind, KeyDiffCounts, KeyDifference};
 pub use source::KeySource;
 
 use crate::error::Result;
@@ -50,18 +51,16 @@ impl KeySpaceComparer {
         (self.a.revision_of_read_keys(), self.b.revision_of_read_keys())
     }
 
-    /// Returns the next differences in key order. The list is empty after the last difference.
+    /// Returns the next differences in key order, or `None` after the last difference.
     ///
     /// # Errors
-    /// The errors of [`KeySource::next_key_digests`].
-    pub async fn next_differences(&mut self, progress: &dyn Progress) -> Result<Vec<KeyDifference>> {
+    /// The errors of [`KeyCursor::next_digests`](crate::history::KeyCursor::next_digests) and
+    /// [`ClusterKeyReader::read_next_page`](crate::client::ClusterKeyReader::read_next_page).
+    pub async fn next_differences(&mut self, progress: &dyn Progress) -> Result<Option<Vec<KeyDifference>>> {
         while self.unreturned.is_empty() {
             self.queue_differences_in_loaded_keys(progress)?;
-            if self.unreturned.is_empty() {
-                if !self.finder.needs_more_keys() {
-                    break;
-                }
-                self.finder.read_next_keys_of_one_source(&mut self.a, &mut self.b, self.with_values, progress).await?;
+            if self.unreturned.is_empty() && !self.try_read_more_keys(progress).await? {
+                return Ok(None);
             }
         }
         let mut returned = Vec::new();
@@ -71,14 +70,31 @@ impl KeySpaceComparer {
             bytes += self.size_of_returned_values(&found);
             returned.push(found);
         }
-        Ok(returned)
+        Ok(Some(returned))
     }
 
     /// Returns the number of keys that were compared so far, by kind of change. Differences that were found and not
     /// returned yet are included.
     #[must_use]
     pub fn counts_so_far(&self) -> KeyDiffCounts {
-        self.finder.counts_so_far()
+        self.finder.counts
+    }
+
+    /// Reads the next keys of a key space whose loaded keys were all compared. Returns false at the end of both key
+    /// spaces.
+    async fn try_read_more_keys(&mut self, progress: &dyn Progress) -> Result<bool> {
+        let KeyDifferenceFinder { a, b, .. } = &mut self.finder;
+        // If a cluster is compared with a snapshot and both need new keys, the snapshot is read first. Then the next
+        // request to the cluster can end at the last key that was read from the snapshot.
+        let should_read_b_first = b.needs_more_keys() && matches!(self.a, KeySource::Cluster { .. });
+        if a.needs_more_keys() && !should_read_b_first {
+            a.store_next_batch(self.a.next_key_digests(b, self.with_values, progress).await?);
+        } else if b.needs_more_keys() {
+            b.store_next_batch(self.b.next_key_digests(a, self.with_values, progress).await?);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Compares the loaded keys, and reads the values of the keys that differ if `with_values` is set. Adds the
@@ -158,8 +174,8 @@ mod tests {
         let mut comparer = KeySpaceComparer::new(source("a", compressed), source("b", false), true);
         let runtime = Builder::new_current_thread().build().unwrap();
         let batches = || {
-            let found = runtime.block_on(comparer.next_differences(&NoProgress)).unwrap();
-            Some((found, comparer.unreturned.len())).filter(|(found, _)| !found.is_empty())
+            let found = runtime.block_on(comparer.next_differences(&NoProgress)).unwrap()?;
+            Some((found, comparer.unreturned.len()))
         };
         std::iter::from_fn(batches).collect()
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::key_diff::KeysWaitingForComparison;
 use crate::client::ClusterKeyReader;
 use crate::error::Result;
 use crate::history::{KeyCursor, KeyMetadataAndValueHash, KeyRange, SnapshotReader};
@@ -61,24 +62,17 @@ impl KeySource {
         }
     }
 
-    /// Returns the maximum number of keys that the next request to a cluster returns, or `None` for a snapshot.
-    pub(super) fn cluster_page_key_limit(&self) -> Option<usize> {
-        match self {
-            Self::Snapshot { .. } => None,
-            Self::Cluster { keys, .. } => Some(keys.max_keys_in_next_page()),
-        }
-    }
-
     /// Returns the next keys in key order with their digests. The batch is empty after the last key.
     ///
     /// With `keep_values`, [`KeySource::read_values_of_last_batch`] can return the values of this batch until the next
-    /// batch is read. For a cluster, `page_end_hint` limits the request, see [`ClusterKeyReader::read_next_page`].
+    /// batch is read. A request to a cluster ends near the last waiting key of the other key space, because later keys
+    /// can't be compared yet.
     ///
     /// # Errors
     /// The errors of [`KeyCursor::next_digests`] and [`ClusterKeyReader::read_next_page`].
-    pub async fn next_key_digests(
+    pub(super) async fn next_key_digests(
         &mut self,
-        page_end_hint: Option<&[u8]>,
+        other_keys: &KeysWaitingForComparison,
         keep_values: bool,
         progress: &dyn Progress,
     ) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
@@ -88,7 +82,7 @@ impl KeySource {
                 // The keys of the last response are freed before the next request, so that memory contains only one
                 // response.
                 page.clear();
-                let found = keys.read_next_page(page_end_hint).await?;
+                let found = keys.read_next_page(other_keys.find_key_after(keys.max_keys_in_next_page())).await?;
                 *received += found.iter().map(|one| (one.key.len() + one.value.len()) as u64).sum::<u64>();
                 let digests = found.iter().map(|one| (one.key.clone(), one.into())).collect();
                 progress.report_progress(ProgressStage::Read, *received, None)?;
@@ -106,7 +100,7 @@ impl KeySource {
     ///
     /// # Errors
     /// The errors of [`SnapshotReader::get_existing_keys`].
-    pub fn read_values_of_last_batch<'a>(
+    pub(super) fn read_values_of_last_batch<'a>(
         &self,
         keys: impl Iterator<Item = &'a [u8]>,
         progress: &dyn Progress,

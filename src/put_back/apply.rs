@@ -1,11 +1,12 @@
 //! Writes the planned changes of a put-back into the cluster.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::ops::Range;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::plan::{PlannedChange, PlannedChangeKind, PutBackPlan};
-use crate::client::{ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, TransactionOutcome, WriteAction};
+use crate::client::{
+    ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, RequestResult, TransactionOutcome, WriteAction,
+};
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::size::format_size;
@@ -105,29 +106,30 @@ impl PutBackReport {
 /// Values that were read from the snapshot, by key.
 type ValuesByKey = HashMap<Vec<u8>, Vec<u8>>;
 
+/// Changes that are written in one transaction.
+type ChangeBatch<'a> = Vec<&'a PlannedChange>;
+
 /// The number of planned changes that etcd rejected for the same reason, and the first of these changes.
 #[derive(Default)]
-struct RejectedChangeSummary {
-    /// Index of the first rejected change in the plan, and the error for this change.
-    first: Option<(usize, RequestFailure)>,
+struct RejectedChangeSummary<'a> {
+    /// The first rejected change, and the error for this change.
+    first: Option<(&'a PlannedChange, RequestFailure)>,
     count: u64,
 }
 
-impl RejectedChangeSummary {
-    fn record_rejected_change(&mut self, change_index: usize, failure: RequestFailure) {
+impl<'a> RejectedChangeSummary<'a> {
+    fn record_rejected_change(&mut self, change: &'a PlannedChange, failure: RequestFailure) {
         self.count += 1;
-        self.first.get_or_insert((change_index, failure));
+        self.first.get_or_insert((change, failure));
     }
 
     /// Returns one error for all rejected changes, or `None` if no change was rejected. The message names the first
     /// rejected key, and the number of other rejected keys. `describe_first_change` returns the text after this key.
     fn build_failure_if_any_rejected(
         &self,
-        plan: &PutBackPlan,
         describe_first_change: impl Fn(&PlannedChange) -> String,
     ) -> Option<RequestFailure> {
-        let (change_index, failure) = self.first.as_ref()?;
-        let change = plan.changes.get(*change_index)?;
+        let (change, failure) = self.first.as_ref()?;
         let key = change.key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(&change.key).escape_ascii();
         let more_keys = if self.count > 1 { format!(" and {} more keys", self.count - 1) } else { String::new() };
         let message = format!("{}: key b\"{key}\"{}{more_keys}", failure.message, describe_first_change(change));
@@ -147,9 +149,9 @@ struct PutBackRun<'a> {
     /// Leases that do not exist any more, as etcd has reported. Their keys are written without a lease.
     missing_leases: HashSet<i64>,
     /// Changes whose request is too large for the server.
-    too_large: RejectedChangeSummary,
+    too_large: RejectedChangeSummary<'a>,
     /// Changes that the user has no permission to make.
-    denied: RejectedChangeSummary,
+    denied: RejectedChangeSummary<'a>,
     /// Leases that the user has no permission to use. No more puts with these leases are sent.
     denied_leases: HashSet<i64>,
     consecutive_denials: u32,
@@ -200,21 +202,14 @@ impl PutBackPlan {
     }
 }
 
-impl PutBackRun<'_> {
+impl<'a> PutBackRun<'a> {
     async fn write_planned_changes(&mut self, progress: &dyn Progress) -> Result<()> {
-        let mut at = 0;
-        while at < self.plan.changes.len() {
-            let chunk =
-                self.select_changes_for_next_batch(at..self.plan.changes.len(), MAX_READ_KEYS, MAX_READ_BYTES, 1);
-            let values = self.read_snapshot_values(chunk.clone(), progress)?;
-            while at < chunk.end {
-                let batch = self.select_changes_for_next_batch(at..chunk.end, self.max_keys, MAX_BYTES, KEY_COPIES);
-                at = batch.end;
-                self.write_batch_in_transactions(batch.clone().collect(), &values, progress).await?;
-                let put = batch
-                    .filter_map(|at| self.plan.changes.get(at))
-                    .filter(|one| one.action != PlannedChangeKind::Delete);
-                self.bytes += put.map(|one| size_in_request(one, 1)).sum::<u64>();
+        let mut unread = self.plan.changes.as_slice();
+        while let Some(mut unwritten) = take_first_changes(&mut unread, MAX_READ_KEYS, MAX_READ_BYTES, 1) {
+            let values = self.read_snapshot_values(unwritten, progress)?;
+            while let Some(batch) = take_first_changes(&mut unwritten, self.max_keys, MAX_BYTES, KEY_COPIES) {
+                self.write_batch_in_transactions(batch, &values, progress).await?;
+                self.bytes += batch.iter().filter(|one| one.is_put()).map(|one| size_in_request(one, 1)).sum::<u64>();
             }
         }
         match self.combine_errors_of_rejected_changes() {
@@ -226,13 +221,13 @@ impl PutBackRun<'_> {
     /// Returns one error for all rejected changes, or `None` if etcd rejected no change. For each reason, the message
     /// names the first rejected key, and the number of other rejected keys.
     fn combine_errors_of_rejected_changes(&self) -> Option<RequestFailure> {
-        let denied = self.denied.build_failure_if_any_rejected(self.plan, |change| match change.lease {
+        let denied = self.denied.build_failure_if_any_rejected(|change| match change.lease {
             0 => String::new(),
             lease => format!(" with lease {lease:x} (the user needs write permission for all keys of this lease)"),
         });
-        let too_large = self.too_large.build_failure_if_any_rejected(self.plan, |change| {
-            format!(" with a value of {}", format_size(change.size))
-        });
+        let too_large = self
+            .too_large
+            .build_failure_if_any_rejected(|change| format!(" with a value of {}", format_size(change.size)));
         let too_large = too_large.map(|failure| {
             let message = format!("{}; restart the servers with a higher --max-request-bytes", failure.message);
             RequestFailure { message, ..failure }
@@ -254,41 +249,19 @@ impl PutBackRun<'_> {
         progress.report_progress(ProgressStage::Write, self.bytes, Some(self.plan.counts.bytes))
     }
 
-    /// Returns the first changes of `change_indexes` that fit into one batch together, but at least one change.
-    /// `copies_of_key` is the number of times that the size of each key counts.
-    fn select_changes_for_next_batch(
-        &self,
-        change_indexes: Range<usize>,
-        max_keys: usize,
-        max_bytes: u64,
-        copies_of_key: u64,
-    ) -> Range<usize> {
-        let mut bytes = 0;
-        let mut last = change_indexes.start;
-        while let Some(planned) = self.plan.changes.get(last).filter(|_| last < change_indexes.end) {
-            bytes += size_in_request(planned, copies_of_key);
-            let is_full = last - change_indexes.start >= max_keys || bytes > max_bytes;
-            if is_full && last > change_indexes.start {
-                break;
-            }
-            last += 1;
-        }
-        change_indexes.start..last
-    }
-
     /// Writes a batch of changes. If etcd rejects the batch, its halves are written separately, until every rejected
     /// change is found.
     async fn write_batch_in_transactions(
         &mut self,
-        change_indexes: Vec<usize>,
+        changes: &'a [PlannedChange],
         values: &ValuesByKey,
         progress: &dyn Progress,
     ) -> Result<()> {
-        let mut batches = vec![change_indexes];
+        let mut batches: Vec<ChangeBatch<'a>> = vec![changes.iter().collect()];
         while let Some(mut batch) = batches.pop() {
             self.report_progress(progress)?;
             let planned_len = batch.len();
-            batch.retain(|index| !self.denied_leases.contains(&self.lease_in_request(*index)));
+            batch.retain(|change| !self.denied_leases.contains(&self.lease_in_request(change)));
             self.denied.count += (planned_len - batch.len()) as u64;
             if batch.is_empty() {
                 continue;
@@ -307,20 +280,24 @@ impl PutBackRun<'_> {
     ///
     /// A put with a lease requires the permission to write all keys of the lease (`checkLeasePuts` in etcd's
     /// `server/etcdserver/apply_auth.go`). So the keys of a lease are allowed or denied together.
-    fn handle_rejected_batch(&mut self, mut batch: Vec<usize>, failure: RequestFailure) -> Result<Vec<Vec<usize>>> {
+    fn handle_rejected_batch(
+        &mut self,
+        mut batch: ChangeBatch<'a>,
+        failure: RequestFailure,
+    ) -> Result<Vec<ChangeBatch<'a>>> {
         let is_denied = failure.kind == FailureKind::PermissionDenied;
         let is_too_large = TOO_LARGE.iter().any(|text| failure.message.contains(text));
         let is_lease_missing = failure.message.contains(LEASE_NOT_FOUND);
         let has_too_many_keys = failure.message.contains(TOO_MANY_OPERATIONS);
         self.consecutive_denials += u32::from(is_denied);
         let mut parts = Vec::new();
-        if let &[change_index] = batch.as_slice() {
-            let lease = self.lease_in_request(change_index);
+        if let &[change] = batch.as_slice() {
+            let lease = self.lease_in_request(change);
             if is_denied {
-                self.denied.record_rejected_change(change_index, failure.clone());
+                self.denied.record_rejected_change(change, failure.clone());
                 self.denied_leases.extend(Some(lease).filter(|lease| *lease != 0));
             } else if is_too_large {
-                self.too_large.record_rejected_change(change_index, failure);
+                self.too_large.record_rejected_change(change, failure);
                 return Ok(parts);
             } else if is_lease_missing && self.missing_leases.insert(lease) {
                 // The lease is missing in the cluster, so the next attempt writes the key without a lease.
@@ -344,33 +321,27 @@ impl PutBackRun<'_> {
         Err(self.combine_errors_of_rejected_changes().unwrap_or(failure).into_error(self.writer.endpoint()))
     }
 
-    /// Returns the lease id in the write request for a change, or 0 if the request contains no lease.
-    fn lease_in_request(&self, change_index: usize) -> i64 {
-        let put = self.plan.changes.get(change_index).filter(|one| one.action != PlannedChangeKind::Delete);
-        put.map_or(0, |one| self.lease_or_zero_if_missing(one))
-    }
-
-    /// Returns the lease that the key had when the plan was made, or 0 if this lease does not exist any more.
-    fn lease_or_zero_if_missing(&self, planned: &PlannedChange) -> i64 {
-        if self.missing_leases.contains(&planned.lease) { 0 } else { planned.lease }
+    /// Returns the lease id in the write request for a change: the lease that the key had when the plan was made.
+    /// Returns 0 for a deletion, and if this lease does not exist any more.
+    fn lease_in_request(&self, change: &PlannedChange) -> i64 {
+        if change.is_put() && !self.missing_leases.contains(&change.lease) { change.lease } else { 0 }
     }
 
     /// Writes changes in one transaction. If another client changed some of the keys, etcd writes none of the changes.
     /// Then the changes of all other keys are returned, and the caller must write them in a new transaction.
     async fn try_write_changes(
         &mut self,
-        change_indexes: &[usize],
+        batch: &[&'a PlannedChange],
         values: &ValuesByKey,
-    ) -> std::result::Result<Vec<usize>, RequestFailure> {
-        let planned = || change_indexes.iter().filter_map(|at| self.plan.changes.get(*at));
-        let writes = planned().map(|one| ConditionalWrite {
+    ) -> RequestResult<ChangeBatch<'a>> {
+        let writes = batch.iter().map(|one| ConditionalWrite {
             key: one.key.clone(),
             mod_revision: one.mod_revision,
             write: match one.action {
                 PlannedChangeKind::Delete => WriteAction::Delete,
                 PlannedChangeKind::Create | PlannedChangeKind::Update => {
                     let value = values.get(&one.key).cloned().unwrap_or_default();
-                    WriteAction::Put { value, lease: self.lease_or_zero_if_missing(one) }
+                    WriteAction::Put { value, lease: self.lease_in_request(one) }
                 }
             },
         });
@@ -387,19 +358,20 @@ impl PutBackRun<'_> {
             outcome?;
             self.consecutive_denials = 0;
             let mut report = self.lock_report();
-            planned().for_each(|one| report.count_written_change(one, self.lease_or_zero_if_missing(one)));
+            for change in batch {
+                report.count_written_change(change, self.lease_in_request(change));
+            }
             report.transactions += 1;
             return Ok(Vec::new());
         };
         self.consecutive_denials = 0;
         let already_correct = self.lock_report().already_correct;
-        let is_unchanged =
-            |planned: &PlannedChange| found.get(&planned.key).copied().unwrap_or(0) == planned.mod_revision;
-        let (unchanged, changed): (Vec<usize>, Vec<usize>) =
-            change_indexes.iter().copied().partition(|at| self.plan.changes.get(*at).is_none_or(is_unchanged));
+        let live_revision = |change: &PlannedChange| found.get(&change.key).copied().unwrap_or(0);
+        let (unchanged, changed): (ChangeBatch<'a>, ChangeBatch<'a>) =
+            batch.iter().partition(|change| live_revision(change) == change.mod_revision);
         let mut checked = Ok(());
-        for at in &changed {
-            checked = self.check_key_for_conflict(*at, &found, values).await;
+        for change in &changed {
+            checked = self.check_key_for_conflict(change, live_revision(change), values).await;
             if checked.is_err() {
                 break;
             }
@@ -410,10 +382,9 @@ impl PutBackRun<'_> {
         // request can never succeed.
         let revisions: HashSet<i64> = found.values().copied().collect();
         let is_applied =
-            self.lock_report().already_correct - already_correct == change_indexes.len() as u64 && revisions.len() == 1;
-        let can_never_apply =
-            |one: &ConditionalWrite| one.mod_revision != 0 && found.get(&one.key) != Some(&one.mod_revision);
-        if !is_applied && !writes.iter().any(can_never_apply) {
+            self.lock_report().already_correct - already_correct == batch.len() as u64 && revisions.len() == 1;
+        let can_never_apply = changed.iter().any(|change| change.mod_revision != 0);
+        if !is_applied && !can_never_apply {
             self.add_endpoints_without_answer_to_report(&writes);
         }
         checked?;
@@ -437,14 +408,13 @@ impl PutBackRun<'_> {
     }
 
     /// Reads the current value of a key that was changed since the plan was made. Reports the key as a conflict, unless
-    /// it already has the planned value. `live_revisions` has the current `mod_revision` of each key, for the report.
+    /// it already has the planned value. `live_revision` is the current `mod_revision` of the key, for the report.
     async fn check_key_for_conflict(
         &mut self,
-        change_index: usize,
-        live_revisions: &BTreeMap<Vec<u8>, i64>,
+        planned: &PlannedChange,
+        live_revision: i64,
         values: &ValuesByKey,
-    ) -> std::result::Result<(), RequestFailure> {
-        let Some(planned) = self.plan.changes.get(change_index) else { return Ok(()) };
+    ) -> RequestResult<()> {
         let live = self.writer.read_key(&planned.key).await?;
         let already_correct = match (live, planned.action) {
             (None, PlannedChangeKind::Delete) => true,
@@ -456,20 +426,35 @@ impl PutBackRun<'_> {
         if already_correct {
             self.lock_report().already_correct += 1;
         } else {
-            let found = live_revisions.get(&planned.key).copied().unwrap_or(0);
-            let (key, action) = (planned.key.clone(), planned.action);
+            let (key, action, found) = (planned.key.clone(), planned.action, live_revision);
             self.lock_report().conflicts.push(KeyConflict { key, action, planned: planned.mod_revision, found });
         }
         Ok(())
     }
 
     /// Reads the values for the planned changes from the snapshot.
-    fn read_snapshot_values(&self, change_indexes: Range<usize>, progress: &dyn Progress) -> Result<ValuesByKey> {
-        let planned = change_indexes.filter_map(|at| self.plan.changes.get(at));
-        let keys = planned.filter(|one| one.action != PlannedChangeKind::Delete).map(|one| one.key.as_slice());
+    fn read_snapshot_values(&self, changes: &[PlannedChange], progress: &dyn Progress) -> Result<ValuesByKey> {
+        let keys = changes.iter().filter(|one| one.is_put()).map(|one| one.key.as_slice());
         let rows = self.plan.store.get_existing_keys(keys, Some(self.plan.snapshot_revision), progress)?;
         Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
     }
+}
+
+/// Removes the first changes that fit into one batch from `changes`, and returns them. A batch has at least one change.
+/// Returns `None` if `changes` is empty. `copies_of_key` is the number of times that the size of each key counts.
+fn take_first_changes<'a>(
+    changes: &mut &'a [PlannedChange],
+    max_keys: usize,
+    max_bytes: u64,
+    copies_of_key: u64,
+) -> Option<&'a [PlannedChange]> {
+    let mut bytes = 0;
+    let fitting = changes.iter().take(max_keys).take_while(|change| {
+        bytes += size_in_request(change, copies_of_key);
+        bytes <= max_bytes
+    });
+    let count = fitting.count().max(1);
+    changes.split_off(..count)
 }
 
 /// Returns the size of the key and the value of a change in bytes. The key is counted `copies_of_key` times, because a

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::client::{ClusterAccess, ClusterKeyReader};
-use crate::compare::{KeyChangeKind, KeyDifference, KeyDifferenceFinder, KeySource};
+use crate::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::error::Result;
 use crate::history::{KeyRange, SnapshotReader};
 use crate::progress::Progress;
@@ -61,6 +61,13 @@ pub struct PlannedChange {
     pub lease: i64,
 }
 
+impl PlannedChange {
+    /// Returns whether the change writes a value: it creates or updates the key.
+    pub(super) fn is_put(&self) -> bool {
+        self.action != PlannedChangeKind::Delete
+    }
+}
+
 /// How many keys a put-back will create, update and delete, and how many keys stay as they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 pub struct PutBackPlanCounts {
@@ -104,7 +111,7 @@ impl PutBackPlan {
     ///
     /// # Errors
     /// The errors of [`SnapshotReader::check_hash_trailer_if_uncompressed`], [`KeySource::from_snapshot`],
-    /// [`ClusterKeyReader::open`] and [`KeySource::next_key_digests`].
+    /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(store: Arc<SnapshotReader>, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
         let range = KeyRange::with_prefix(&options.prefix);
         let revision = store.resolve_revision(options.revision)?;
@@ -115,7 +122,7 @@ impl PutBackPlan {
         if !options.skip_hash_check {
             store.check_hash_trailer_if_uncompressed(progress)?;
         }
-        let mut stored = KeySource::from_snapshot(Arc::clone(&store), &range, Some(revision), progress)?;
+        let stored = KeySource::from_snapshot(Arc::clone(&store), &range, Some(revision), progress)?;
         // The cluster is opened a second time, because the revision that was found the first time may be compacted by
         // now.
         let live = open().await?;
@@ -130,15 +137,13 @@ impl PutBackPlan {
             changes: Vec::new(),
             counts: PutBackPlanCounts::default(),
         };
-        let mut live = KeySource::from_cluster(live);
-        let mut diff = KeyDifferenceFinder::default();
-        while diff.needs_more_keys() {
-            diff.read_next_keys_of_one_source(&mut live, &mut stored, false, progress).await?;
-            while let Some(difference) = diff.find_next_difference_in_loaded_keys() {
+        let mut comparer = KeySpaceComparer::new(KeySource::from_cluster(live), stored, false);
+        while let Some(differences) = comparer.next_differences(progress).await? {
+            for difference in differences {
                 plan.count_key_and_plan_change(difference, options.delete_extra);
             }
         }
-        plan.counts.unchanged += diff.counts_so_far().same;
+        plan.counts.unchanged += comparer.counts_so_far().same;
         Ok(plan)
     }
 

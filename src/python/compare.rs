@@ -115,11 +115,7 @@ async fn compare_sides_and_send_differences(
     };
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values);
     let mut remaining = options.max_differences;
-    loop {
-        let mut found = comparer.next_differences(reporter).await?;
-        if found.is_empty() {
-            break;
-        }
+    while let Some(mut found) = comparer.next_differences(reporter).await? {
         found.retain(|found| !options.ignore_rewritten || found.change != KeyChangeKind::Rewritten);
         found.truncate(remaining);
         remaining -= found.len();
