@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 
 use super::store::SnapshotReader;
 use crate::error::Result;
-use crate::schema::{KeyBucketEntry, KeyVersion, Revision};
+use crate::schema::{KeyVersion, Revision};
 
 /// Maximum number of keys that are searched in an archive before the index of all keys is built. The number is limited,
 /// because each search without the index decompresses several blocks.
@@ -62,8 +62,7 @@ impl SnapshotReader {
         let mut found = ArchiveKeyLookupResult::NeedsIndex;
         let first_entry = Revision { main: main_revision, sub: 0 }.to_bytes();
         self.visit_entries_ignoring_concurrent_writes(self.key_bucket(), Some(&first_entry), &mut |element| {
-            let stored = KeyBucketEntry::parse_entry(&element)
-                .map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
+            let stored = self.parse_key_entry(&element)?;
             if stored.at.revision.main != main_revision {
                 return Ok(ControlFlow::Break(()));
             }

@@ -1,5 +1,6 @@
 //! Reads the keys of a snapshot at one revision in batches, and all stored versions of one key.
 
+use std::convert::identity;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
@@ -124,23 +125,17 @@ impl KeyCursor {
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
     pub fn next_key_values(&mut self, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
-        let entries = self.take_next_live_entries(self.key_value_batch_limits());
-        let mut rows = read_entries_by_number(&self.store, &self.index, &entries, progress)?;
-        if self.keys_only {
-            for row in &mut rows {
-                row.value = Vec::new();
-            }
-        }
-        Ok(rows)
+        let (_, entries) = self.take_next_live_keys(self.key_value_batch_limits());
+        read_entries_by_number(&self.store, &self.index, &entries, progress, |row| {
+            if self.keys_only { KeyVersion { value: Vec::new(), ..row } } else { row }
+        })
     }
 
     /// Returns the next keys without their values. The keys come from the index, so the file is not read. The list is
     /// empty after the last key.
     pub fn next_keys(&mut self) -> Vec<Vec<u8>> {
-        self.take_next_live_keys(self.key_value_batch_limits())
-            .into_iter()
-            .map(|(id, _)| self.index.key_by_id(id).to_vec())
-            .collect()
+        let (ids, _) = self.take_next_live_keys(self.key_value_batch_limits());
+        ids.into_iter().map(|id| self.index.key_by_id(id).to_vec()).collect()
     }
 
     /// Returns the next keys with the digests of their values and metadata. The batch is empty after the last key.
@@ -152,41 +147,33 @@ impl KeyCursor {
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
     pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
-        let entries = self.take_next_live_entries(DIGEST_BATCH_LIMITS);
-        let mut digests = vec![Default::default(); entries.len()];
-        visit_entries_in_file_order(&self.store, &self.index, &entries, progress, &mut |position, stored| {
-            if let Some(digest) = digests.get_mut(position) {
-                let entry = KeyVersion::from(stored);
-                let key_digest = KeyMetadataAndValueHash::from(&entry);
-                *digest = (entry.key, key_digest);
-            }
-        })?;
-        Ok(digests)
+        let (_, entries) = self.take_next_live_keys(DIGEST_BATCH_LIMITS);
+        read_entries_by_number(&self.store, &self.index, &entries, progress, |row| {
+            let digest = KeyMetadataAndValueHash::from(&row);
+            (row.key, digest)
+        })
     }
 
     fn key_value_batch_limits(&self) -> BatchLimits {
         if self.store.is_decompressed_while_reading() { COMPRESSED_BATCH_LIMITS } else { BATCH_LIMITS }
     }
 
-    fn take_next_live_entries(&mut self, limits: BatchLimits) -> Vec<KeyBucketEntryNumber> {
-        self.take_next_live_keys(limits).into_iter().map(|(_, entry)| entry).collect()
-    }
-
-    /// Moves the cursor over the next live keys. Returns each key with the entry that contains its value at the
+    /// Moves the cursor over the next live keys. Returns the keys, and the entries that contain their values at the
     /// revision of the cursor.
-    fn take_next_live_keys(&mut self, limits: BatchLimits) -> Vec<(KeyId, KeyBucketEntryNumber)> {
+    fn take_next_live_keys(&mut self, limits: BatchLimits) -> (Vec<KeyId>, Vec<KeyBucketEntryNumber>) {
         let batch_keys = self.next_batch_keys.min(limits.max_keys);
         self.next_batch_keys = batch_keys * BATCH_GROWTH;
-        let mut selected = Vec::new();
+        let (mut ids, mut entries) = (Vec::new(), Vec::new());
         let mut bytes = 0_u64;
-        while selected.len() < batch_keys && self.remaining_keys > 0 && bytes < limits.max_bytes {
+        while ids.len() < batch_keys && self.remaining_keys > 0 && bytes < limits.max_bytes {
             let Some(id) = self.positions.next().and_then(|position| self.index.key_id_at(position)) else { break };
             let Some(entry) = self.index.find_live_entry(id, self.revision) else { continue };
-            selected.push((id, entry));
+            ids.push(id);
+            entries.push(entry);
             self.remaining_keys -= 1;
             bytes += u64::from(self.index.value_size(entry)) + self.index.key_by_id(id).len() as u64;
         }
-        selected
+        (ids, entries)
     }
 }
 
@@ -223,7 +210,7 @@ impl SnapshotReader {
         let revision = self.resolve_revision(revision)?;
         let index = self.get_or_build_index(progress)?;
         let entries = keys.filter_map(|key| index.find_live_entry(index.find_key_id(key)?, revision));
-        read_entries_by_number(self, &index, &entries.collect::<Vec<_>>(), progress)
+        read_entries_by_number(self, &index, &entries.collect::<Vec<_>>(), progress, identity)
     }
 
     /// Returns whether `key` existed at `revision`. If the index is complete, the value of the key is not read.
@@ -247,35 +234,20 @@ impl SnapshotReader {
         let mut entries: Vec<_> =
             index.find_key_id(key).into_iter().flat_map(|id| index.entries_of_key_newest_first(id)).collect();
         entries.reverse();
-        read_entries_by_number(self, &index, &entries, progress)
+        read_entries_by_number(self, &index, &entries, progress, identity)
     }
 }
 
-/// Reads the entries with the given numbers in file order, and returns them in the order of `entries`.
-fn read_entries_by_number(
+/// Reads the entries with the given numbers in file order, and calls `convert` for each of them. Returns the results in
+/// the order of `entries`.
+fn read_entries_by_number<T: Clone + Default>(
     store: &SnapshotReader,
     index: &KeyIndex,
     entries: &[KeyBucketEntryNumber],
     progress: &dyn Progress,
-) -> Result<Vec<KeyVersion>> {
-    let mut rows = vec![KeyVersion::default(); entries.len()];
-    visit_entries_in_file_order(store, index, entries, progress, &mut |position, stored| {
-        if let Some(row) = rows.get_mut(position) {
-            *row = stored.into();
-        }
-    })?;
-    Ok(rows)
-}
-
-/// Reads the entries with the given numbers in file order. Calls `visit_position_and_entry` for each entry. The
-/// position is the place of the entry's number in the list `entries`, counted from 0.
-fn visit_entries_in_file_order(
-    store: &SnapshotReader,
-    index: &KeyIndex,
-    entries: &[KeyBucketEntryNumber],
-    progress: &dyn Progress,
-    visit_position_and_entry: &mut dyn FnMut(usize, &KeyBucketEntry<'_>),
-) -> Result<()> {
+    convert: impl Fn(KeyVersion) -> T,
+) -> Result<Vec<T>> {
+    let mut rows = vec![T::default(); entries.len()];
     let mut read_progress = EntryReadProgress::new(store, progress);
     let entry_size = store.database_size() / index.entry_count().max(1);
     let max_gap = (MAX_GAP_BYTES / entry_size.max(1)).clamp(1, MAX_GAP_ENTRIES);
@@ -291,14 +263,14 @@ fn visit_entries_in_file_order(
             while let Some(((entry, position), others)) =
                 rest.split_first().filter(|((next, _), _)| next.index_in_key_bucket() == number)
             {
-                let stored = KeyBucketEntry::parse_entry(&element)
-                    .map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
+                let stored = store.parse_key_entry(&element)?;
                 if stored.at != index.revision_key_of_entry(*entry) {
                     let message = "the revision differs from the one that was found at this position before";
-                    let defect = Defect::new("revision-missing", message).on_page(element.page);
-                    return Err(store.convert_to_corrupt_or_changed_error(defect.at_offset(element.offset)));
+                    return Err(store.damaged_entry_error(&element, Defect::new("revision-missing", message)));
                 }
-                visit_position_and_entry(*position, &stored);
+                if let Some(row) = rows.get_mut(*position) {
+                    *row = convert(KeyVersion::from(&stored));
+                }
                 rest = others;
             }
             let is_next_near = rest.first().is_some_and(|(next, _)| next.index_in_key_bucket() - number <= max_gap);
@@ -306,11 +278,10 @@ fn visit_entries_in_file_order(
             Ok(if is_next_near { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
         if rest.first().is_some_and(|(next, _)| next == first) {
-            return Err(store.convert_to_corrupt_or_changed_error(Defect::new(
-                "revision-missing",
-                "a revision is missing in the bucket `key`",
-            )));
+            let defect = Defect::new("revision-missing", "a revision is missing in the bucket `key`");
+            return Err(store.convert_to_corrupt_or_changed_error(defect));
         }
     }
-    store.fail_if_database_changed_since_open()
+    store.fail_if_database_changed_since_open()?;
+    Ok(rows)
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
-use bbolt::{Defect, EntryRef};
+use bbolt::Defect;
 
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::error::Result;
@@ -83,8 +83,7 @@ impl SnapshotReader {
         if !stored.is_empty() {
             self.visit_entries(self.key_bucket(), &mut |element| {
                 read_progress.count_entry_and_report_progress(&element)?;
-                let KeyBucketEntry { at, kv } = KeyBucketEntry::parse_entry(&element)
-                    .map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
+                let KeyBucketEntry { at, kv } = self.parse_key_entry(&element)?;
                 if at.tombstone || kv.lease == 0 {
                     key_leases.remove(kv.key);
                 } else {
@@ -117,13 +116,9 @@ impl SnapshotReader {
     ) -> Result<Vec<T>> {
         let mut found = Vec::new();
         let Some(bucket) = self.find_bucket(bucket_name)? else { return Ok(found) };
-        self.visit_entries(&bucket, &mut |EntryRef { key, value, page, offset }| {
-            let parsed = parse_entry(key, value).map_err(|message| {
-                self.convert_to_corrupt_or_changed_error(
-                    Defect::new(defect_code, message).on_page(page).at_offset(offset),
-                )
-            })?;
-            found.push(parsed);
+        self.visit_entries(&bucket, &mut |element| {
+            let malformed = |message| self.damaged_entry_error(&element, Defect::new(defect_code, message));
+            found.push(parse_entry(element.key, element.value).map_err(malformed)?);
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(found)

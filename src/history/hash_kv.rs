@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use bbolt::Defect;
+
 use super::index::KeyBucketEntrySet;
 use super::range::KeyRange;
 use super::store::{EntryReadProgress, SnapshotReader};
@@ -95,10 +97,8 @@ impl SnapshotReader {
         let mut entry = 0;
         self.visit_entries(self.key_bucket(), &mut |element| {
             read_progress.count_entry_and_report_progress(&element)?;
-            let at = RevisionKey::parse_database_key(element.key).map_err(|message| {
-                let defect = bbolt::Defect::new("revision-malformed", message);
-                self.convert_to_corrupt_or_changed_error(defect.on_page(element.page).at_offset(element.offset))
-            })?;
+            let at = RevisionKey::parse_database_key(element.key)
+                .map_err(|message| self.damaged_entry_error(&element, Defect::new("revision-malformed", message)))?;
             let main = at.revision.main;
             if main > revision {
                 return Ok(ControlFlow::Break(()));
@@ -111,7 +111,7 @@ impl SnapshotReader {
             if !is_compacted && !is_skipped_tombstone {
                 hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, element.key), element.value);
             }
-            Ok::<_, Error>(ControlFlow::Continue(()))
+            Ok(ControlFlow::Continue(()))
         })?;
         Ok(KeySpaceHash { hash, revision, compact_revision })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::index::KeyBucketEntrySet;
 use super::range::KeyRange;
-use super::store::{EntryReadProgress, SnapshotReader, check_revision_ascends};
+use super::store::{EntryReadProgress, SnapshotReader};
 use crate::error::Result;
 use crate::progress::Progress;
 use crate::schema::{KeyBucketEntry, Revision};
@@ -90,10 +90,8 @@ impl RevisionScan {
             if !wanted {
                 return Ok(ControlFlow::Continue(()));
             }
-            let stored = KeyBucketEntry::parse_entry(&element)
-                .map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
-            check_revision_ascends(&mut self.previous, stored.at.revision, &element)
-                .map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
+            let stored = store.parse_key_entry(&element)?;
+            store.check_revision_ascends(&mut self.previous, stored.at.revision, &element)?;
             if stored.at.revision.main > self.last_revision {
                 return Ok(ControlFlow::Break(()));
             }

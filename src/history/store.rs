@@ -20,8 +20,8 @@ use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{
-    KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, RevisionKey,
-    buckets, open_key_bucket_and_read_meta,
+    KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets,
+    open_key_bucket_and_read_meta,
 };
 use crate::size::format_size;
 use crate::snapshot::{self, DatabaseSummary};
@@ -89,11 +89,9 @@ struct PartialKeyIndex {
     last: Option<Revision>,
     /// Key in bucket `key` of the next entry to add to the index. `None` means the first entry.
     next: Option<Vec<u8>>,
-    bytes: IndexedBytesSoFar,
+    /// Size of all entries that were added so far, in bytes.
+    bytes: u64,
 }
-
-/// Size of all entries that were added to an unfinished index, in bytes.
-type IndexedBytesSoFar = u64;
 
 /// Result of a callback that receives the entries of a bucket. After `Break`, the callback receives no more entries.
 pub(super) type VisitResult = Result<ControlFlow<()>>;
@@ -288,7 +286,7 @@ impl SnapshotReader {
     /// Adds the next entries to the index. Returns the number of bytes that were read for the whole index so far.
     /// Returns `None` if another thread has completed the index. If another thread is building a part of it, sleeps for
     /// a short time, and then also returns `None`.
-    fn try_extend_index(&self) -> Result<Option<IndexedBytesSoFar>> {
+    fn try_extend_index(&self) -> Result<Option<u64>> {
         let mut shared = match self.partial_index.try_lock() {
             Ok(shared) => shared,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -326,29 +324,21 @@ impl SnapshotReader {
     }
 
     /// Returns the bucket `name`, or `None` if etcd has not created the bucket yet.
-    pub(super) fn find_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
-        let found = self.database.bucket(name).map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
-        if found.is_none() {
-            self.fail_if_missing_bucket_is_misnamed(name)
-                .map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
-            self.fail_if_database_changed_since_open()?;
-        }
-        Ok(found)
-    }
-
-    /// Returns a defect if the database has a bucket whose name seems to be a damaged copy of `expected_name`.
     ///
-    /// A missing bucket is normally no defect, because etcd creates some buckets later. Without this check, a bucket
-    /// with a damaged name would look like a missing bucket, and its entries would be left out silently.
-    fn fail_if_missing_bucket_is_misnamed(&self, expected_name: &[u8]) -> std::result::Result<(), Defect> {
-        for bucket in self.database.buckets()? {
-            if bucket.name() == expected_name
-                || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(expected_name)
-            {
-                return Err(snapshot::misnamed_bucket_defect(expected_name, bucket.name()));
+    /// A bucket whose name seems to be a damaged copy of `name` is an error. Otherwise it would look like a missing
+    /// bucket, and its entries would be left out silently.
+    pub(super) fn find_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
+        let to_error = |defect| self.convert_to_corrupt_or_changed_error(defect);
+        if let Some(bucket) = self.database.bucket(name).map_err(to_error)? {
+            return Ok(Some(bucket));
+        }
+        for bucket in self.database.buckets().map_err(to_error)? {
+            if bucket.name() == name || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(name) {
+                return Err(to_error(snapshot::misnamed_bucket_defect(name, bucket.name())));
             }
         }
-        Ok(())
+        self.fail_if_database_changed_since_open()?;
+        Ok(None)
     }
 
     pub(super) fn key_bucket(&self) -> &Bucket {
@@ -401,6 +391,31 @@ impl SnapshotReader {
         failed.map_or(Ok(()), Err)
     }
 
+    /// Parses an entry of bucket `key`.
+    pub(super) fn parse_key_entry<'a>(&self, element: &EntryRef<'a>) -> Result<KeyBucketEntry<'a>> {
+        KeyBucketEntry::parse_entry(element).map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))
+    }
+
+    /// Returns an error unless `revision` is greater than `last_revision`, the revision of the previous entry. Stores
+    /// `revision` in `last_revision` for the next call.
+    ///
+    /// The revisions must ascend, because entries are searched by revision in the bucket `key`.
+    pub(super) fn check_revision_ascends(
+        &self,
+        last_revision: &mut Option<Revision>,
+        revision: Revision,
+        element: &EntryRef<'_>,
+    ) -> Result<()> {
+        let Some(before) = last_revision.replace(revision).filter(|before| *before >= revision) else { return Ok(()) };
+        let message = format!("revision {}_{} comes after {}_{}", revision.main, revision.sub, before.main, before.sub);
+        Err(self.damaged_entry_error(element, Defect::new("revision-order", message)))
+    }
+
+    /// Converts a defect to an error with the position of `element`.
+    pub(super) fn damaged_entry_error(&self, element: &EntryRef<'_>, defect: Defect) -> Error {
+        self.convert_to_corrupt_or_changed_error(defect.on_page(element.page).at_offset(element.offset))
+    }
+
     /// Converts a defect to an error. If another process wrote to the database, the error is [`Error::Changed`],
     /// because a concurrent write can cause any defect.
     pub(super) fn convert_to_corrupt_or_changed_error(&self, defect: Defect) -> Error {
@@ -445,18 +460,12 @@ impl PartialKeyIndex {
             }
             entries += 1;
             self.bytes += (element.key.len() + element.value.len()) as u64;
-            self.add_entry_to_index(&element).map_err(|defect| store.convert_to_corrupt_or_changed_error(defect))?;
+            let KeyBucketEntry { at, kv } = store.parse_key_entry(&element)?;
+            store.check_revision_ascends(&mut self.last, at.revision, &element)?;
+            let added = self.builder.add_entry_without_order_check(kv.key, at.revision, at.tombstone, kv.value.len());
+            added.map_err(|defect| store.damaged_entry_error(&element, defect))?;
             Ok(ControlFlow::Continue(()))
         })
-    }
-
-    fn add_entry_to_index(&mut self, element: &EntryRef<'_>) -> std::result::Result<(), Defect> {
-        let stored = KeyBucketEntry::parse_entry(element)?;
-        let RevisionKey { revision, tombstone } = stored.at;
-        check_revision_ascends(&mut self.last, revision, element)?;
-        let pushed =
-            self.builder.add_entry_without_order_check(stored.kv.key, revision, tombstone, stored.kv.value.len());
-        pushed.map_err(|defect| defect.on_page(element.page).at_offset(element.offset))
     }
 }
 
@@ -484,22 +493,6 @@ impl<'a> EntryReadProgress<'a> {
         }
         Ok(())
     }
-}
-
-/// Returns a defect unless `revision` is greater than `last_revision`, the revision of the previous entry. Stores
-/// `revision` in `last_revision` for the next call.
-///
-/// The revisions must ascend, because entries are searched by revision in the bucket `key`.
-pub(super) fn check_revision_ascends(
-    last_revision: &mut Option<Revision>,
-    revision: Revision,
-    element: &EntryRef<'_>,
-) -> std::result::Result<(), Defect> {
-    if let Some(before) = last_revision.replace(revision).filter(|before| *before >= revision) {
-        let message = format!("revision {}_{} comes after {}_{}", revision.main, revision.sub, before.main, before.sub);
-        return Err(Defect::new("revision-order", message).on_page(element.page).at_offset(element.offset));
-    }
-    Ok(())
 }
 
 /// Returns whether the SHA-256 of the database is stored at the end of the file. This is always true for archives.
