@@ -1,6 +1,6 @@
 //! Checks that every member is reachable, grants access and answers reads.
 
-use super::{has_no_leader, known_members, steps};
+use super::{has_no_leader, is_member_reachable, known_members, steps};
 use crate::diagnose::{Finding, Severity};
 use crate::facts::{EndpointFacts, TestReadResult};
 
@@ -75,7 +75,7 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
 
 fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error: &str) -> Finding {
     let (severity, advice) = match entry.member_id {
-        Some(id) if !endpoints.iter().any(|other| other.reachable && other.member_id == Some(id)) => {
+        Some(id) if !is_member_reachable(endpoints, id) => {
             let members = known_members(endpoints);
             let name = members.get(&id).map_or_else(|| entry.name_and_endpoint(), |member| member.name_and_id());
             return Severity::Critical.create_endpoint_finding(

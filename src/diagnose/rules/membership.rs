@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::votes::{can_change_members, can_remove_member};
-use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
+use super::{
+    has_no_leader, is_member_reachable, join_names_and_endpoints, join_names_and_peer_urls, known_members,
+    reachable_endpoints_by_cluster, steps,
+};
 use crate::diagnose::{Finding, Severity};
 use crate::error::{Error, Result};
 use crate::facts::{EndpointFacts, EndpointStatusSample, Member, MemberList};
@@ -150,8 +153,7 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
     for member in known_members(endpoints).values() {
         let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
         // A new member can answer before the member list contains its client URLs.
-        let is_reachable = endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member.id));
-        if member.has_never_started() && !is_reachable {
+        if member.has_never_started() && !is_member_reachable(endpoints, member.id) {
             let vote = if member.is_learner { "" } else { "It already counts for the majority. " };
             let remove = if can_remove_member(endpoints, member.id) {
                 let command = steps::command_to_remove_member(endpoints, member.id);
@@ -214,7 +216,7 @@ pub(in crate::diagnose) fn fail_if_no_expected_member_exists(
     if expected.is_empty() || members.is_empty() || expected.iter().any(is_member) {
         return Ok(());
     }
-    let (expected, members) = (expected.join(","), join_names_and_peer_urls(&members));
+    let (expected, members) = (expected.join(","), join_names_and_peer_urls(members.values()));
     Err(Error::invalid_argument(format!("--expect {expected} matches no member; the members are {members}")))
 }
 
@@ -241,7 +243,7 @@ pub(super) fn compare_members_with_expected(
         findings.push(Severity::Critical.create_cluster_finding(
             "expected-member-missing",
             format!("{item} is expected, but it is not a member"),
-            format!("members: {}", join_names_and_peer_urls(&members)),
+            format!("members: {}", join_names_and_peer_urls(members.values())),
             format!("First check --expect: it takes names, IPs and peer URLs. {add_steps}"),
         ));
     }
@@ -251,8 +253,7 @@ pub(super) fn compare_members_with_expected(
     let mut can_remove = missing.is_empty();
     for member in members.values().filter(is_unexpected) {
         let mut advice = "First check --expect: if this member belongs to the cluster, add it there.".to_owned();
-        let is_voting_now =
-            !member.is_learner && endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member.id));
+        let is_voting_now = !member.is_learner && is_member_reachable(endpoints, member.id);
         if can_remove && can_remove_member(endpoints, member.id) {
             can_remove = false;
             advice += " Otherwise ";
@@ -275,13 +276,6 @@ pub(super) fn compare_members_with_expected(
 
 fn trim_and_skip_empty_items(expected_members: &[String]) -> Vec<&str> {
     expected_members.iter().map(|item| item.trim()).filter(|item| !item.is_empty()).collect()
-}
-
-fn join_names_and_peer_urls(members: &BTreeMap<u64, &Member>) -> String {
-    let describe = |member: &&Member| format!("{} at {}", member.name_and_id(), member.peer_urls.join(" "));
-    let mut descriptions: Vec<String> = members.values().map(describe).collect();
-    descriptions.sort();
-    descriptions.join(", ")
 }
 
 /// Returns whether an item of the `--expect` option matches the member. The item must be the name of the member, or

@@ -74,10 +74,21 @@ fn reachable_endpoints_by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Optio
     clusters
 }
 
+fn is_member_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
+    endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member_id))
+}
+
 fn has_no_leader(entry: &EndpointFacts) -> bool {
     entry.leader == Some(0)
 }
 
 fn join_names_and_endpoints(endpoints: &[&EndpointFacts]) -> String {
     endpoints.iter().map(|entry| entry.name_and_endpoint()).collect::<Vec<_>>().join(", ")
+}
+
+fn join_names_and_peer_urls<'a>(members: impl Iterator<Item = &'a &'a Member>) -> String {
+    let describe = |member: &&Member| format!("{} at {}", member.name_and_id(), member.peer_urls.join(" "));
+    let mut descriptions: Vec<String> = members.map(describe).collect();
+    descriptions.sort();
+    descriptions.join(", ")
 }

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::known_members;
 use super::votes::{can_change_members, can_remove_member};
+use super::{join_names_and_peer_urls, known_members};
 use crate::clock::{current_unix_seconds, format_file_name_timestamp};
 use crate::facts::{EndpointFacts, Member};
 use crate::hex::hex_id;
@@ -18,14 +18,11 @@ pub(super) fn steps_to_regain_quorum(
     needed_votes: usize,
 ) -> String {
     let is_silent = |member: &&&Member| !answering_voters.iter().any(|entry| entry.member_id == Some(member.id));
-    let describe = |member: &&Member| format!("{} at {}", member.name_and_id(), member.peer_urls.join(" "));
-    let mut silent: Vec<String> = voters.values().filter(is_silent).map(describe).collect();
-    silent.sort();
     let start = format!(
         "Start etcd again on the members that do not answer: {}. The cluster works again, with all its data, as soon \
          as {needed_votes} voting members run.\nDo not run 'member remove' or 'member add' now: the command times out, \
          but etcd executes it later and removes a healthy member permanently.",
-        silent.join(", ")
+        join_names_and_peer_urls(voters.values().filter(is_silent))
     );
     if answering_voters.is_empty() {
         return start;
