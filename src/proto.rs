@@ -7,8 +7,6 @@
 //! The format is described in "Encoding" on protobuf.dev. Groups (wire types 3 and 4) are rejected, because no etcd
 //! message has groups.
 
-use std::fmt;
-
 /// Value of a protobuf field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FieldValue<'a> {
@@ -23,21 +21,14 @@ pub enum FieldValue<'a> {
 }
 
 /// Error in a protobuf message: the position and a description.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{reason} at byte {offset} of the message")]
 pub struct ProtobufError {
     /// Offset of the invalid field in the protobuf message.
     pub offset: usize,
     /// Description of the error.
     pub reason: &'static str,
 }
-
-impl fmt::Display for ProtobufError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at byte {} of the message", self.reason, self.offset)
-    }
-}
-
-impl std::error::Error for ProtobufError {}
 
 /// Returns an iterator over the fields of a protobuf message. After an invalid field the iterator ends.
 #[must_use]
