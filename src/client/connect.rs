@@ -8,9 +8,8 @@ use etcd_client::{Channel, Client, ConnectOptions};
 use tokio::time::timeout;
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
-use super::access::{ClusterAccess, EndpointUrl};
+use super::access::{ClusterAccess, EndpointUrl, load_tls_files};
 use super::failure::{ConnectionState, FailureKind, RequestFailure, RequestResult};
-use super::tls::load_tls_files;
 use crate::error::{Error, Result};
 
 /// HTTP/2 flow control window of one stream in bytes. The window is large enough for a fast network with a delay of 50

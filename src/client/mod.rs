@@ -10,7 +10,6 @@ mod failure;
 mod keys;
 mod requests;
 mod snapshot_stream;
-mod tls;
 mod transaction;
 mod watch;
 

@@ -124,8 +124,8 @@ impl SnapshotStream {
     /// followed by its SHA-256 hash. The caller must verify the hash.
     ///
     /// # Errors
-    /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if the
-    /// server sent more or fewer bytes than it announced.
+    /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if
+    /// the server sent more or fewer bytes than it announced.
     pub async fn next_snapshot_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first_chunk) = self.first_chunk.take() {
             return Ok(Some(first_chunk));
