@@ -7,7 +7,6 @@
 //! The archive gets its file name only after the size and the SHA-256 of the snapshot were checked. If the backup fails
 //! or is cancelled, the incomplete archive is deleted.
 
-mod revision;
 mod sender;
 mod writer;
 
