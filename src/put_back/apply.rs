@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::plan::{PlannedChange, PlannedChangeKind, PutBackPlan};
+use super::{PlannedChange, PlannedChangeKind, PutBackPlan};
 use crate::client::{
     ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, RequestResult, TransactionOutcome, WriteAction,
 };
