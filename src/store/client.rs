@@ -1,5 +1,7 @@
-//! Sends requests to an object store, and waits for the answers.
+//! Creates the client for an object store with the settings in the environment, sends its requests, and waits for the
+//! answers.
 
+use std::env;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,14 +10,20 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
-use object_store::{GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{
+    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload,
+    RetryConfig,
+};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
 use super::failure::{aborted_request_error, error_while};
-use super::settings::build_bucket_client;
-use super::url::ObjectUrl;
-use crate::error::{Error, Result};
+use super::http::HttpsClient;
+use super::url::{ObjectService, ObjectUrl};
+use crate::error::{Error, Result, innermost_message};
 use crate::threads::is_this_thread_cancelled;
 
 /// Number of threads that send and receive data.
@@ -29,6 +37,13 @@ const MIN_PAGE_LEN: usize = 1000;
 
 /// Maximum length of a frame in the body of a request, in bytes.
 const MAX_FRAME_LEN: usize = 64 << 10;
+
+/// Rules for sending a request again after a network error, or if the store is overloaded.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(5), base: 2.0 },
+    max_retries: 8,
+    retry_timeout: Duration::from_mins(2),
+};
 
 /// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
 /// request, so a large frame would time out on a slow connection.
@@ -246,6 +261,43 @@ impl ObjectClient {
         };
         Ok(found.map_err(error_while("listing", url))?.into_iter().map(to_file).collect())
     }
+}
+
+/// Creates a client for the bucket of `url`. Sends no request.
+fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
+    check_endpoint(url.service.endpoint_variable())?;
+    let https = HttpsClient::from_environment()?;
+    let bucket = url.bucket.as_str();
+    let built: object_store::Result<Arc<dyn ObjectStore>> = match url.service {
+        ObjectService::S3 => {
+            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(RETRIES);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        ObjectService::GoogleCloudStorage => {
+            let builder = GoogleCloudStorageBuilder::from_env().with_http_connector(https).with_retry(RETRIES);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        ObjectService::AzureBlobStorage => {
+            let builder = MicrosoftAzureBuilder::from_env().with_http_connector(https).with_retry(RETRIES);
+            builder.with_container_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+    };
+    built.map_err(|error| {
+        let (reason, credentials) = (innermost_message(&error), url.service.credential_variables());
+        Error::invalid_argument(format!("{url}: {reason}; check {credentials} in the environment"))
+    })
+}
+
+/// Returns an error if the environment variable is set and its value is not an HTTP URL. The crate `object_store` would
+/// panic.
+fn check_endpoint(variable_name: &str) -> Result<()> {
+    let Ok(endpoint) = env::var(variable_name) else { return Ok(()) };
+    if endpoint.parse::<reqwest::Url>().is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host()) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "the value of {variable_name} is not a URL; write for example https://s3.example.com or http://10.0.0.9:9000"
+    )))
 }
 
 #[cfg(test)]

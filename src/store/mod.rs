@@ -12,7 +12,6 @@ mod directory;
 mod failure;
 mod http;
 mod object;
-mod settings;
 mod upload;
 mod url;
 
