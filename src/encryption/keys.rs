@@ -1,15 +1,18 @@
-//! Public and private keys, and the encryption of a file key for one public key.
+//! Public and private keys, and the header of an encrypted file, which contains the file key for each recipient.
 
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use curve25519_dalek::MontgomeryPoint;
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use ring::error::Unspecified;
-use ring::rand;
+use ring::hmac::{self, HMAC_SHA256};
+use ring::rand::{self, SecureRandom};
 
-use super::derive_cipher;
+use super::{derive_cipher, derive_key};
 use crate::durable::read_key_file;
 use crate::error::{Error, Result};
 
@@ -23,6 +26,13 @@ pub(super) const MAX_RECIPIENTS: usize = 600;
 
 /// Purpose of the key that encrypts a file key.
 const FILE_KEY_PURPOSE: &str = "age-encryption.org/v1/X25519";
+
+/// First line of each encrypted file.
+pub(super) const FIRST_LINE: &str = "age-encryption.org/v1\n";
+/// Start of the line before each encrypted file key. The rest of the line is the sender's public key.
+const RECIPIENT_LINE_START: &str = "-> X25519 ";
+/// Start of the last line. The rest of the line is the checksum of the header.
+const LAST_LINE_START: &str = "---";
 
 /// Random key of one file. All other keys of the file are derived from it.
 pub(super) type FileKey = [u8; 16];
@@ -102,7 +112,7 @@ impl Identities {
     }
 
     /// Decrypts a file key that [`encrypt_file_key`] has encrypted. Returns `None` if no private key fits.
-    pub(super) fn decrypt_file_key(&self, sender_key: [u8; 32], encrypted_file_key: &[u8]) -> Option<FileKey> {
+    fn decrypt_file_key(&self, sender_key: [u8; 32], encrypted_file_key: &[u8]) -> Option<FileKey> {
         self.0.iter().find_map(|private_key| {
             let recipient = MontgomeryPoint::mul_base_clamped(*private_key).to_bytes();
             let shared_secret = MontgomeryPoint(sender_key).mul_clamped(*private_key).to_bytes();
@@ -116,10 +126,10 @@ impl Identities {
 
 /// Encrypts a file key for a public key. Returns the sender key and the encrypted file key. The sender key is the
 /// public key of a new random key pair. The recipient needs it for decryption.
-pub(super) fn encrypt_file_key(
+fn encrypt_file_key(
     file_key: FileKey,
     recipient: [u8; 32],
-    random: &dyn rand::SecureRandom,
+    random: &dyn SecureRandom,
 ) -> std::result::Result<([u8; 32], Vec<u8>), Unspecified> {
     let private_key: [u8; 32] = rand::generate(random)?.expose();
     let sender_key = MontgomeryPoint::mul_base_clamped(private_key).to_bytes();
@@ -155,4 +165,63 @@ fn parse_key(text: &str, prefix: &str) -> Option<[u8; 32]> {
     }
     let (found_prefix, key) = bech32::decode(text).ok()?;
     key.try_into().ok().filter(|_| found_prefix.as_str() == prefix)
+}
+
+/// Reason why a header can't be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HeaderError {
+    /// No private key fits.
+    NoMatchingKey,
+    /// The header is damaged.
+    Damaged,
+}
+
+/// Creates the header of a new file.
+pub(super) fn write_header(
+    file_key: FileKey,
+    recipients: &Recipients,
+    random: &dyn SecureRandom,
+) -> std::result::Result<String, Unspecified> {
+    let mut header = FIRST_LINE.to_owned();
+    for recipient in &recipients.0 {
+        let (sender_key, encrypted_file_key) = encrypt_file_key(file_key, *recipient, random)?;
+        let (sender_key, encrypted_file_key) = (BASE64.encode(sender_key), BASE64.encode(encrypted_file_key));
+        header.extend([RECIPIENT_LINE_START, &sender_key, "\n", &encrypted_file_key, "\n"]);
+    }
+    header += LAST_LINE_START;
+    let checksum = hmac::sign(&derive_checksum_key(file_key)?, header.as_bytes());
+    header.extend([" ", &BASE64.encode(checksum), "\n"]);
+    Ok(header)
+}
+
+/// Decrypts the file key in a header, and checks the header. Returns the file key and the length of the header.
+///
+/// `file_start` is the start of the file, and must contain the whole header.
+pub(super) fn read_header(
+    file_start: &[u8],
+    identities: &Identities,
+) -> std::result::Result<(FileKey, usize), HeaderError> {
+    let last_line_start = format!("\n{LAST_LINE_START} ");
+    let last_line = file_start.windows(last_line_start.len()).position(|bytes| bytes == last_line_start.as_bytes());
+    let checked_len = last_line.ok_or(HeaderError::Damaged)? + "\n".len() + LAST_LINE_START.len();
+    let (checked, rest) = file_start.split_at_checked(checked_len).ok_or(HeaderError::Damaged)?;
+    let lines = str::from_utf8(checked).map_err(|_| HeaderError::Damaged)?.lines();
+
+    // Other kinds of recipients are skipped. Their lines can't start like those of X25519 keys.
+    let file_key = lines.clone().zip(lines.skip(1)).find_map(|(line, next_line)| {
+        let sender_key = BASE64.decode(line.strip_prefix(RECIPIENT_LINE_START)?).ok()?;
+        identities.decrypt_file_key(sender_key.try_into().ok()?, &BASE64.decode(next_line).ok()?)
+    });
+    let file_key = file_key.ok_or(HeaderError::NoMatchingKey)?;
+
+    let checksum = rest.strip_prefix(b" ").and_then(|rest| rest.split(|byte| *byte == b'\n').next());
+    let checksum = checksum.ok_or(HeaderError::Damaged)?;
+    let decoded_checksum = BASE64.decode(checksum).map_err(|_| HeaderError::Damaged)?;
+    let is_correct = derive_checksum_key(file_key).and_then(|key| hmac::verify(&key, checked, &decoded_checksum));
+    is_correct.map_err(|_| HeaderError::Damaged)?;
+    Ok((file_key, checked_len + " ".len() + checksum.len() + "\n".len()))
+}
+
+fn derive_checksum_key(file_key: FileKey) -> std::result::Result<hmac::Key, Unspecified> {
+    derive_key(&file_key, &[], "header").map(|key| hmac::Key::new(HMAC_SHA256, &key))
 }
