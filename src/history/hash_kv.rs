@@ -4,8 +4,7 @@ use std::ops::ControlFlow;
 
 use bbolt::Defect;
 
-use super::index::KeyBucketEntrySet;
-use super::range::KeyRange;
+use super::index::{KeyBucketEntrySet, KeyRange};
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::error::{Error, Result};
 use crate::progress::Progress;

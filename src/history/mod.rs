@@ -15,7 +15,7 @@
 //! | key | its length and 16 |
 //! | key, while the index is built or sorted | up to 16 more |
 //!
-//! A few single keys can be read from an archive without the index, see the module `archive_lookup`. The index is also
+//! A few single keys can be read from an archive without the index, see the module `keys`. The index is also
 //! not needed to read members, leases, alarms, users, roles, or all revisions in file order
 //! ([`RevisionScan`]). Reading the leases needs memory for the names of all keys that have a lease.
 //!
@@ -31,23 +31,20 @@
 //! hash of the key space is the same as in etcd's `hash.go`. [`SnapshotReader::leases`] returns for each lease the keys
 //! that etcd attaches to it when a server starts.
 
-mod archive_lookup;
-mod cursor;
 mod facts;
 mod hash_kv;
 mod index;
-mod range;
+mod keys;
 mod scan;
 mod stats;
 mod store;
 #[cfg(test)]
 mod tests;
 
-pub use cursor::{KeyCursor, KeyMetadataAndValueHash};
 pub use facts::LeaseWithKeys;
 pub use hash_kv::{HashKvVariant, KeySpaceHash};
-pub use index::KeyIndex;
-pub use range::KeyRange;
+pub use index::{KeyIndex, KeyRange};
+pub use keys::{KeyCursor, KeyMetadataAndValueHash};
 pub use scan::RevisionScan;
 pub use stats::{KeyGroupStats, KeySpaceStats, RevisionSpanStats, TopKey};
 pub use store::SnapshotReader;

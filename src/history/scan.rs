@@ -3,8 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::index::KeyBucketEntrySet;
-use super::range::KeyRange;
+use super::index::{KeyBucketEntrySet, KeyRange};
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::error::Result;
 use crate::progress::Progress;

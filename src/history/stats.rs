@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use super::range::KeyRange;
+use super::index::KeyRange;
 use super::store::SnapshotReader;
 use crate::error::Result;
 use crate::progress::Progress;

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use bbolt::{Bucket, Database, Defect, EntryRef, FileSource, ReadAt};
 
-use super::index::{KeyIndex, KeyIndexBuilder};
-use super::range::KeyRange;
+use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
 use crate::archive::{
     RandomAccessArchive, SnapshotFile, SnapshotFileFormat, has_hash_trailer, read_database_lengths_and_trailer,
 };
