@@ -2,7 +2,7 @@
 //!
 //! Most fields have the same names as in etcd.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::hex::{deserialize_hex_id, hex_id, serialize_hex_id};
 
@@ -104,17 +104,6 @@ pub struct Alarm {
     pub name: String,
 }
 
-/// Result of reading one key to test if a member answers.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct TestReadResult {
-    /// True if the server answered. The answer "permission denied" counts, too.
-    pub healthy: bool,
-    /// Seconds from the read request to the answer or the failure.
-    pub took_seconds: f64,
-    /// Reason why the test read failed.
-    pub error: Option<String>,
-}
-
 /// Answer of an etcd member to a `HashKV` request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct HashKv {
@@ -125,109 +114,4 @@ pub struct HashKv {
     /// Revision of the last compaction on this member, or -1 if there was none. The hash does not include the versions
     /// that this compaction removes.
     pub compact_revision: i64,
-}
-
-/// Answers of one etcd endpoint to all requests of the diagnosis, or the reason why answers are missing.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct EndpointFacts {
-    /// Address of the endpoint. It was given by the caller, or it is a client URL from the member list.
-    pub endpoint: String,
-    /// True if the caller gave this endpoint, false if the endpoint is from the member list.
-    pub given: bool,
-    /// True if the endpoint answered at least one request.
-    pub reachable: bool,
-    /// True if the server rejected the certificate, user or password.
-    pub denied: bool,
-    /// Reason why the endpoint did not answer all requests.
-    pub error: Option<String>,
-    /// Id of the member at this endpoint. The id is from the member list if the member does not answer.
-    #[serde(serialize_with = "serialize_hex_id")]
-    pub member_id: Option<u64>,
-    /// Id of the cluster to which the member belongs.
-    #[serde(serialize_with = "serialize_hex_id")]
-    pub cluster_id: Option<u64>,
-    /// Name of the member.
-    pub name: Option<String>,
-    /// Version of the server.
-    pub version: Option<String>,
-    /// Storage version of the database, for example `3.6.0`. Only etcd 3.6 and later have one.
-    pub storage_version: Option<String>,
-    /// Size of the database in bytes, including free pages.
-    pub db_size: Option<i64>,
-    /// Size of the database in bytes, without free pages.
-    pub db_size_in_use: Option<i64>,
-    /// Maximum size of the database in bytes (`--quota-backend-bytes`). Only etcd 3.6 and later report it.
-    pub db_size_quota: Option<i64>,
-    /// Id of the leader that the member follows, or 0 if there is no leader.
-    #[serde(serialize_with = "serialize_hex_id")]
-    pub leader: Option<u64>,
-    /// True if the member is a learner, which has no vote.
-    pub is_learner: Option<bool>,
-    /// Raft term.
-    pub raft_term: Option<u64>,
-    /// Committed raft index.
-    pub raft_index: Option<u64>,
-    /// Committed raft index in a second status request. The second request is sent only if `raft_index` was much lower
-    /// than that of another member.
-    pub raft_index_later: Option<u64>,
-    /// Applied raft index.
-    pub raft_applied_index: Option<u64>,
-    /// Revision of the key space.
-    pub revision: Option<i64>,
-    /// Types of the active alarms of this member, for example `NOSPACE`.
-    pub alarms: Vec<String>,
-    /// Errors that the member reports: that it has no leader, and all active alarms of the cluster.
-    pub errors: Vec<String>,
-    /// Result of a linearizable test read, which needs a quorum of the members.
-    pub linearizable: Option<TestReadResult>,
-    /// Result of a serializable test read, which needs only this member.
-    pub serializable: Option<TestReadResult>,
-    /// Hash of the member's keys at a revision that all members have reached.
-    pub hash_kv: Option<HashKv>,
-    /// Reason why the hash of the member's keys is missing.
-    pub hash_kv_error: Option<String>,
-    /// Member list that this endpoint returned. The JSON form contains only the hexadecimal ids of the members.
-    #[serde(rename = "members", serialize_with = "serialize_member_ids")]
-    pub member_list: Option<MemberList>,
-    /// Alarms of all members, as this endpoint returned them.
-    #[serde(skip)]
-    pub cluster_alarms: Vec<Alarm>,
-    /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
-    /// id. Empty if no other server has this member id.
-    #[serde(skip)]
-    pub duplicate_id_proof: Vec<EndpointStatusSample>,
-}
-
-impl EndpointFacts {
-    /// Returns the member name and the endpoint, for example `m1 (http://10.0.0.1:2379)`. Returns only the endpoint if
-    /// the name is unknown.
-    pub fn name_and_endpoint(&self) -> String {
-        match &self.name {
-            Some(name) if !name.is_empty() => format!("{name} ({})", self.endpoint),
-            _ => self.endpoint.clone(),
-        }
-    }
-}
-
-/// Raft term, raft index and revision of an endpoint at one moment. On one server, these numbers normally never
-/// decrease. Decreases between samples show that two servers use the same member id.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct EndpointStatusSample {
-    /// Endpoint that returned the status.
-    pub endpoint: String,
-    /// Raft term.
-    pub raft_term: u64,
-    /// Committed raft index.
-    pub raft_index: u64,
-    /// Revision of the key space.
-    pub revision: i64,
-}
-
-#[expect(clippy::ref_option, reason = "serde passes a reference")]
-fn serialize_member_ids<S: Serializer>(
-    list: &Option<MemberList>,
-    serializer: S,
-) -> std::result::Result<S::Ok, S::Error> {
-    let member_ids = |list: &MemberList| list.members.iter().map(|member| hex_id(member.id)).collect::<Vec<_>>();
-    list.as_ref().map(member_ids).serialize(serializer)
 }

@@ -11,8 +11,9 @@ use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::rules::{MIN_INDEX_LAG, count_samples_lower_than_previous, is_from_different_servers};
+use super::{EndpointFacts, EndpointStatusSample, TestReadResult};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
-use crate::facts::{EndpointFacts, EndpointStatusSample, Member, MemberStatus, TestReadResult};
+use crate::facts::{Member, MemberStatus};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
 /// protects against a member list with a huge number of URLs.

@@ -1,8 +1,52 @@
-//! Checks that every member is reachable, grants access and answers reads.
+//! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader and answers
+//! reads.
 
-use super::{has_no_leader, is_member_reachable, known_members, steps};
-use crate::diagnose::{Finding, Severity};
-use crate::facts::{EndpointFacts, TestReadResult};
+use super::steps::{self, VoterReachability};
+use super::{has_no_leader, is_member_reachable, known_members, reachable_endpoints_by_cluster};
+use crate::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
+
+pub(super) fn check_for_lost_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+        let votes = VoterReachability::new(reachable, None);
+        if votes.is_read_possible || votes.voters.is_empty() || votes.has_majority() {
+            continue;
+        }
+        let answering: Vec<String> = votes.answering.iter().map(|entry| entry.name_and_endpoint()).collect();
+        let (answering_count, voter_count, needed) = (answering.len(), votes.voters.len(), votes.needed_votes());
+        let answering = if answering.is_empty() { "none".to_owned() } else { answering.join(", ") };
+        let mut errors: Vec<String> = endpoints
+            .iter()
+            .filter(|entry| !entry.reachable)
+            .map(|entry| format!("; {}: {}", entry.name_and_endpoint(), entry.error.as_deref().unwrap_or("no answer")))
+            .collect();
+        errors.sort();
+        findings.push(Severity::Critical.create_cluster_finding(
+            "quorum-lost",
+            format!("quorum lost: {answering_count} of {voter_count} voting members answer, and {needed} are needed"),
+            format!("answering: {answering}{}", errors.concat()),
+            steps::steps_to_regain_quorum(&votes.voters, &votes.answering, needed),
+        ));
+    }
+}
+
+pub(super) fn check_for_members_without_leader(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+        let without_leader: Vec<String> = reachable
+            .iter()
+            .filter(|entry| has_no_leader(entry))
+            .map(|entry| format!("{} in term {}", entry.name_and_endpoint(), entry.raft_term.unwrap_or_default()))
+            .collect();
+        if !without_leader.is_empty() {
+            findings.push(Severity::Critical.create_cluster_finding(
+                "no-leader",
+                format!("{} of {} members that answer have no leader", without_leader.len(), reachable.len()),
+                without_leader.join("; "),
+                "An election may be in progress: run this diagnosis again in a few seconds. If there is still no \
+                 leader, check that all members can reach each other's peer URLs.",
+            ));
+        }
+    }
+}
 
 /// Maximum time that a read of one key should take, in seconds. etcd logs requests that take more than 0.1 s as slow.
 /// The maximum is five times higher, because the measured time includes the network delay.

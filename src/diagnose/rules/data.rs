@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
-use crate::diagnose::{Finding, Severity};
-use crate::facts::{Alarm, EndpointFacts, HashKv};
+use crate::diagnose::{EndpointFacts, Finding, Severity};
+use crate::facts::{Alarm, HashKv};
 use crate::hex::hex_id;
 use crate::history::HashKvVariant;
 use crate::schema::DEFAULT_QUOTA;

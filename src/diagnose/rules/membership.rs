@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::votes::{can_change_members, can_remove_member};
+use super::steps::{self, can_change_members, can_remove_member};
 use super::{
     has_no_leader, is_member_reachable, join_names_and_endpoints, join_names_and_peer_urls, known_members,
-    reachable_endpoints_by_cluster, steps,
+    reachable_endpoints_by_cluster,
 };
-use crate::diagnose::{Finding, Severity};
+use crate::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Severity};
 use crate::error::{Error, Result};
-use crate::facts::{EndpointFacts, EndpointStatusSample, Member, MemberList};
+use crate::facts::{Member, MemberList};
 use crate::hex::hex_id;
 use crate::size::format_size;
 

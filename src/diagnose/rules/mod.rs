@@ -3,16 +3,14 @@
 mod access;
 mod data;
 mod membership;
-mod quorum;
 mod steps;
 #[cfg(test)]
 mod tests;
-mod votes;
 
 use std::collections::BTreeMap;
 
-use super::Finding;
-use crate::facts::{EndpointFacts, Member};
+use super::{EndpointFacts, Finding};
+use crate::facts::Member;
 
 pub(super) use data::MIN_INDEX_LAG;
 pub(super) use membership::{
@@ -27,10 +25,10 @@ pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected_members
     let mut findings = Vec::new();
     // Rules that find causes come before rules that find consequences. For example, a lost quorum explains most other
     // findings.
-    quorum::check_for_lost_quorum(endpoints, &mut findings);
+    access::check_for_lost_quorum(endpoints, &mut findings);
     access::check_access_and_reachability(endpoints, &mut findings);
     membership::check_duplicate_member_ids(endpoints, &mut findings);
-    quorum::check_for_members_without_leader(endpoints, &mut findings);
+    access::check_for_members_without_leader(endpoints, &mut findings);
     access::check_for_failed_or_slow_reads(endpoints, &mut findings);
     membership::check_cluster_ids(endpoints, &mut findings);
     membership::check_member_lists(endpoints, &mut findings);

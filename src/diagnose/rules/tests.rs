@@ -1,13 +1,10 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
+use super::check_endpoint_facts;
 use super::membership::{fail_if_no_expected_member_exists, is_from_different_servers};
-use super::votes::{can_change_members, can_remove_member};
-use super::{check_endpoint_facts, steps};
-use crate::diagnose::{Finding, Severity};
-use crate::facts::{
-    Alarm, EndpointFacts, EndpointStatusSample, HashKv, Member, MemberList, ResponseHeaderWithoutRevision,
-    TestReadResult,
-};
+use super::steps::{self, can_change_members, can_remove_member};
+use crate::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Severity, TestReadResult};
+use crate::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
 
 const MIB: i64 = 1024 * 1024;
 const COPY_URL: &str = "http://10.0.9.1:2379";
