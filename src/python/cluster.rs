@@ -8,8 +8,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::access::{ClusterAccessFromPython, seconds_to_duration};
-use super::progress::TaskReporter;
-use super::work::PyStartableTask;
+use super::work::{PyStartableTask, TaskReporter};
 use crate::backup::BackupOptions;
 use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
 use crate::diagnose::DiagnoseOptions;

@@ -6,11 +6,10 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::access::ClusterAccessFromPython;
-use super::progress::TaskReporter;
-use super::reader::{
+use super::snapshot::{
     LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython, read_metadata_without_leases,
 };
-use super::work::PyStartableTask;
+use super::work::{PyStartableTask, TaskReporter};
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
 use crate::compare::{KeyChangeKind, KeyDiffCounts, KeySource, KeySpaceComparer};
 use crate::error::Result;

@@ -15,9 +15,7 @@ mod cluster;
 mod compare;
 mod error;
 mod files;
-mod progress;
 mod put_back;
-mod reader;
 mod repository;
 mod restore;
 mod results;
@@ -42,15 +40,16 @@ mod _core {
     #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
     #[pymodule_export]
-    use super::reader::{PyKeyCursor, PySnapshotReader, open_snapshot};
-    #[pymodule_export]
     use super::repository::{
         add_drill_result, find_approximate_revision_at, list_backups_drills_and_changes, prune_backups,
     };
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
-    use super::snapshot::{check_database_and_get_status, make_snapshot_and_get_last_revision, verify_snapshot};
+    use super::snapshot::{
+        PyKeyCursor, PySnapshotReader, check_database_and_get_status, make_snapshot_and_get_last_revision,
+        open_snapshot, verify_snapshot,
+    };
     #[pymodule_export]
     use super::work::PyStartableTask;
 

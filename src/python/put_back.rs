@@ -8,10 +8,9 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use super::access::ClusterAccessFromPython;
-use super::progress::TaskReporter;
-use super::reader::{OpenSnapshotAtRevision, SnapshotInputFromPython};
 use super::results::dict;
-use super::work::PyStartableTask;
+use super::snapshot::{OpenSnapshotAtRevision, SnapshotInputFromPython};
+use super::work::{PyStartableTask, TaskReporter};
 use crate::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 
 /// Maximum time that a cancelled task waits for the answer to its last transaction.

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 
 use super::access::PyIdentities;
-use super::progress::TaskReporter;
-use super::work::PyStartableTask;
+use super::work::{PyStartableTask, TaskReporter};
 use crate::error::{Error, Result};
 use crate::raft::BootstrapConfig;
 use crate::repository::restore_from_file_or_repository;

@@ -1,16 +1,29 @@
-//! The Python functions `check_database_and_get_status`, `verify_snapshot` and `make_snapshot`, which read or create a
-//! snapshot file.
+//! The Python functions that open, check and create snapshot files, and the classes `SnapshotReader` and `KeyCursor`. A
+//! reader is an open snapshot, and a cursor returns its keys in order.
 
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::PyDict;
 
 use super::access::PyIdentities;
-use super::work::PyStartableTask;
+use super::arrow::PySnapshotTable;
+use super::error::snapshot_closed_error;
+use super::results::dict;
+use super::work::{PyStartableTask, ValueForPython};
+use crate::client::ClusterMetadata;
 use crate::compose::KeyChange;
+use crate::encryption::Identities;
+use crate::error::{Error, Result};
+use crate::facts::{Alarm, Member};
+use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
+use crate::progress::{NoProgress, Progress};
 use crate::repository::find_or_build_snapshot;
+use crate::schema::{KeyVersion, StoredAlarm, StoredMember};
 use crate::snapshot::VerifyOptions;
+use crate::version::EtcdVersion;
 
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
@@ -47,4 +60,324 @@ pub(super) fn make_snapshot_and_get_last_revision(
         .map(|(key, value)| KeyChange { key: key.to_vec(), value: value.as_ref().map(|value| value.to_vec()) })
         .collect();
     Ok(py.detach(|| crate::compose::make_snapshot_and_get_last_revision(&path, &changes))?)
+}
+
+/// A range of keys, from a Python dictionary.
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+struct KeyRangeFromPython {
+    prefix: Option<Vec<u8>>,
+    start: Option<Vec<u8>>,
+    end: Option<Vec<u8>>,
+}
+
+impl KeyRangeFromPython {
+    fn into_key_range(self) -> Result<KeyRange> {
+        match self {
+            Self { prefix: Some(prefix), start: None, end: None } => Ok(KeyRange::with_prefix(&prefix)),
+            Self { prefix: None, start, end } => Ok(KeyRange::between(&start.unwrap_or_default(), end.as_deref())),
+            _ => Err(Error::invalid_argument("prefix can't be combined with start or end")),
+        }
+    }
+}
+
+/// A Python object for an open snapshot. The public Python class `Snapshot` uses this object.
+///
+/// Methods that may read the whole snapshot return a task. All other methods are fast. But some of them need the key
+/// index, so `build_index_in_memory` must run before them.
+#[pyclass(name = "SnapshotReader", module = "dcos_etcd._core", frozen)]
+pub(super) struct PySnapshotReader {
+    path: PathBuf,
+    /// Revision at which the keys are read. `None` for the newest one.
+    chosen_revision: Option<i64>,
+    store: Mutex<Option<Arc<SnapshotReader>>>,
+}
+
+/// A Python object that returns the keys of a range in batches.
+#[pyclass(name = "KeyCursor", module = "dcos_etcd._core")]
+pub(super) struct PyKeyCursor(KeyCursor);
+
+/// A snapshot argument from Python: either an open snapshot or a tuple `(path, at, identities)`. `path` names a file or
+/// repository, and `at` is an optional Unix time in seconds.
+#[derive(FromPyObject)]
+pub(super) enum SnapshotInputFromPython<'py> {
+    Reader(Bound<'py, PySnapshotReader>),
+    Path(PathBuf, Option<u64>, PyIdentities),
+}
+
+/// A snapshot that is either open already, or is opened from its path on first use.
+pub(super) enum LazySnapshotReader {
+    Reader(Arc<SnapshotReader>),
+    Path {
+        /// Path or URL of a snapshot file or a repository.
+        path: PathBuf,
+        /// Point in time at which a repository is read, as Unix time in seconds. `None` for the newest backup.
+        at: Option<u64>,
+        identities: Identities,
+    },
+}
+
+/// An open snapshot, and the revision at which its keys are read.
+pub(super) struct OpenSnapshotAtRevision {
+    pub(super) reader: Arc<SnapshotReader>,
+    /// `None` for the newest revision.
+    pub(super) revision: Option<i64>,
+    /// Warnings about a file that was just opened.
+    pub(super) new_warnings: Vec<String>,
+}
+
+impl SnapshotInputFromPython<'_> {
+    pub(super) fn into_lazy_reader(self, py: Python<'_>) -> PyResult<LazySnapshotReader> {
+        match self {
+            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(LazySnapshotReader::Reader),
+            Self::Path(path, at, PyIdentities(identities)) => Ok(LazySnapshotReader::Path { path, at, identities }),
+        }
+    }
+}
+
+impl LazySnapshotReader {
+    /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded
+    /// revision.
+    ///
+    /// # Errors
+    /// The errors of [`find_or_build_snapshot`], [`SnapshotReader::open_snapshot`] and
+    /// [`SnapshotReader::resolve_revision`].
+    pub(super) fn get_or_open_snapshot(
+        &mut self,
+        revision: Option<i64>,
+        progress: &dyn Progress,
+    ) -> Result<OpenSnapshotAtRevision> {
+        let (path, at, identities) = match self {
+            Self::Reader(reader) => {
+                return Ok(OpenSnapshotAtRevision { reader: Arc::clone(reader), revision, new_warnings: Vec::new() });
+            }
+            Self::Path { path, at, identities } => (path, *at, identities),
+        };
+        let snapshot = find_or_build_snapshot(path, at, revision, identities, progress)?;
+        let reader = SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?;
+        let reader = Arc::new(reader.with_warnings(snapshot.warnings));
+        reader.resolve_revision(snapshot.revision)?;
+        *self = Self::Reader(Arc::clone(&reader));
+        let new_warnings = reader.warnings().to_vec();
+        Ok(OpenSnapshotAtRevision { reader, revision: snapshot.revision, new_warnings })
+    }
+}
+
+impl PySnapshotReader {
+    pub(super) fn get_open_snapshot(&self, py: Python<'_>) -> PyResult<Arc<SnapshotReader>> {
+        let held = self.store.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        held.map_or_else(|| Err(snapshot_closed_error(py, &self.path)), Ok)
+    }
+
+    /// Calls `read_snapshot` with the open snapshot, without the GIL. `read_snapshot` must be fast, because it can't be
+    /// cancelled.
+    fn read_without_gil<T: Send>(
+        &self,
+        py: Python<'_>,
+        read_snapshot: impl FnOnce(&Arc<SnapshotReader>) -> Result<T> + Send,
+    ) -> PyResult<T> {
+        let store = self.get_open_snapshot(py)?;
+        Ok(py.detach(|| read_snapshot(&store))?)
+    }
+
+    /// Creates a task that calls `work` with the open snapshot.
+    fn create_task<T: ValueForPython>(
+        &self,
+        py: Python<'_>,
+        work: impl FnOnce(&SnapshotReader, &dyn Progress) -> Result<T> + Send + 'static,
+    ) -> PyResult<PyStartableTask> {
+        let store = self.get_open_snapshot(py)?;
+        Ok(PyStartableTask::from_blocking_function(move |reporter| work(&store, reporter)))
+    }
+}
+
+#[pyfunction]
+#[pyo3(signature = (path, *, at_unix_seconds, revision, identities))]
+pub(super) fn open_snapshot(
+    path: PathBuf,
+    at_unix_seconds: Option<u64>,
+    revision: Option<i64>,
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: identities.0 };
+    PyStartableTask::from_blocking_function(move |reporter| {
+        let OpenSnapshotAtRevision { reader, revision, .. } = snapshot.get_or_open_snapshot(revision, reporter)?;
+        let path = reader.path().to_owned();
+        Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
+    })
+}
+
+#[pymethods]
+impl PySnapshotReader {
+    fn close(&self) {
+        drop(self.store.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
+    #[getter]
+    fn is_closed(&self) -> bool {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+    }
+
+    fn snapshot_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let store = self.get_open_snapshot(py)?;
+        Ok(dict!(
+            py,
+            kind: store.format().extension_without_dot(),
+            warnings: store.warnings(),
+            revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
+            chosen_revision: self.chosen_revision,
+            compact_revision: store.compact_revision().unwrap_or_default(),
+            size: store.database_size(),
+            storage_version: store.meta().storage_version.as_deref(),
+        ))
+    }
+
+    /// Returns the members, alarms, users, roles and versions in the snapshot. The list of leases is empty, see
+    /// `read_leases`.
+    fn cluster_metadata_without_leases(&self, py: Python<'_>) -> PyResult<ClusterMetadata> {
+        self.read_without_gil(py, |store| read_metadata_without_leases(store))
+    }
+
+    fn compute_size_in_use(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, SnapshotReader::compute_size_in_use)
+    }
+
+    fn read_leases(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, SnapshotReader::leases)
+    }
+
+    /// Raises an exception if the revision was compacted, does not exist yet or is not positive.
+    fn check_revision_is_readable(&self, py: Python<'_>, revision: i64) -> PyResult<()> {
+        self.get_open_snapshot(py)?.resolve_revision(Some(revision))?;
+        Ok(())
+    }
+
+    /// Returns whether the key index was already built.
+    fn is_key_index_built(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.get_open_snapshot(py)?.get_index_if_complete().is_some())
+    }
+
+    /// Creates a task that builds the key index. The index exists only in this reader, and is not written to a file.
+    fn build_index_in_memory(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, |store, progress| store.get_or_build_index(progress).map(|_| None::<()>))
+    }
+
+    #[pyo3(signature = (key_range, *, revision))]
+    fn count_live_keys(&self, py: Python<'_>, key_range: KeyRangeFromPython, revision: Option<i64>) -> PyResult<u64> {
+        self.read_without_gil(py, |store| store.count_live_keys(&key_range.into_key_range()?, revision, &NoProgress))
+    }
+
+    fn contains_key(&self, py: Python<'_>, key: &[u8], revision: Option<i64>) -> PyResult<bool> {
+        self.read_without_gil(py, |store| store.contains_key(key, revision, &NoProgress))
+    }
+
+    fn get_key(&self, py: Python<'_>, key: &[u8], revision: Option<i64>) -> PyResult<Option<KeyVersion>> {
+        self.read_without_gil(py, |store| store.get_key(key, revision, &NoProgress))
+    }
+
+    /// Creates a task that returns the same as `get_key`. The task builds the index if it needs it.
+    fn get_key_in_task(&self, py: Python<'_>, key: Vec<u8>, revision: Option<i64>) -> PyResult<PyStartableTask> {
+        self.create_task(py, move |store, progress| store.get_key(&key, revision, progress))
+    }
+
+    fn read_key_history(&self, py: Python<'_>, key: Vec<u8>) -> PyResult<PyStartableTask> {
+        self.create_task(py, move |store, progress| store.read_key_history(&key, progress))
+    }
+
+    #[pyo3(signature = (key_range, *, revision, limit, keys_only))]
+    fn open_key_cursor(
+        &self,
+        py: Python<'_>,
+        key_range: KeyRangeFromPython,
+        revision: Option<i64>,
+        limit: Option<u64>,
+        keys_only: bool,
+    ) -> PyResult<PyKeyCursor> {
+        let cursor = self.read_without_gil(py, |store| {
+            let range = key_range.into_key_range()?;
+            KeyCursor::new(Arc::clone(store), &range, revision, limit, keys_only, &NoProgress)
+        })?;
+        Ok(PyKeyCursor(cursor))
+    }
+
+    #[pyo3(signature = (*, revision, etcd_version))]
+    fn compute_hash_kv(
+        &self,
+        py: Python<'_>,
+        revision: Option<i64>,
+        etcd_version: Option<String>,
+    ) -> PyResult<PyStartableTask> {
+        let parse_version = |text: &str| {
+            let unknown = || Error::invalid_argument(format!("etcd_version: {text:?} is not a version such as 3.5.30"));
+            EtcdVersion::parse_version(text).map(HashKvVariant::select_hash_kv_variant).ok_or_else(unknown)
+        };
+        self.create_task(py, move |store, progress| {
+            let variant = etcd_version.as_deref().map(parse_version).transpose()?.unwrap_or_default();
+            store.compute_hash_kv(revision, variant, progress)
+        })
+    }
+
+    #[pyo3(signature = (key_range, *, revision, prefix_depth, top_count, max_revision_spans))]
+    fn compute_key_and_version_stats(
+        &self,
+        py: Python<'_>,
+        key_range: KeyRangeFromPython,
+        revision: Option<i64>,
+        prefix_depth: usize,
+        top_count: usize,
+        max_revision_spans: usize,
+    ) -> PyResult<PyStartableTask> {
+        let range = key_range.into_key_range()?;
+        self.create_task(py, move |store, progress| {
+            store.compute_key_and_version_stats(&range, revision, prefix_depth, top_count, max_revision_spans, progress)
+        })
+    }
+
+    #[pyo3(signature = (key_range, *, revision, history, keys_only))]
+    fn to_arrow_table(
+        &self,
+        py: Python<'_>,
+        key_range: KeyRangeFromPython,
+        revision: Option<i64>,
+        history: bool,
+        keys_only: bool,
+    ) -> PyResult<PySnapshotTable> {
+        let store = self.get_open_snapshot(py)?;
+        let (range, revision) = (key_range.into_key_range()?, store.resolve_revision(revision)?);
+        Ok(PySnapshotTable { store, range, revision, all_revisions: history, keys_only })
+    }
+}
+
+#[pymethods]
+impl PyKeyCursor {
+    /// Returns the next keys with their values and revisions. An empty list means that there are no more keys.
+    fn next_entries(&mut self, py: Python<'_>) -> Result<Vec<KeyVersion>> {
+        py.detach(|| self.0.next_key_values(&NoProgress))
+    }
+
+    /// Returns the next keys without their values. The keys come from the index, so no values are read. An empty list
+    /// means that there are no more keys.
+    fn next_keys(&mut self, py: Python<'_>) -> Vec<Vec<u8>> {
+        py.detach(|| self.0.next_keys())
+    }
+}
+
+/// Reads the members, alarms, users, roles and versions from a snapshot. The leases are missing, because finding their
+/// keys takes long.
+pub(super) fn read_metadata_without_leases(store: &SnapshotReader) -> Result<ClusterMetadata> {
+    let to_member = |member: StoredMember| {
+        let StoredMember { id, name, peer_urls, client_urls, is_learner } = member;
+        Member { id, name, peer_urls, client_urls, is_learner }
+    };
+    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
+    Ok(ClusterMetadata {
+        members: store.members()?.into_iter().map(to_member).collect(),
+        alarms: store.alarms()?.into_iter().map(to_alarm).collect(),
+        leases: Vec::new(),
+        users: store.users()?,
+        roles: store.roles()?,
+        storage_version: store.meta().storage_version.clone(),
+        cluster_version: store.cluster_version()?,
+        auth_enabled: Some(store.is_auth_enabled()?),
+    })
 }

@@ -1,18 +1,20 @@
 //! The Python class `StartableTask`, which is a task of the Rust core.
 //!
-//! A task runs on its own thread, without the GIL. The Python code that waits for the task calls
-//! [`PyStartableTask::next_event`] regularly, and handles the events.
+//! A task runs on its own thread, without the GIL, and never runs Python code. It sends events such as `progress`
+//! through a queue. The Python code that waits for the task calls [`PyStartableTask::next_event`] regularly, and calls
+//! the handler of each event.
 
 use std::mem;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
@@ -20,9 +22,13 @@ use tokio::runtime::Builder;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_start_error;
-use super::progress::{POLL_INTERVAL, TaskEvent, TaskReporter, ValueForPython};
 use crate::error::{Error, Result};
+use crate::progress::{Progress, ProgressStage};
 use crate::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
+
+/// Time between two progress events of a stage, and between two checks whether a task was cancelled. It is short enough
+/// for a fast reaction to Ctrl-C.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time that [`PyStartableTask::next_event`] sleeps if a task has sent its last event but its thread is still ending.
 /// Without the pause, the caller's polling loop would use a whole processor core.
@@ -152,8 +158,8 @@ impl PyStartableTask {
         let max_wait = if wait_briefly { POLL_INTERVAL } else { Duration::ZERO };
         let event = py.detach(move || {
             let event = events.recv_timeout(max_wait);
-            // `recv_timeout` does not wait if the task has dropped its sender. Without a pause, the caller would keep a CPU
-            // busy until the thread has ended.
+            // `recv_timeout` does not wait if the task has dropped its sender. Without a pause, the caller would keep a
+            // CPU busy until the thread has ended.
             if wait_briefly && matches!(event, Err(RecvTimeoutError::Disconnected)) {
                 sleep(THREAD_END_PAUSE);
             }
@@ -199,4 +205,112 @@ async fn run_until_done_or_cancelled<T>(
         }
     }
     timeout(cleanup_time, work).await.unwrap_or(Err(Error::Interrupted))
+}
+
+/// A value that a task passes to Python: its result, or the tuple of arguments for the handler of an event. The task
+/// does not have the GIL, so the thread that receives the value converts it.
+pub(super) trait ValueForPython: Send + 'static {
+    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
+}
+
+impl<T: for<'py> IntoPyObject<'py> + Send + 'static> ValueForPython for T {
+    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        (*self).into_py_any(py)
+    }
+}
+
+/// An event of a running task, for a handler in Python.
+struct TaskEvent {
+    handler_name: &'static str,
+    arguments: Box<dyn ValueForPython>,
+    /// Dropping this sender signals to the waiting task that the Python handler has returned. Nothing is ever sent
+    /// through the channel.
+    unhandled: Sender<()>,
+}
+
+/// Sends the events of a task, and reports whether the task was cancelled.
+pub(super) struct TaskReporter {
+    events: Sender<TaskEvent>,
+    is_cancelled: CancelFlag,
+    /// True if the task pauses while the handler of an event runs.
+    pauses_for_event_handlers: bool,
+    last_progress: Mutex<Option<(ProgressStage, Instant)>>,
+}
+
+impl TaskReporter {
+    /// Creates a reporter and the queue of its events.
+    fn new(is_cancelled: CancelFlag, pauses_for_event_handlers: bool) -> (Self, Receiver<TaskEvent>) {
+        let (events, queue) = channel();
+        (Self { events, is_cancelled, pauses_for_event_handlers, last_progress: Mutex::default() }, queue)
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    /// Lets Python call a hook of a restore, and waits until it has returned. `handler_name` is `before_move` or
+    /// `after_move`.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`] if the hook has raised an exception, or if the task was cancelled.
+    pub(super) fn call_move_hook(&self, handler_name: &'static str) -> Result<()> {
+        self.send_event(handler_name, (), true)
+    }
+
+    /// Sends an event to its handler in Python. If `pauses_for_event_handlers` is set, waits until the handler has
+    /// returned.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`] if the task is cancelled.
+    pub(super) fn send_event_with_optional_pause(
+        &self,
+        handler_name: &'static str,
+        arguments: impl ValueForPython,
+    ) -> Result<()> {
+        self.send_event(handler_name, arguments, self.pauses_for_event_handlers)
+    }
+
+    /// Sends an event to its handler in Python, and does not wait for the handler. The event is lost if the task was
+    /// cancelled.
+    pub(super) fn send_event_without_pause(&self, handler_name: &'static str, arguments: impl ValueForPython) {
+        let _ = self.send_event(handler_name, arguments, false);
+    }
+
+    /// Sends an event to its handler in Python. With `waits_for_handler`, waits until the handler has returned.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`] if the task is cancelled.
+    fn send_event(
+        &self,
+        handler_name: &'static str,
+        arguments: impl ValueForPython,
+        waits_for_handler: bool,
+    ) -> Result<()> {
+        let (unhandled, handled) = channel();
+        let event = TaskEvent { handler_name, arguments: Box::new(arguments), unhandled };
+        // Sending fails if Python has deleted the task. The task is then treated as cancelled.
+        if self.is_cancelled() || self.events.send(event).is_err() {
+            return Err(Error::Interrupted);
+        }
+        if !waits_for_handler {
+            return Ok(());
+        }
+        while !self.is_cancelled() && handled.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {}
+        if self.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
+    }
+}
+
+impl Progress for TaskReporter {
+    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
+        // An event is sent for the first and the last report of a stage, and once every `POLL_INTERVAL`.
+        let mut last_progress = self.last_progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_recent =
+            |(last_stage, sent_at): (ProgressStage, Instant)| last_stage == stage && sent_at.elapsed() < POLL_INTERVAL;
+        if total_bytes != Some(done_bytes) && last_progress.is_some_and(is_recent) {
+            return !self.is_cancelled();
+        }
+        *last_progress = Some((stage, Instant::now()));
+        drop(last_progress);
+        self.send_event_with_optional_pause("progress", (stage.stage_name(), done_bytes, total_bytes)).is_ok()
+    }
 }
