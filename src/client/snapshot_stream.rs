@@ -67,7 +67,8 @@ impl SnapshotStream {
         // etcd checks the user after it has sent the response headers. So "permission denied" arrives instead of the
         // first message, and not as an error of the request.
         let first_message = async {
-            let mut messages = connection.request_snapshot_without_timeout().await?;
+            let opened = connection.client.maintenance_client().snapshot().await;
+            let mut messages = connection.convert_result_and_mark_answered(opened)?;
             let first = messages.message().await.map_err(|error| connection.convert_client_error(&error))?;
             Ok((messages, first))
         };
@@ -123,8 +124,8 @@ impl SnapshotStream {
     /// followed by its SHA-256 hash. The caller must verify the hash.
     ///
     /// # Errors
-    /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if the
-    /// server sent more or fewer bytes than it announced.
+    /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if
+    /// the server sent more or fewer bytes than it announced.
     pub async fn next_snapshot_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first_chunk) = self.first_chunk.take() {
             return Ok(Some(first_chunk));

@@ -6,11 +6,10 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::access::ClusterAccessFromPython;
-use super::progress::TaskReporter;
-use super::reader::{
+use super::snapshot::{
     LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython, read_metadata_without_leases,
 };
-use super::work::PyStartableTask;
+use super::work::{PyStartableTask, TaskReporter};
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
 use crate::compare::{KeyChangeKind, KeyDiffCounts, KeySource, KeySpaceComparer};
 use crate::error::Result;
@@ -115,11 +114,7 @@ async fn compare_sides_and_send_differences(
     };
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values);
     let mut remaining = options.max_differences;
-    loop {
-        let mut found = comparer.next_differences(reporter).await?;
-        if found.is_empty() {
-            break;
-        }
+    while let Some(mut found) = comparer.next_differences(reporter).await? {
         found.retain(|found| !options.ignore_rewritten || found.change != KeyChangeKind::Rewritten);
         found.truncate(remaining);
         remaining -= found.len();

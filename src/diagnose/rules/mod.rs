@@ -3,16 +3,14 @@
 mod access;
 mod data;
 mod membership;
-mod quorum;
 mod steps;
 #[cfg(test)]
 mod tests;
-mod votes;
 
 use std::collections::BTreeMap;
 
-use super::Finding;
-use crate::facts::{EndpointFacts, Member};
+use super::{EndpointFacts, Finding};
+use crate::facts::Member;
 
 pub(super) use data::MIN_INDEX_LAG;
 pub(super) use membership::{
@@ -27,10 +25,10 @@ pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected_members
     let mut findings = Vec::new();
     // Rules that find causes come before rules that find consequences. For example, a lost quorum explains most other
     // findings.
-    quorum::check_for_lost_quorum(endpoints, &mut findings);
+    access::check_for_lost_quorum(endpoints, &mut findings);
     access::check_access_and_reachability(endpoints, &mut findings);
     membership::check_duplicate_member_ids(endpoints, &mut findings);
-    quorum::check_for_members_without_leader(endpoints, &mut findings);
+    access::check_for_members_without_leader(endpoints, &mut findings);
     access::check_for_failed_or_slow_reads(endpoints, &mut findings);
     membership::check_cluster_ids(endpoints, &mut findings);
     membership::check_member_lists(endpoints, &mut findings);
@@ -74,10 +72,21 @@ fn reachable_endpoints_by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Optio
     clusters
 }
 
+fn is_member_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
+    endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member_id))
+}
+
 fn has_no_leader(entry: &EndpointFacts) -> bool {
     entry.leader == Some(0)
 }
 
 fn join_names_and_endpoints(endpoints: &[&EndpointFacts]) -> String {
     endpoints.iter().map(|entry| entry.name_and_endpoint()).collect::<Vec<_>>().join(", ")
+}
+
+fn join_names_and_peer_urls<'a>(members: impl Iterator<Item = &'a &'a Member>) -> String {
+    let describe = |member: &&Member| format!("{} at {}", member.name_and_id(), member.peer_urls.join(" "));
+    let mut descriptions: Vec<String> = members.map(describe).collect();
+    descriptions.sort();
+    descriptions.join(", ")
 }
