@@ -212,7 +212,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
     moved = middle.rename(tmp_path / middle.name)
     assert [alarm.id for alarm in repository.check(max_age=7200).alarms] == ["changes-without-backup"]
     failed = repository.drill(members=1, revision=revisions[2])
-    assert "not all changes up to it were recorded" in str(failed.failure)
+    assert "verdict:  can't be restored: not all changes up to it were recorded" in str(failed)
     with pytest.raises(dcos_etcd.FutureRevisionError):
         repository.drill(members=1, revision=revisions[2] + 1)
     assert repository.list().drills == (failed,)
@@ -223,7 +223,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
         changes.write_bytes(b"damaged")
     drilled = run("drill", repository.path, f"--at={after_changes:%Y-%m-%dT%H:%M:%SZ}", "--members=1", "--quiet")
     assert (drilled.returncode, drilled.stdout) == (1, "")
-    assert "can't be restored" in drilled.stderr
+    assert drilled.stderr.count("can't be restored") == 1
     [alarm] = repository.check().alarms
     assert alarm.id == "changes-not-restorable"
     assert [backup.problem for backup in repository.list().snapshots] == [None]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import re
 import secrets
 import shutil
 import tempfile
@@ -336,6 +337,8 @@ async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
 def _summarize_error_with_log(error: Exception) -> str:
     """Return the first line of an error, and the reason in the log of the server, if the error contains a log."""
     first_line, *log = str(error).splitlines()
+    # Reports and alarms begin with the same words, so the stored failure contains only the reason after them.
+    first_line = re.sub(r"^revision \d+ can't be restored: ", "", first_line)
     if not log:
         return first_line
     reason = log[-1]
