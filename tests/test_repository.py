@@ -280,9 +280,13 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
 
     assert len(backups.spans) == 5
     printed = json.loads(run("list", tmp_path, "-w", "json").stdout)
-    assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until"]
+    assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until", "restorable"]
     fields = ["first_revision", "last_revision", "started_at", "ended_at", "start_reason", "backup_names"]
     assert list(printed["spans"][0]) == fields
+    assert printed["restorable"] == [
+        dict(zip(fields, (2, 95, "2020-01-01T01:00:00Z", "2020-01-01T07:00:00Z"), strict=False)),
+        dict(zip(fields, (60, 99, "2020-01-01T08:00:00Z", "2020-01-01T09:00:00Z"), strict=False)),
+    ]
     # The cluster was restored before the last range.
     assert re.findall(r"T(\d\d):00:00Z .*T(\d\d):00:00Z +(\d+ to \d+)", str(backups)) == [
         ("01", "07", "2 to 95"),

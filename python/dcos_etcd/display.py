@@ -9,9 +9,9 @@ from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
 from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable, make_field_list, make_table
 from dcos_etcd.models._restorable import (
-    find_restorable_part,
     list_parts_without_backup,
     list_recorded_ranges,
+    list_restorable_ranges,
     merge_overlapping_ranges,
 )
 from dcos_etcd.models.comparison import State
@@ -97,19 +97,17 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
         )
         for backup in backups.snapshots
     )
-    recorded = list_recorded_ranges(backups)
-    restorable = merge_overlapping_ranges(filter(None, (find_restorable_part(backups, one) for one in recorded)))
     changes = (
         (to_json_value(one.started_at), to_json_value(one.ended_at), f"{one.first_revision} to {one.last_revision}")
-        for one in restorable
+        for one in list_restorable_ranges(backups)
     )
     gaps = [
         (before.ended_at, after.started_at, _GAP_DESCRIPTIONS[after.start_reason])
-        for before, after in pairwise(merge_overlapping_ranges(recorded))
+        for before, after in pairwise(merge_overlapping_ranges(list_recorded_ranges(backups)))
     ]
     gaps += [
         (one.started_at, one.ended_at, f"no good backup for revisions {one.first_revision} to {one.last_revision}")
-        for one in list_parts_without_backup(backups, restorable)
+        for one in list_parts_without_backup(backups)
     ]
     gap_rows = ((to_json_value(start), to_json_value(end), reason) for start, end, reason in sorted(gaps))
     tables = (

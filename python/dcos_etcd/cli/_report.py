@@ -26,12 +26,15 @@ def print_report_unless_quiet(report: PrintableReport) -> None:
     print(format_blocks_as_text(report.blocks, width))
 
 
-def print_report_or_json(result: ReportDisplay, output_format: str) -> None:
-    """Print the warnings of a result to stderr, and the result to stdout."""
+def print_report_or_json(result: ReportDisplay, output_format: str, json_document: object = None) -> None:
+    """Print the warnings of a result to stderr, and the result to stdout.
+
+    JSON output contains the fields of the result, unless `json_document` replaces them.
+    """
     report = result._build_printable_report()
     print_warnings_unless_quiet(report.warnings)
     if output_format == "json":
-        print(dump_json(result))
+        print(dump_json(json_document or result))
     else:
         print_report_unless_quiet(report)
 

@@ -8,12 +8,14 @@ from datetime import datetime
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._formats import to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import RepositoryCheck
+from dcos_etcd.models._restorable import list_restorable_ranges
 from dcos_etcd.repository import Repository
 
 
@@ -27,7 +29,12 @@ def add_arguments_of_list_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_list(flags: argparse.Namespace) -> int:
-    print_report_or_json(Repository(flags.path).list(), flags.write_out)
+    listed = Repository(flags.path).list()
+    restorable = [
+        {name: getattr(part, name) for name in ("first_revision", "last_revision", "started_at", "ended_at")}
+        for part in list_restorable_ranges(listed)
+    ]
+    print_report_or_json(listed, flags.write_out, to_json_value(listed) | {"restorable": restorable})
     return DONE
 
 

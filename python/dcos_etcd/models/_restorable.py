@@ -74,10 +74,15 @@ def list_recorded_ranges(listed: BackupList) -> list[RecordedRevisionRange]:
     return ranges
 
 
-def list_parts_without_backup(
-    listed: BackupList, restorable: list[RecordedRevisionRange]
-) -> list[RecordedRevisionRange]:
-    """Return the recorded changes that have no good backup before them, and are not in one of `restorable`."""
+def list_restorable_ranges(listed: BackupList) -> list[RecordedRevisionRange]:
+    """Return the revisions and times that can be restored, oldest first. Overlapping ranges are merged."""
+    parts = (find_restorable_part(listed, changes) for changes in list_recorded_ranges(listed))
+    return merge_overlapping_ranges(filter(None, parts))
+
+
+def list_parts_without_backup(listed: BackupList) -> list[RecordedRevisionRange]:
+    """Return the recorded changes that have no good backup before them, and are not in a restorable range."""
+    restorable = list_restorable_ranges(listed)
     parts: list[RecordedRevisionRange] = []
     for changes in listed.spans:
         rest = find_restorable_part(listed, changes)
