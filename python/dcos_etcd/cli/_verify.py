@@ -6,14 +6,8 @@ from dcos_etcd import api
 from dcos_etcd._arguments import read_identities
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import (
-    DONE,
-    FAILED,
-    print_error_and_get_exit_status,
-    print_to_stderr,
-    print_warnings_unless_quiet,
-)
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json, print_report_unless_quiet
+from dcos_etcd.cli._output import DONE, FAILED, print_error_and_get_exit_status, print_to_stderr
+from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json
 from dcos_etcd.display import format_status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
 
@@ -35,14 +29,13 @@ def run_verify(flags: argparse.Namespace) -> int:
 
 def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
     """Verify a snapshot, print the result or the error, and return the exit status."""
-    as_json = flags.write_out == "json"
     try:
         report = api.verify(
             path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress
         )
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
-        if as_json:
+        if flags.write_out == "json":
             print(dump_json({"path": error.path, "valid": False, "defects": error.defects}))
         else:
             for defect in error.defects:
@@ -50,17 +43,12 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
         print_to_stderr("error", f"{error.path} is damaged: {format_count(len(error.defects), 'defect')} found")
         _mark_backup_as_bad_if_requested(error, flags)
         return FAILED
-    except (MissingHashError, NotASnapshotError) as error:
-        status = print_error_and_get_exit_status(error)
-        _mark_backup_as_bad_if_requested(error, flags)
-        return status
     except (EtcdError, OSError) as error:
-        return print_error_and_get_exit_status(error)
-    print_warnings_unless_quiet(report.warnings)
-    if as_json:
-        print(dump_json({"valid": True, **to_json_value(report)}))
-    else:
-        print_report_unless_quiet(report._build_printable_report())
+        status = print_error_and_get_exit_status(error)
+        if isinstance(error, (MissingHashError, NotASnapshotError)):
+            _mark_backup_as_bad_if_requested(error, flags)
+        return status
+    print_report_or_json(report, flags.write_out, {"valid": True, **to_json_value(report)})
     return DONE
 
 
