@@ -16,14 +16,7 @@ from dcos_etcd._formats import dump_json
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
-from dcos_etcd.cli._output import (
-    DONE,
-    PROGRAM,
-    UsageError,
-    add_note_on_failure,
-    print_to_stderr,
-    print_warnings_unless_quiet,
-)
+from dcos_etcd.cli._output import PROGRAM, UsageError, add_note_on_failure, print_to_stderr, print_warnings_unless_quiet
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_unless_quiet
 from dcos_etcd.models import BackupReport
@@ -98,11 +91,11 @@ def read_recipients_file(path: str) -> list[str]:
 
 
 @report_result_to_ping_url
-def run_backup(flags: argparse.Namespace) -> int:
+def run_backup(flags: argparse.Namespace) -> None:
     options = read_backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
     if flags.path != "-":
         _print_backup_report(_back_up(flags.path, options, flags), flags)
-        return DONE
+        return
     if sys.stdout.isatty():
         raise UsageError("argument PATH: standard output is a terminal", "redirect the archive to a file or a program")
     # Only a complete archive is copied to standard output. So the next program in a pipe never gets a part of a failed
@@ -114,7 +107,6 @@ def run_backup(flags: argparse.Namespace) -> int:
         with Path(path).open("rb") as archive:
             shutil.copyfileobj(archive, sys.stdout.buffer)
             sys.stdout.flush()
-    return DONE
 
 
 def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:

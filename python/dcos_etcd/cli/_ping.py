@@ -6,11 +6,10 @@ from functools import wraps
 
 from dcos_etcd import _core
 from dcos_etcd._tasks import run_core_task_without_progress
-from dcos_etcd.cli._output import DONE, get_error_message_and_hint, print_to_stderr
+from dcos_etcd.cli._output import DONE, FAILED, get_error_message_and_hint, print_to_stderr
 
 
 def add_ping_url_flag(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(failure=None)
     parser.add_argument(
         "--ping-url",
         metavar="URL",
@@ -26,22 +25,22 @@ def _check_scheme(url: str) -> str:
     return url
 
 
-def report_result_to_ping_url(run: Callable[[argparse.Namespace], int]) -> Callable[[argparse.Namespace], int]:
+def report_result_to_ping_url(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argparse.Namespace], int]:
     """Make a command report its result to `--ping-url`, if this flag is given.
 
-    A command that returns another status than 0 must set `flags.failure` to the reason.
+    `run` returns the reason for exit status 1, or `None` after a success.
     """
 
     @wraps(run)
     def run_and_report_result(flags: argparse.Namespace) -> int:
         try:
-            status = run(flags)
+            failure = run(flags)
         except Exception as error:
             message, _ = get_error_message_and_hint(error) or (type(error).__name__, None)
             _call_ping_url_if_given(flags.ping_url, message)
             raise
-        _call_ping_url_if_given(flags.ping_url, None if status == DONE else str(flags.failure))
-        return status
+        _call_ping_url_if_given(flags.ping_url, failure)
+        return DONE if failure is None else FAILED
 
     return run_and_report_result
 

@@ -10,7 +10,7 @@ from typing import Literal
 from dcos_etcd import _core
 from dcos_etcd._formats import to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr
+from dcos_etcd.cli._output import DONE, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
@@ -81,7 +81,7 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
 
 
 @report_result_to_ping_url
-def run_check(flags: argparse.Namespace) -> int:
+def run_check(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
     try:
         check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
@@ -91,11 +91,11 @@ def run_check(flags: argparse.Namespace) -> int:
             _write_metrics_if_requested(flags.textfile, repository.path, None)
         raise
     print_report_or_json(check, flags.write_out)
-    if check.alarms:
-        flags.failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
-        print_failure_if_quiet(flags.failure)
+    failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
+    if failure:
+        print_failure_if_quiet(failure)
     _write_metrics_if_requested(flags.textfile, repository.path, check)
-    return DONE if check.healthy else FAILED
+    return failure or None
 
 
 def _write_metrics_if_requested(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
@@ -166,7 +166,7 @@ def _parse_time_or_random(text: str) -> datetime | Literal["random"]:
 
 
 @report_result_to_ping_url
-def run_drill(flags: argparse.Namespace) -> int:
+def run_drill(flags: argparse.Namespace) -> str | None:
     result = drill_backup_and_store_result(
         flags.path,
         members=flags.members,
@@ -177,7 +177,7 @@ def run_drill(flags: argparse.Namespace) -> int:
     )
     print_report_or_json(result, flags.write_out)
     if not result.failure:
-        return DONE
-    flags.failure = f"{result.tested_data} can't be restored: {result.failure}"
-    print_failure_if_quiet(flags.failure)
-    return FAILED
+        return None
+    failure = f"{result.tested_data} can't be restored: {result.failure}"
+    print_failure_if_quiet(failure)
+    return failure
