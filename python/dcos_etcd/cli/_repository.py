@@ -107,33 +107,27 @@ def _write_metrics_if_requested(textfile: str | None, repository_path: str, chec
 
 def format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
     """Format a check as Prometheus text metrics. If the check itself failed (`None`), report one alarm."""
-    newest, last_drill = (check.newest, check.last_drill) if check else (None, None)
-    saved_until = check.changes_saved_until if check else None
-    metrics = {
-        "check_timestamp_seconds": ("Time of the last check.", int(now)),
-        "alarms": ("Number of problems that the last check found.", len(check.alarms) if check else 1),
-        "backups": ("Number of complete backups.", check.backups if check else None),
-        "size_bytes": ("Size of all backups.", check.total_size if check else None),
-        "newest_backup_timestamp_seconds": (
-            "Time of the newest good backup.",
-            newest and int(newest.created_at.timestamp()),
-        ),
-        "last_drill_timestamp_seconds": (
-            "Time of the last successful test restore.",
-            last_drill and int(last_drill.finished_at.timestamp()),
-        ),
-        "changes_saved_until_timestamp_seconds": (
-            "Time until which all changes are recorded.",
-            saved_until and int(saved_until.timestamp()),
-        ),
-    }
+    metrics: list[tuple[str, str, int | datetime | None]] = [
+        ("check_timestamp_seconds", "Time of the last check.", int(now)),
+        ("alarms", "Number of problems that the last check found.", len(check.alarms) if check else 1),
+    ]
+    if check:
+        newest, drill, saved_until = check.newest, check.last_drill, check.changes_saved_until
+        metrics += [
+            ("backups", "Number of complete backups.", check.backups),
+            ("size_bytes", "Size of all backups.", check.total_size),
+            ("newest_backup_timestamp_seconds", "Time of the newest good backup.", newest and newest.created_at),
+            ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill and drill.finished_at),
+            ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
+        ]
     label = json.dumps(repository_path, ensure_ascii=False)
     lines: list[str] = []
-    for name, (description, value) in metrics.items():
+    for name, description, value in metrics:
         if value is not None:
             full_name = f"dcos_etcd_repository_{name}"
+            number = int(value.timestamp()) if isinstance(value, datetime) else value
             lines += [f"# HELP {full_name} {description}", f"# TYPE {full_name} gauge"]
-            lines.append(f"{full_name}{{repository={label}}} {value}")
+            lines.append(f"{full_name}{{repository={label}}} {number}")
     return "\n".join([*lines, ""])
 
 
