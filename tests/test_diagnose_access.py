@@ -155,8 +155,8 @@ def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) ->
 
 
 def test_repr_of_cluster_access_has_no_password() -> None:
-    from dcos_etcd._arguments import build_cluster_access  # noqa: PLC0415
+    from dcos_etcd._arguments import ClusterAccess  # noqa: PLC0415
 
-    access = build_cluster_access("http://127.0.0.1:1", tls=None, user=ROOT, dial_timeout=1, command_timeout=1)
+    access = ClusterAccess("http://127.0.0.1:1", tls=None, user=ROOT, dial_timeout=1, command_timeout=1)
 
     assert PASSWORD not in f"{access} {access!r}"

@@ -4,7 +4,6 @@ import math
 import operator
 import os
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TypeAlias, TypeGuard
@@ -26,15 +25,22 @@ Key: TypeAlias = bytes | bytearray | memoryview | str
 _KEY_TYPES = (bytes, bytearray, memoryview, str)
 
 
-@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class ClusterAccess:
-    """Endpoints, credentials and timeouts for a cluster. It has no `repr`, because it contains a password."""
+    """Checked endpoints, credentials and timeouts for a cluster. Its `repr` must not show the password."""
 
-    endpoints: list[str]
-    tls: Tls | None
-    user: tuple[str, str] | None
-    dial_timeout: float
-    command_timeout: float
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        tls: Tls | None,
+        user: tuple[str, str] | None,
+        dial_timeout: float | timedelta,
+        command_timeout: float | timedelta,
+    ) -> None:
+        self.endpoints = convert_to_string_list(endpoints)
+        self.tls = tls
+        self.user = user
+        self.dial_timeout = convert_timeout_to_seconds("dial_timeout", dial_timeout)
+        self.command_timeout = convert_timeout_to_seconds("command_timeout", command_timeout)
 
 
 def convert_snapshot_path(path_or_url: StrPath) -> str:
@@ -74,23 +80,6 @@ def get_local_path(path_or_url: StrPath) -> Path | None:
 def is_directory_path(path: StrPath) -> bool:
     """Return whether a path or URL can be a repository: it ends with a slash, or it is a local directory."""
     return os.fspath(path).endswith("/") or Path(convert_snapshot_path(path)).is_dir()
-
-
-def build_cluster_access(
-    endpoints: str | Iterable[str],
-    tls: Tls | None,
-    user: tuple[str, str] | None,
-    dial_timeout: float | timedelta,
-    command_timeout: float | timedelta,
-) -> ClusterAccess:
-    """Check the connection arguments and combine them in one object. No connection is opened."""
-    return ClusterAccess(
-        endpoints=convert_to_string_list(endpoints),
-        tls=tls,
-        user=user,
-        dial_timeout=convert_timeout_to_seconds("dial_timeout", dial_timeout),
-        command_timeout=convert_timeout_to_seconds("command_timeout", command_timeout),
-    )
 
 
 def convert_to_string_list(comma_separated_text_or_items: str | Iterable[str]) -> list[str]:

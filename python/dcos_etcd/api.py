@@ -39,7 +39,7 @@ from dcos_etcd._arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     STALL_TIMEOUT,
-    build_cluster_access,
+    ClusterAccess,
     check_integer,
     check_revision,
     convert_snapshot_path,
@@ -112,7 +112,7 @@ def backup(
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
     """
-    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.back_up_cluster(
         convert_snapshot_path(path),
         access=access,
@@ -311,7 +311,7 @@ def diagnose(
 
     An unreachable member does not raise an exception. It is one of the findings in the result.
     """
-    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.diagnose_cluster(access=access, expected_members=convert_to_string_list(expected_members))
     return make_model_task(Diagnosis, core_task)
 
@@ -329,7 +329,7 @@ def member_list(
 
     `dcos_etcd.api` describes the arguments.
     """
-    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     return make_model_task(MemberList, _core.request_member_list(access=access))
 
 

@@ -19,7 +19,6 @@ from dcos_etcd._arguments import (
     COMMAND_TIMEOUT,
     DIAL_TIMEOUT,
     ClusterAccess,
-    build_cluster_access,
     check_integer,
     encode_key,
     read_identities,
@@ -114,7 +113,7 @@ def compare(
     if limit is not None:
         check_integer("limit", limit)
     build_access = partial(
-        build_cluster_access, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
+        ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
     )
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, build_cluster_access, encode_key
+from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_key
 from dcos_etcd._formats import format_size
 from dcos_etcd._printable import PrintableReport, make_field_list
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
@@ -77,7 +77,7 @@ def put_back(
     """
     core_task = _core.plan_and_optionally_put_back(
         convert_snapshot_for_core(snapshot, at, identity),
-        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefix=encode_key("prefix", prefix),
         revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
@@ -117,7 +117,7 @@ def plan_put_back(
     """
     core_task = _core.plan_and_optionally_put_back(
         convert_snapshot_for_core(snapshot, at, identity),
-        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefix=encode_key("prefix", prefix),
         revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,

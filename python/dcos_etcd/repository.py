@@ -21,7 +21,7 @@ from dcos_etcd._arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     STALL_TIMEOUT,
-    build_cluster_access,
+    ClusterAccess,
     check_integer,
     convert_snapshot_path,
     convert_timeout_to_seconds,
@@ -312,7 +312,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         on_notice: A function that is called with each message for a log, for example after a server has failed.
         progress: See `dcos_etcd.api`.
     """
-    access = build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout)
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.record_changes_and_back_up(
         convert_snapshot_path(path),
         access=access,
