@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
-from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable, make_field_list, make_table
+from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd.models._restorable import (
     list_parts_without_backup,
     list_recorded_ranges,
@@ -49,7 +49,7 @@ def _format_byte_count(byte_count: int | None, *notes: str) -> str | None:
 @build_printable_report.register
 def _build_printable_status(status: models.SnapshotStatus) -> PrintableReport:
     columns = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "STORAGE VERSION")
-    table = make_table("snapshot", columns, [format_status_cells(status)], right_aligned=columns)
+    table = ReportTable("snapshot", columns, [format_status_cells(status)], right_aligned=columns, has_borders=True)
     return PrintableReport("Snapshot status", (table,))
 
 
@@ -76,7 +76,7 @@ def _build_printable_backup_report(report: models.BackupReport) -> PrintableRepo
         ("revision", f"at least {manifest.revision}"),
         ("duration", f"{report.duration_seconds:.1f} s"),
     ]
-    return PrintableReport("Backup", (make_field_list(pairs),), report.warnings)
+    return PrintableReport("Backup", (FieldList(pairs),), report.warnings)
 
 
 @build_printable_report.register
@@ -111,9 +111,9 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
     ]
     gap_rows = ((to_json_value(start), to_json_value(end), reason) for start, end, reason in sorted(gaps))
     tables = (
-        make_table("backups", columns, rows, right_aligned=["AGE", "SIZE"], has_borders=False),
-        make_table("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes, has_borders=False),
-        make_table("gaps", ("GAP FROM", "TO", "REASON"), gap_rows, has_borders=False),
+        ReportTable("backups", columns, rows, right_aligned=["AGE", "SIZE"]),
+        ReportTable("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes),
+        ReportTable("gaps", ("GAP FROM", "TO", "REASON"), gap_rows),
     )
     return PrintableReport("Backups", tuple(table for table in tables if table.rows))
 
@@ -139,7 +139,7 @@ def _build_printable_repository_check(check: models.RepositoryCheck) -> Printabl
         ("changes recorded until", check.changes_saved_until and to_json_value(check.changes_saved_until)),
     ]
     blocks = alarms or [FieldList((), "healthy", "good")]
-    return PrintableReport("Repository", (*blocks, make_field_list(pairs)))
+    return PrintableReport("Repository", (*blocks, FieldList(pairs)))
 
 
 @build_printable_report.register
@@ -151,7 +151,7 @@ def _build_printable_drill_result(drill: models.DrillResult) -> PrintableReport:
         ("duration", f"{drill.seconds:.1f} s"),
         ("verdict", f"can't be restored: {drill.failure}" if drill.failure else "can be restored"),
     ]
-    fields = make_field_list(pairs, highlight="critical" if drill.failure else "good")
+    fields = FieldList(pairs, highlight="critical" if drill.failure else "good")
     return PrintableReport("Test restore", (fields,), drill.warnings)
 
 
@@ -174,8 +174,8 @@ def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport
         *(("manifest without archive", name) for name in report.incomplete),
         *([("files with changes", report.change_files)] if report.change_files else []),
     ]
-    table = make_table("backups", columns, rows, right_aligned=["SIZE"], has_borders=False)
-    return PrintableReport("Prune", (*([table] if table.rows else []), make_field_list(summary)))
+    table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
+    return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)))
 
 
 @build_printable_report.register
@@ -199,7 +199,7 @@ def _build_printable_verify_report(report: models.VerifyReport) -> PrintableRepo
             ("created", f"{to_json_value(manifest.created_at)} by {manifest.tool} from {manifest.endpoint}"),
             ("cluster", f"{manifest.cluster_id} (etcd {manifest.etcd_version}, {members})"),
         ]
-    fields = make_field_list([*pairs, ("verdict", "valid")], highlight="good")
+    fields = FieldList([*pairs, ("verdict", "valid")], highlight="good")
     return PrintableReport("Verified snapshot", (fields,), report.warnings)
 
 
@@ -227,10 +227,10 @@ def _build_printable_restore_report(report: models.RestoreReport) -> PrintableRe
         ]
     if not report.dry_run:
         pairs += [("changed", change) for change in report.changes]
-        return PrintableReport("Restore", (make_field_list(pairs),), report.warnings)
+        return PrintableReport("Restore", (FieldList(pairs),), report.warnings)
     steps = ((str(number), step) for number, step in enumerate(report.steps, start=1))
-    plan = make_field_list(steps, "plan, nothing was written:")
-    return PrintableReport("Restore", (make_field_list(pairs), plan), report.warnings)
+    plan = FieldList(steps, "plan, nothing was written:")
+    return PrintableReport("Restore", (FieldList(pairs), plan), report.warnings)
 
 
 def _build_member_fields_with_same_label(label: str, members: Iterable[models.Member]) -> list[tuple[str, object]]:
@@ -259,7 +259,7 @@ def _build_printable_data_dir(inspection: models.DataDirInspection) -> Printable
         *(("defect", f"{defect.code}: {defect}") for defect in inspection.defects),
         *(("repaired at start", f"{defect.code}: {defect}") for defect in inspection.repaired_at_start),
     ]
-    return PrintableReport("Data directory", (make_field_list(pairs),))
+    return PrintableReport("Data directory", (FieldList(pairs),))
 
 
 @build_printable_report.register
@@ -272,11 +272,12 @@ def build_printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: Report
         cause = findings.pop(0)
         verdict = _build_finding_field_list(cause, f"unhealthy: {cause.message} [{cause.id}]")
     members = sorted(diagnosis.members, key=lambda member: member.name)
-    member_rows = ((one.name, one.id, ",".join(one.peer_urls), ",".join(one.client_urls)) for one in members)
+    rows = ((one.name, one.id, ",".join(one.peer_urls), ",".join(one.client_urls)) for one in members)
+    member_table = ReportTable("members", ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS"), rows, has_borders=True)
     blocks = (
         verdict,
         *(_build_finding_field_list(one, f"{one.severity}: {one.message} [{one.id}]") for one in findings),
-        *([make_table("members", ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS"), member_rows)] if members else []),
+        *([member_table] if members else []),
         # If no endpoint answers, the findings already contain everything that is known.
         *([_build_endpoint_table(diagnosis)] if any(one.reachable for one in diagnosis.endpoints) else []),
         *extra_blocks,
@@ -290,7 +291,7 @@ def _build_finding_field_list(finding: models.Finding, heading: str) -> FieldLis
         ("run", line.strip()) if line.startswith("  ") else ("advice", line) for line in finding.advice.split("\n")
     ]
     place = [("endpoint", finding.endpoint)] if finding.endpoint else []
-    return make_field_list([*place, ("evidence", finding.evidence), *advice], heading, finding.severity)
+    return FieldList([*place, ("evidence", finding.evidence), *advice], heading, finding.severity)
 
 
 @build_printable_report.register
@@ -308,7 +309,8 @@ def _build_printable_member_list(member_list: models.MemberList) -> PrintableRep
         )
         for member in member_list.members
     )
-    return PrintableReport("Members", (make_table("members", columns, rows, right_aligned=["IS LEARNER"]),))
+    table = ReportTable("members", columns, rows, right_aligned=["IS LEARNER"], has_borders=True)
+    return PrintableReport("Members", (table,))
 
 
 def _build_endpoint_table(diagnosis: models.Diagnosis) -> ReportTable:
@@ -331,7 +333,7 @@ def _build_endpoint_table(diagnosis: models.Diagnosis) -> ReportTable:
         )
         for endpoint in sorted(diagnosis.endpoints, key=get_endpoint_label)
     )
-    return make_table("endpoints", columns, rows, right_aligned=columns[2:])
+    return ReportTable("endpoints", columns, rows, right_aligned=columns[2:], has_borders=True)
 
 
 def _describe_endpoint_state(endpoint: models.EndpointFacts) -> str:
@@ -372,60 +374,52 @@ def build_printable_stats(
         ("versions", f"{total.versions} ({format_size(total.version_bytes)})"),
         ("deletions", total.tombstones),
     ]
-    prefixes = sort_prefixes_by_size(stats)
-    prefix_rows = [
+    tables = (
+        _build_prefix_table(sort_prefixes_by_size(stats)),
+        _build_key_ranking(("BYTES", "LARGEST VALUES"), stats.largest),
+        _build_key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), stats.most_rewritten),
+        _build_revision_table(stats.spans),
+    )
+    return PrintableReport("Snapshot statistics", (FieldList(summary), *(table for table in tables if table.rows)))
+
+
+def _build_prefix_table(prefixes: list[models.PrefixStats]) -> ReportTable:
+    columns = ("KEYS", "LIVE SIZE", "VERSIONS", "TOTAL SIZE", "DELETIONS", "PREFIX")
+    rows = (
         (
             group.keys,
             format_size(group.key_bytes + group.value_bytes),
             group.versions,
-            format_size(compute_prefix_size_with_old_versions(group)),
+            format_size(_compute_size_with_old_versions(group)),
             group.tombstones,
             escape_as_text_or_base64(group.prefix) or "(none)",
         )
         for group in prefixes
-    ]
-    span_rows = [
-        (span.versions, format_size(span.version_bytes), span.tombstones, f"{span.first} to {span.last}")
-        for span in stats.spans
-    ]
-    tables = (
-        _build_table_with_bars(
-            "by prefix",
-            ("KEYS", "LIVE SIZE", "VERSIONS", "TOTAL SIZE", "DELETIONS", "PREFIX"),
-            prefix_rows,
-            map(compute_prefix_size_with_old_versions, prefixes),
-        ),
-        _build_key_ranking(("BYTES", "LARGEST VALUES"), stats.largest),
-        _build_key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), stats.most_rewritten),
-        _build_table_with_bars(
-            "by revision",
-            ("VERSIONS", "VERSIONS SIZE", "DELETIONS", "WRITTEN IN REVISIONS"),
-            span_rows,
-            [span.version_bytes for span in stats.spans],
-        ),
     )
-    return PrintableReport(
-        "Snapshot statistics", (make_field_list(summary), *(table for table in tables if table.rows))
-    )
+    sizes = map(_compute_size_with_old_versions, prefixes)
+    return ReportTable("by prefix", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
 
 
 def _build_key_ranking(columns: tuple[str, str], keys_with_numbers: Iterable[tuple[bytes, int]]) -> ReportTable:
     rows = [(number, escape_as_text_or_base64(key)) for key, number in keys_with_numbers]
-    return _build_table_with_bars("", columns, rows, [number for number, _ in rows])
+    return ReportTable("", columns, rows, right_aligned=columns[:-1], bar_lengths=[number for number, _ in rows])
 
 
-def _build_table_with_bars(
-    title: str, columns: tuple[str, ...], rows: Iterable[Iterable[object]], bar_lengths: Iterable[int]
-) -> ReportTable:
-    return make_table(title, columns, rows, right_aligned=columns[:-1], has_borders=False, bar_lengths=bar_lengths)
+def _build_revision_table(spans: tuple[models.RevisionRangeStats, ...]) -> ReportTable:
+    columns = ("VERSIONS", "VERSIONS SIZE", "DELETIONS", "WRITTEN IN REVISIONS")
+    rows = (
+        (one.versions, format_size(one.version_bytes), one.tombstones, f"{one.first} to {one.last}") for one in spans
+    )
+    sizes = (one.version_bytes for one in spans)
+    return ReportTable("by revision", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
 
 
 def sort_prefixes_by_size(stats: models.SnapshotStats) -> list[models.PrefixStats]:
     """Return the statistics of each prefix, with the largest prefix first."""
-    return sorted(stats.prefixes, key=lambda group: (-compute_prefix_size_with_old_versions(group), group.prefix))
+    return sorted(stats.prefixes, key=lambda group: (-_compute_size_with_old_versions(group), group.prefix))
 
 
-def compute_prefix_size_with_old_versions(stats: models.PrefixStats) -> int:
+def _compute_size_with_old_versions(stats: models.PrefixStats) -> int:
     """Return the size of a prefix in the database: its keys, and the values of all versions."""
     return stats.key_bytes + stats.version_bytes
 
@@ -446,22 +440,13 @@ def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool
         ("compared", ", ".join(comparison.compared).replace("_", " ")),
         ("verdict", "equal" if comparison.equal else "different"),
     ]
+    key_rows = map(format_key_difference_cells, comparison.keys if with_keys else ())
+    state_rows = ((one.part, one.name, *map(_format_metadata_item_as_json, (one.a, one.b))) for one in comparison.state)
     tables = (
-        make_table(
-            "different keys",
-            KEY_DIFFERENCE_COLUMNS,
-            map(format_key_difference_cells, comparison.keys if with_keys else ()),
-            right_aligned=KEY_DIFFERENCE_COLUMNS[1:5],
-            has_borders=False,
-        ),
-        make_table(
-            "other differences",
-            ("PART", "NAME", "A", "B"),
-            [(one.part, one.name, *map(_format_metadata_item_as_json, (one.a, one.b))) for one in comparison.state],
-            has_borders=False,
-        ),
+        ReportTable("different keys", KEY_DIFFERENCE_COLUMNS, key_rows, right_aligned=KEY_DIFFERENCE_COLUMNS[1:5]),
+        ReportTable("other differences", ("PART", "NAME", "A", "B"), state_rows),
     )
-    fields = make_field_list(summary, highlight="good" if comparison.equal else "warning")
+    fields = FieldList(summary, highlight="good" if comparison.equal else "warning")
     return PrintableReport("Comparison", (*(table for table in tables if table.rows), fields))
 
 
@@ -493,7 +478,7 @@ def _build_printable_put_back_report(report: models.PutBackReport) -> PrintableR
         ("transactions", report.transactions),
     ]
     warnings = (*report.warnings, *map(format_conflict_warning, report.conflicts))
-    return PrintableReport("Put-back result", (make_field_list(pairs),), warnings)
+    return PrintableReport("Put-back result", (FieldList(pairs),), warnings)
 
 
 def format_conflict_warning(conflict: models.PutBackConflict) -> str:

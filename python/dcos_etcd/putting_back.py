@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from dcos_etcd import _core
 from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_key
 from dcos_etcd._formats import format_size
-from dcos_etcd._printable import PrintableReport, make_field_list
+from dcos_etcd._printable import FieldList, PrintableReport
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.display import format_unanswered_requests_warning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
@@ -205,7 +205,7 @@ class PutBackPlan(ReportDisplay):
             ("unchanged", counts.unchanged),
             ("not in the snapshot, kept", counts.extra),
         ]
-        return PrintableReport("Put-back plan", (make_field_list(pairs),), self.warnings)
+        return PrintableReport("Put-back plan", (FieldList(pairs),), self.warnings)
 
     @make_blocking
     def apply(self, *, progress: ProgressArgument = None) -> StartableTask[PutBackReport]:

@@ -25,7 +25,7 @@ from dcos_etcd._arguments import (
     read_identities,
 )
 from dcos_etcd._formats import escape_as_text_or_base64
-from dcos_etcd._printable import PrintableReport, make_field_list
+from dcos_etcd._printable import FieldList, PrintableReport
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
@@ -391,7 +391,7 @@ class Snapshot(SnapshotAtRevision):
         """Show the properties and the prefixes of the snapshot in a notebook."""
         properties = [("format", self.kind), ("storage version", self.storage_version), ("closed", self.closed)]
         blocks = () if self.closed else display.build_printable_stats(self.stats(), database_size=self.size).blocks[:2]
-        report = PrintableReport(f"Snapshot {self.path}", (make_field_list(properties), *blocks), self.warnings)
+        report = PrintableReport(f"Snapshot {self.path}", (FieldList(properties), *blocks), self.warnings)
         return _html.format_html_fragment(report)
 
     def __enter__(self) -> Self:

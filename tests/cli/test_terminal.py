@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import terminal
-from dcos_etcd._printable import make_field_list
+from dcos_etcd._printable import FieldList
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli import _report
 from dcos_etcd.testing import make_snapshot
@@ -62,7 +62,7 @@ def test_long_keys_are_wrapped() -> None:
 def test_lists_of_urls_are_wrapped_after_a_comma() -> None:
     urls = [f"https://etcd-{number}.a-long-host-name.example.org:2379" for number in range(3)]
     long_url = f"https://{'a' * 90}.example.org:2379"
-    fields = make_field_list([("client urls", ",".join(urls)), ("peer url", long_url)])
+    fields = FieldList([("client urls", ",".join(urls)), ("peer url", long_url)])
 
     lines = format_blocks_as_text([fields], terminal.COLUMNS).splitlines()
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from dcos_etcd import display, reader
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
-from dcos_etcd._printable import make_field_list
+from dcos_etcd._printable import FieldList
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr
@@ -161,7 +161,7 @@ def _format_key_version_as_table_row(entry: Entry) -> str:
 
 def _format_entry_fields_and_value(entry: Entry) -> str:
     """Format an entry as a list of fields, followed by the value. On a terminal, a long value is shortened."""
-    fields = make_field_list(
+    fields = FieldList(
         [
             ("key", escape_as_text_or_base64(entry.key)),
             ("create revision", entry.create_revision),

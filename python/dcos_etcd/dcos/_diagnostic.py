@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from dcos_etcd import api, display
 from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
-from dcos_etcd._printable import make_field_list
+from dcos_etcd._printable import FieldList
 from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
@@ -76,7 +76,7 @@ class Diagnostic(ReportDisplay):
     def _build_printable_report(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
         local = self.local._build_printable_report().blocks if self.local else ()
-        return display.build_printable_diagnosis(self.diagnosis, make_field_list([("masters", masters)]), *local)
+        return display.build_printable_diagnosis(self.diagnosis, FieldList([("masters", masters)]), *local)
 
 
 def diagnostic(
