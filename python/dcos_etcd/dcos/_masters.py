@@ -76,7 +76,8 @@ def find_masters(
     wanted = None if given_masters is None else _parse_given_masters(given_masters)
     mesos_dns, mesos_dns_error = _query_mesos_dns_masters(master)
     initial_nodes, initial_nodes_error = _read_initial_nodes(master)
-    sources = _MasterListSources(master, mesos_dns, initial_nodes, _read_old_member_addresses(master))
+    old_members = _read_old_member_addresses(master)
+    sources = _MasterListSources(master, mesos_dns, initial_nodes, old_members, allow_disagreeing_sources)
     if wanted is not None:
         warnings = [
             f"--masters says {_join_addresses(wanted)}, {name} says {text}: using --masters"
@@ -84,7 +85,7 @@ def find_masters(
         ]
         return MasterList(addresses=wanted, source="--masters", warnings=tuple(warnings))
     if mesos_dns is not None:
-        return _reconcile_with_mesos_dns(sources, mesos_dns, allow_disagreeing_sources=allow_disagreeing_sources)
+        return _reconcile_with_mesos_dns(sources, mesos_dns)
     if initial_nodes is None:
         raise DcosError(
             f"the list of masters is unknown: Mesos-DNS ({master.mesos_dns}): {mesos_dns_error}; {initial_nodes_error}"
@@ -93,7 +94,7 @@ def find_masters(
     source = str(master.initial_nodes_path)
     found = MasterList(addresses=initial_nodes, source=source)
     if sources.describe_sources_that_disagree(initial_nodes):
-        found = _handle_master_list_conflict(sources, found, allow_disagreeing_sources=allow_disagreeing_sources)
+        found = _handle_master_list_conflict(sources, found)
     warnings = [f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}"]
     warnings += found.warnings
     if initial_nodes == (master.address,):
@@ -109,6 +110,7 @@ class _MasterListSources:
     mesos_dns: tuple[str, ...] | None
     initial_nodes: tuple[str, ...] | None
     old_members: tuple[str, ...] | None
+    may_disagree: bool
 
     @property
     def master_lists_by_source(self) -> dict[str, tuple[str, ...]]:
@@ -133,9 +135,7 @@ class _MasterListSources:
         return others
 
 
-def _reconcile_with_mesos_dns(
-    sources: _MasterListSources, mesos_dns: tuple[str, ...], *, allow_disagreeing_sources: bool
-) -> MasterList:
+def _reconcile_with_mesos_dns(sources: _MasterListSources, mesos_dns: tuple[str, ...]) -> MasterList:
     """Return the list from Mesos-DNS if its differences from the other sources are harmless.
 
     Otherwise, the result is that of `_handle_master_list_conflict`.
@@ -149,9 +149,7 @@ def _reconcile_with_mesos_dns(
         initial_nodes < set(mesos_dns) and master.address in initial_nodes
     )
     if not is_compatible or (other_members and not is_complete) or master.master_count not in (None, len(mesos_dns)):
-        return _handle_master_list_conflict(
-            sources, found, allow_disagreeing_sources=allow_disagreeing_sources, keep_preferred_list=is_complete
-        )
+        return _handle_master_list_conflict(sources, found, keep_preferred_list=is_complete)
     warnings: list[str] = []
     if initial_nodes != set(mesos_dns):
         warnings.append(
@@ -169,16 +167,12 @@ def _reconcile_with_mesos_dns(
 
 
 def _handle_master_list_conflict(
-    sources: _MasterListSources,
-    preferred_list: MasterList,
-    *,
-    allow_disagreeing_sources: bool,
-    keep_preferred_list: bool = False,
+    sources: _MasterListSources, preferred_list: MasterList, *, keep_preferred_list: bool = False
 ) -> MasterList:
     """Report that the sources disagree about the masters, by default with an error that shows each source's list.
 
-    With `allow_disagreeing_sources`, return all masters and a warning instead. If `keep_preferred_list` is also true,
-    the returned list has only the masters of `preferred_list`.
+    If the sources may disagree, return all masters and a warning instead. If `keep_preferred_list` is also true, the
+    returned list has only the masters of `preferred_list`.
     """
     statements = {
         preferred_list.source: _join_addresses(preferred_list.addresses),
@@ -186,7 +180,7 @@ def _handle_master_list_conflict(
     }
     listed = "; ".join(f"{name} says {text}" for name, text in statements.items())
     message = f"the sources for the list of masters disagree: {listed}"
-    if not allow_disagreeing_sources:
+    if not sources.may_disagree:
         raise DcosError(f"{message}; give all masters with --masters IP,...")
     merged = _sort_unique_addresses(host for addresses in sources.master_lists_by_source.values() for host in addresses)
     if keep_preferred_list or set(merged) == set(preferred_list.addresses):
