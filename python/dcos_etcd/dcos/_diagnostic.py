@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
@@ -103,10 +104,10 @@ def diagnostic(
     master_list, findings = _find_masters_and_problems(master, masters)
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
+    urls = [master.build_client_url(host) for host in hosts]
+    diagnose = partial(api.diagnose, urls, tls=master.tls, dial_timeout=dial_timeout, command_timeout=command_timeout)
     try:
-        diagnosis, members_findings = _diagnose_masters(
-            master, hosts, master_list.addresses, dial_timeout, command_timeout
-        )
+        diagnosis, members_findings = _diagnose_masters(diagnose, master_list.addresses)
         findings += members_findings
         if masters is not None and set(_list_member_addresses(diagnosis)) == set(master_list.addresses):
             # The given masters are the members of the cluster. So it does not matter that another list is outdated.
@@ -152,30 +153,16 @@ def diagnostic(
 
 
 def _diagnose_masters(
-    master: LocalMaster,
-    hosts: Iterable[str],
-    expected_masters: tuple[str, ...],
-    dial_timeout: float | timedelta,
-    command_timeout: float | timedelta,
+    diagnose: partial[Diagnosis], expected_masters: tuple[str, ...]
 ) -> tuple[Diagnosis, list[Finding]]:
     """Return the diagnosis of the cluster, and an extra finding if none of the expected masters is a member."""
-
-    def diagnose_with_expected_members(expected_members: tuple[str, ...]) -> Diagnosis:
-        return api.diagnose(
-            [master.build_client_url(host) for host in hosts],
-            tls=master.tls,
-            dial_timeout=dial_timeout,
-            command_timeout=command_timeout,
-            expected_members=expected_members,
-        )
-
     try:
-        return diagnose_with_expected_members(expected_masters), []
+        return diagnose(expected_members=expected_masters), []
     except InvalidArgumentError as error:
         # This error probably means that none of the expected masters is a member of the cluster. So the diagnosis is
         # repeated without expected masters. If another argument is invalid, the second diagnosis raises the error
         # again.
-        diagnosis = diagnose_with_expected_members(())
+        diagnosis = diagnose()
         finding = Finding(
             id="masters-not-members",
             severity="critical",
