@@ -442,9 +442,8 @@ class Cluster:
         In its first five seconds a cluster rejects new members, unless it runs with `--strict-reconfig-check=false`.
         """
         member = self._make_member()
-        self.etcdctl(
-            "member", "add", member.name, f"--peer-urls={member.peer_url}", *(["--learner"] if learner else [])
-        )
+        flags = ["--learner"] if learner else []
+        self.etcdctl("member", "add", member.name, f"--peer-urls={member.peer_url}", *flags)
         self._wait_until_member_is_listed(member)
         self.members.append(member)
         member._joining = True

@@ -19,9 +19,6 @@ if TYPE_CHECKING:
     from dcos_etcd.testing._releases import Releases
     from dcos_etcd.testing._snapshots import Keys
 
-DEFAULT_MEMBERS = 3
-"""Number of members in a cluster, if neither the test nor its mark sets one."""
-
 LOG_LEVEL = "info"
 """The log level of the servers. The log is shown for failed tests."""
 
@@ -59,7 +56,7 @@ class ClusterFactory:
             directory: See `Cluster`. The default is a directory of the test.
             options: The other arguments of `Cluster`. Their defaults come from the mark of the test.
         """
-        arguments: dict[str, Any] = {"members": DEFAULT_MEMBERS, "log_level": LOG_LEVEL} | self._defaults | options
+        arguments: dict[str, Any] = {"log_level": LOG_LEVEL} | self._defaults | options
         if members is not None:
             arguments["members"] = members
         if binaries is None:

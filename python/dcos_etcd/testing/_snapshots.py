@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -67,7 +67,9 @@ def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
     known_keys: set[bytes] = set()
     for name, value_or_versions in keys.items():
         key = _encode_text(name, "a key")
-        versions = _convert_to_version_list(value_or_versions, name)
+        versions = [value_or_versions] if isinstance(value_or_versions, str | bytes) else value_or_versions
+        if not isinstance(versions, list | tuple):
+            raise TypeError(f"the value of {name!r} is {type(versions).__name__}, not str, bytes or a list of them")
         if not key:
             raise InvalidArgumentError("a key is empty, which etcd does not allow")
         if key in known_keys:
@@ -82,16 +84,6 @@ def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
                 raise InvalidArgumentError(f"key {name!r} is deleted while it does not exist")
             last = value
             yield key, value
-
-
-def _convert_to_version_list(value_or_versions: object, key_name: Text) -> Sequence[Text | None]:
-    if isinstance(value_or_versions, str | bytes):
-        return [value_or_versions]
-    if isinstance(value_or_versions, list | tuple):
-        return cast("Sequence[Text | None]", value_or_versions)
-    raise TypeError(
-        f"the value of {key_name!r} is {type(value_or_versions).__name__}, not str, bytes or a list of them"
-    )
 
 
 def _encode_text(text: object, name_in_error: str) -> bytes:
