@@ -121,10 +121,13 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
 
     A field `key` with bytes is written as text, or as `key_base64` if the bytes are not valid UTF-8.
     """
-    fields = _get_fields_of_model_or_dict(value)
-    if fields is not None:
+    if dataclasses.is_dataclass(value):
+        value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    elif hasattr(value, "_asdict"):
+        value = value._asdict()
+    if isinstance(value, dict):
         document: dict[str, Any] = {}
-        for name, item in fields.items():
+        for name, item in cast("dict[str, Any]", value).items():
             if isinstance(item, bytes):
                 document |= _make_text_or_base64_field(name, item)
             else:
@@ -135,15 +138,6 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
     if isinstance(value, datetime):
         return value.isoformat().replace("+00:00", "Z")
     return str(value) if isinstance(value, Path) else value
-
-
-def _get_fields_of_model_or_dict(value: Any) -> dict[str, Any] | None:  # noqa: ANN401 - any value
-    """Return the fields of a dataclass, a named tuple or a dict, or `None` for other values."""
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    if hasattr(value, "_asdict"):
-        value = value._asdict()
-    return cast("dict[str, Any]", value) if isinstance(value, dict) else None
 
 
 def _make_text_or_base64_field(field_name: str, content: bytes) -> dict[str, str]:

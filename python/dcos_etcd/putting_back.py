@@ -85,13 +85,11 @@ def put_back(
         apply_plan=True,
     )
 
-    def build_report_and_issue_snapshot_warnings(applied_plan: _core.PutBackPlan) -> PutBackReport:
+    def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_apply_report()
         return _build_plan_and_issue_snapshot_warnings(applied_plan)._build_put_back_report(report)
 
-    return StartableTask(
-        core_task, build_report_and_issue_snapshot_warnings, progress, completion_note=_COMPLETION_NOTE
-    )
+    return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
 
 
 @make_blocking

@@ -123,11 +123,9 @@ def _build_key_difference_json(difference: KeyDifference, *, with_values: bool) 
     def build_side_json(entry: Entry | None, value_size: int | None) -> dict[str, Any] | None:
         if entry is None:
             return None
-        fields = build_entry_json_without_value(
-            entry, size=value_size, **({"value": entry.value} if with_values else {})
-        )
+        fields = build_entry_json_without_value(entry, size=value_size)
         del fields["key"]
-        return fields
+        return fields | {"value": entry.value} if with_values else fields
 
     return {
         "part": "keys",
