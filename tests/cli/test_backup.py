@@ -18,6 +18,15 @@ def test_backup_passes_flags_and_prints_report(backup: FakeApiFunction, capsys: 
     assert err == "dcos-etcdctl: warning: a learner sent it\n"
 
 
+def test_backup_to_closed_stdout_is_a_usage_error(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.stdout", None)
+
+    assert cli.main(["backup", "-"]) == 2
+    assert "standard output is closed" in capsys.readouterr().err
+
+
 def test_max_rate_accepts_units(backup: FakeApiFunction) -> None:
     for text, rate in (
         *(("1", 1), ("500000", 500_000), ("800k", 800_000), ("800K", 800_000), ("800KiB", 800 << 10)),

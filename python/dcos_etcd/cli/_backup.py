@@ -96,8 +96,9 @@ def run_backup(flags: argparse.Namespace) -> None:
     if flags.path != "-":
         _print_backup_report(_back_up(flags.path, options, flags), flags)
         return
-    if sys.stdout.isatty():
-        raise UsageError("argument PATH: standard output is a terminal", "redirect the archive to a file or a program")
+    if sys.stdout is None or sys.stdout.isatty():
+        state = "closed" if sys.stdout is None else "a terminal"
+        raise UsageError(f"argument PATH: standard output is {state}", "redirect the archive to a file or a program")
     # Only a complete archive is copied to standard output. So the next program in a pipe never gets a part of a failed
     # backup.
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
