@@ -120,6 +120,17 @@ def test_shared_server_is_reset_or_replaced(pytester: Suite) -> None:
     run_suite(pytester).assert_outcomes(passed=6)
 
 
+def test_none_in_a_mark_means_the_default(pytester: Suite) -> None:
+    pytester.makepyfile("""
+        import pytest
+
+        @pytest.mark.etcd(version=None, members=None, tls=None, auth=None, extra_args=None)
+        def test_it(etcd_cluster):
+            assert len(etcd_cluster().members) == 3
+    """)
+    run_suite(pytester).assert_outcomes(passed=1)
+
+
 def test_shared_server_rejects_tls(pytester: Suite) -> None:
     pytester.makepyfile("""
         import pytest

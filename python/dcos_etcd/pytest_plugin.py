@@ -93,7 +93,10 @@ def _get_installed_releases(config: pytest.Config) -> Releases:
 
 
 def _read_etcd_mark_arguments(test: nodes.Node) -> dict[str, Any]:
-    """Return the arguments of all `etcd` marks of a test. Marks on the function override those on class and module."""
+    """Return the arguments of all `etcd` marks of a test, except those that are `None`.
+
+    Marks on the function override those on class and module.
+    """
     arguments: dict[str, Any] = {}
     for mark in reversed(list(test.iter_markers(MARK))):
         wrong = [*map(repr, mark.args), *(f"{name}=" for name in mark.kwargs if name not in MARK_ARGUMENTS)]
@@ -107,7 +110,7 @@ def _read_etcd_mark_arguments(test: nodes.Node) -> dict[str, Any]:
     for members in _wrap_single_value_in_list(arguments.get("members")):
         if members is not None and (type(members) is not int or members < 1):
             pytest.fail(f"{test.nodeid}: members={members!r} is not a valid number of members", pytrace=False)
-    return arguments
+    return {name: value for name, value in arguments.items() if value is not None}
 
 
 def _is_list(value: object) -> TypeGuard[Sequence[Any]]:
