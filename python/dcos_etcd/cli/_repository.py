@@ -112,12 +112,14 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, now: flo
         ("alarms", "Number of problems that the last check found.", len(check.alarms) if check else 1),
     ]
     if check:
-        newest, drill, saved_until = check.newest, check.last_drill, check.changes_saved_until
+        backup_time = check.newest.created_at if check.newest else None
+        drill_time = check.last_drill.finished_at if check.last_drill else None
+        saved_until = check.changes_saved_until
         metrics += [
             ("backups", "Number of complete backups.", check.backups),
             ("size_bytes", "Size of all backups.", check.total_size),
-            ("newest_backup_timestamp_seconds", "Time of the newest good backup.", newest and newest.created_at),
-            ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill and drill.finished_at),
+            ("newest_backup_timestamp_seconds", "Time of the newest good backup.", backup_time),
+            ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
             ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
         ]
     label = json.dumps(repository_path, ensure_ascii=False)
