@@ -13,9 +13,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, build_cluster_access, encode_key
+from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_key
 from dcos_etcd._formats import format_size
-from dcos_etcd._printable import PrintableReport, make_field_list
+from dcos_etcd._printable import FieldList, PrintableReport
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.display import format_unanswered_requests_warning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
@@ -77,7 +77,7 @@ def put_back(
     """
     core_task = _core.plan_and_optionally_put_back(
         convert_snapshot_for_core(snapshot, at, identity),
-        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefix=encode_key("prefix", prefix),
         revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
@@ -85,13 +85,11 @@ def put_back(
         apply_plan=True,
     )
 
-    def build_report_and_issue_snapshot_warnings(applied_plan: _core.PutBackPlan) -> PutBackReport:
+    def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_apply_report()
         return _build_plan_and_issue_snapshot_warnings(applied_plan)._build_put_back_report(report)
 
-    return StartableTask(
-        core_task, build_report_and_issue_snapshot_warnings, progress, completion_note=_COMPLETION_NOTE
-    )
+    return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
 
 
 @make_blocking
@@ -117,7 +115,7 @@ def plan_put_back(
     """
     core_task = _core.plan_and_optionally_put_back(
         convert_snapshot_for_core(snapshot, at, identity),
-        access=build_cluster_access(endpoints, tls, user, dial_timeout, command_timeout),
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefix=encode_key("prefix", prefix),
         revision=resolve_revision_argument("revision", revision, snapshot),
         delete_extra=delete_extra,
@@ -205,7 +203,7 @@ class PutBackPlan(ReportDisplay):
             ("unchanged", counts.unchanged),
             ("not in the snapshot, kept", counts.extra),
         ]
-        return PrintableReport("Put-back plan", (make_field_list(pairs),), self.warnings)
+        return PrintableReport("Put-back plan", (FieldList(pairs),), self.warnings)
 
     @make_blocking
     def apply(self, *, progress: ProgressArgument = None) -> StartableTask[PutBackReport]:

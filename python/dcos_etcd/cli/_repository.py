@@ -8,12 +8,14 @@ from datetime import datetime
 from typing import Literal
 
 from dcos_etcd import _core
+from dcos_etcd._formats import to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet, print_to_stderr
+from dcos_etcd.cli._output import DONE, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import RepositoryCheck
+from dcos_etcd.models._restorable import list_restorable_ranges
 from dcos_etcd.repository import Repository
 
 
@@ -27,7 +29,12 @@ def add_arguments_of_list_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_list(flags: argparse.Namespace) -> int:
-    print_report_or_json(Repository(flags.path).list(), flags.write_out)
+    listed = Repository(flags.path).list()
+    restorable = [
+        {name: getattr(part, name) for name in ("first_revision", "last_revision", "started_at", "ended_at")}
+        for part in list_restorable_ranges(listed)
+    ]
+    print_report_or_json(listed, flags.write_out, to_json_value(listed) | {"restorable": restorable})
     return DONE
 
 
@@ -74,7 +81,7 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
 
 
 @report_result_to_ping_url
-def run_check(flags: argparse.Namespace) -> int:
+def run_check(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
     try:
         check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
@@ -84,11 +91,11 @@ def run_check(flags: argparse.Namespace) -> int:
             _write_metrics_if_requested(flags.textfile, repository.path, None)
         raise
     print_report_or_json(check, flags.write_out)
-    if check.alarms:
-        flags.failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
-        print_failure_if_quiet(flags.failure)
+    failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
+    if failure:
+        print_failure_if_quiet(failure)
     _write_metrics_if_requested(flags.textfile, repository.path, check)
-    return DONE if check.healthy else FAILED
+    return failure or None
 
 
 def _write_metrics_if_requested(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
@@ -100,33 +107,29 @@ def _write_metrics_if_requested(textfile: str | None, repository_path: str, chec
 
 def format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
     """Format a check as Prometheus text metrics. If the check itself failed (`None`), report one alarm."""
-    newest, last_drill = (check.newest, check.last_drill) if check else (None, None)
-    saved_until = check.changes_saved_until if check else None
-    metrics = {
-        "check_timestamp_seconds": ("Time of the last check.", int(now)),
-        "alarms": ("Number of problems that the last check found.", len(check.alarms) if check else 1),
-        "backups": ("Number of complete backups.", check.backups if check else None),
-        "size_bytes": ("Size of all backups.", check.total_size if check else None),
-        "newest_backup_timestamp_seconds": (
-            "Time of the newest good backup.",
-            newest and int(newest.created_at.timestamp()),
-        ),
-        "last_drill_timestamp_seconds": (
-            "Time of the last successful test restore.",
-            last_drill and int(last_drill.finished_at.timestamp()),
-        ),
-        "changes_saved_until_timestamp_seconds": (
-            "Time until which all changes are recorded.",
-            saved_until and int(saved_until.timestamp()),
-        ),
-    }
+    metrics: list[tuple[str, str, int | datetime | None]] = [
+        ("check_timestamp_seconds", "Time of the last check.", int(now)),
+        ("alarms", "Number of problems that the last check found.", len(check.alarms) if check else 1),
+    ]
+    if check:
+        backup_time = check.newest.created_at if check.newest else None
+        drill_time = check.last_drill.finished_at if check.last_drill else None
+        saved_until = check.changes_saved_until
+        metrics += [
+            ("backups", "Number of complete backups.", check.backups),
+            ("size_bytes", "Size of all backups.", check.total_size),
+            ("newest_backup_timestamp_seconds", "Time of the newest good backup.", backup_time),
+            ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
+            ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
+        ]
     label = json.dumps(repository_path, ensure_ascii=False)
     lines: list[str] = []
-    for name, (description, value) in metrics.items():
+    for name, description, value in metrics:
         if value is not None:
             full_name = f"dcos_etcd_repository_{name}"
+            number = int(value.timestamp()) if isinstance(value, datetime) else value
             lines += [f"# HELP {full_name} {description}", f"# TYPE {full_name} gauge"]
-            lines.append(f"{full_name}{{repository={label}}} {value}")
+            lines.append(f"{full_name}{{repository={label}}} {number}")
     return "\n".join([*lines, ""])
 
 
@@ -159,7 +162,7 @@ def _parse_time_or_random(text: str) -> datetime | Literal["random"]:
 
 
 @report_result_to_ping_url
-def run_drill(flags: argparse.Namespace) -> int:
+def run_drill(flags: argparse.Namespace) -> str | None:
     result = drill_backup_and_store_result(
         flags.path,
         members=flags.members,
@@ -170,7 +173,7 @@ def run_drill(flags: argparse.Namespace) -> int:
     )
     print_report_or_json(result, flags.write_out)
     if not result.failure:
-        return DONE
-    flags.failure = f"{result.tested_data} can't be restored: {result.failure}"
-    print_failure_if_quiet(flags.failure)
-    return FAILED
+        return None
+    failure = f"{result.tested_data} can't be restored: {result.failure}"
+    print_failure_if_quiet(failure)
+    return failure

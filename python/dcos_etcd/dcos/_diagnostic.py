@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import api, display
 from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
-from dcos_etcd._printable import make_field_list
+from dcos_etcd._printable import FieldList
 from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
@@ -76,7 +77,7 @@ class Diagnostic(ReportDisplay):
     def _build_printable_report(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
         local = self.local._build_printable_report().blocks if self.local else ()
-        return display.build_printable_diagnosis(self.diagnosis, make_field_list([("masters", masters)]), *local)
+        return display.build_printable_diagnosis(self.diagnosis, FieldList([("masters", masters)]), *local)
 
 
 def diagnostic(
@@ -103,10 +104,10 @@ def diagnostic(
     master_list, findings = _find_masters_and_problems(master, masters)
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
+    urls = [master.build_client_url(host) for host in hosts]
+    diagnose = partial(api.diagnose, urls, tls=master.tls, dial_timeout=dial_timeout, command_timeout=command_timeout)
     try:
-        diagnosis, members_findings = _diagnose_masters(
-            master, hosts, master_list.addresses, dial_timeout, command_timeout
-        )
+        diagnosis, members_findings = _diagnose_masters(diagnose, master_list.addresses)
         findings += members_findings
         if masters is not None and set(_list_member_addresses(diagnosis)) == set(master_list.addresses):
             # The given masters are the members of the cluster. So it does not matter that another list is outdated.
@@ -152,30 +153,16 @@ def diagnostic(
 
 
 def _diagnose_masters(
-    master: LocalMaster,
-    hosts: Iterable[str],
-    expected_masters: tuple[str, ...],
-    dial_timeout: float | timedelta,
-    command_timeout: float | timedelta,
+    diagnose: partial[Diagnosis], expected_masters: tuple[str, ...]
 ) -> tuple[Diagnosis, list[Finding]]:
     """Return the diagnosis of the cluster, and an extra finding if none of the expected masters is a member."""
-
-    def diagnose_with_expected_members(expected_members: tuple[str, ...]) -> Diagnosis:
-        return api.diagnose(
-            [master.build_client_url(host) for host in hosts],
-            tls=master.tls,
-            dial_timeout=dial_timeout,
-            command_timeout=command_timeout,
-            expected_members=expected_members,
-        )
-
     try:
-        return diagnose_with_expected_members(expected_masters), []
+        return diagnose(expected_members=expected_masters), []
     except InvalidArgumentError as error:
         # This error probably means that none of the expected masters is a member of the cluster. So the diagnosis is
         # repeated without expected masters. If another argument is invalid, the second diagnosis raises the error
         # again.
-        diagnosis = diagnose_with_expected_members(())
+        diagnosis = diagnose()
         finding = Finding(
             id="masters-not-members",
             severity="critical",
