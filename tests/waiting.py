@@ -15,23 +15,26 @@ T = TypeVar("T")
 TIMEOUT = 60
 """Seconds until a condition must be true."""
 
+FIRST_PAUSE, MAX_PAUSE = 0.02, 0.2
+"""Seconds between two checks of a condition."""
+
 
 def repeat_until(action: Callable[[], T], is_expected: Callable[[T], object]) -> T:
-    """Repeats an action until its result is as expected, and returns the result. Raises an error after a minute."""
-    deadline = time.monotonic() + TIMEOUT
+    """Repeats an action until its result is as expected, and returns the result. Raises an error after a minute.
+
+    The pauses grow, because an action such as reading the metrics of a server needs much CPU time.
+    """
+    deadline, pause = time.monotonic() + TIMEOUT, FIRST_PAUSE
     while not is_expected(result := action()):
-        assert time.monotonic() < deadline, f"unexpected result after {TIMEOUT} s: {result}"
-        time.sleep(0.02)
+        assert time.monotonic() < deadline, f"unexpected result of {action} after {TIMEOUT} s: {result}"
+        time.sleep(pause)
+        pause = min(pause * 1.25, MAX_PAUSE)
     return result
 
 
 def wait_until(check: Callable[[], T]) -> T:
     """Repeats a check until its result is true, and returns the result. Raises an error after a minute."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := check()):
-        assert time.monotonic() < deadline, f"{check} was not true within {TIMEOUT} s"
-        time.sleep(0.02)
-    return result
+    return repeat_until(check, bool)
 
 
 def wait_for_next_second() -> datetime:
