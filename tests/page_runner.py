@@ -34,6 +34,7 @@ from documents import ROOT, CodeBlock, page_name
 from etcd_flags import QUICK_START, STABLE_LEADER
 from object_stores import run_moto
 from sample_cluster import wait_for_versions
+from stable_leaders import use_stable_leaders
 
 SINGLE = ["http://127.0.0.1:2379"]
 SECURED = [f"https://10.0.0.{number}:2379" for number in (1, 2, 3)]
@@ -151,14 +152,15 @@ class PageRunner:
     def run_tests(self) -> None:
         """Runs pytest on the test files that were saved from code blocks."""
         if self._tests:
-            command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *self._tests]
+            plugins = ["-p", "no:cacheprovider", "-p", "stable_leaders", "-o", f"pythonpath={ROOT / 'tests'}"]
+            command = [sys.executable, "-m", "pytest", "-q", *plugins, *self._tests]
             done = self._run_process(command, timeout=PYTEST_TIMEOUT)
             assert done.returncode == 0, done.stdout
 
     def _run_python(self, block: CodeBlock) -> None:
         # Empty lines before the code make the line numbers of a traceback those of the page.
         code = compile("\n" * (block.line - 1) + self.insert_real_paths(block.text), page_name(block.page), "exec")
-        with contextlib.redirect_stdout(io.StringIO()) as printed, self._change_directory():
+        with contextlib.redirect_stdout(io.StringIO()) as printed, self._change_directory(), use_stable_leaders():
             exec(code, self.names)  # noqa: S102 - runs the documented code
         self.printed = self.insert_documented_paths(printed.getvalue())
 
