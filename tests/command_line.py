@@ -21,10 +21,11 @@ def run(*arguments: str | os.PathLike[str], **options: Any) -> subprocess.Comple
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, **options)
 
 
-def call_main(*arguments: str | os.PathLike[str]) -> subprocess.CompletedProcess[str]:
-    """Run `dcos-etcdctl` in this process, which is much faster than `run`."""
+def call_main(*arguments: str | os.PathLike[str], **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run `dcos-etcdctl` in this process, with additional environment variables. This is much faster than `run`."""
     stdout, stderr = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
-    with redirect_stdout(stdout), redirect_stderr(stderr), mock.patch.dict(os.environ, environment(), clear=True):
+    changed_environment = mock.patch.dict(os.environ, environment(**variables), clear=True)
+    with redirect_stdout(stdout), redirect_stderr(stderr), changed_environment:
         status = cli.main([os.fspath(argument) for argument in arguments])
     stdout.seek(0)
     stderr.seek(0)

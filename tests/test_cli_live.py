@@ -6,8 +6,9 @@ import json
 from contextlib import closing
 from pathlib import Path
 
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags, environment, run
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUT_FLAGS
 from etcd_flags import QUICK_START
 
 AUTH_WARNING = "dcos-etcdctl: warning: authentication is enabled in the snapshot and stays enabled after a restore\n"
@@ -21,14 +22,14 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
     assert (backup.returncode, backup.stderr) == (0, "")
     assert f"archive:       {archive}\n" in backup.stdout
 
-    verified = run("verify", archive, "-w", "json")
+    verified = call_main("verify", archive, "-w", "json")
     assert (verified.returncode, json.loads(verified.stdout)["valid"]) == (0, True)
-    status = run("status", archive, "-w", "json")
+    status = call_main("status", archive, "-w", "json")
     assert json.loads(status.stdout)["totalKey"] == 1
 
     with closing(Cluster(1, "3.7", auth=("root", "p:w"), directory=tmp_path / "new", extra_args=QUICK_START)) as new:
         [member] = new.members
-        plan = run("restore", archive, *member.restore_flags, "--dry-run")
+        plan = call_main("restore", archive, *member.restore_flags, "--dry-run")
         assert (plan.returncode, plan.stderr) == (0, AUTH_WARNING)
         assert "plan, nothing was written:" in plan.stdout
         assert not member.data_dir.exists()
@@ -38,12 +39,12 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
         assert (restored.returncode, restored.stderr) == (0, AUTH_WARNING)
         report = json.loads(restored.stdout)
         assert report["bumped_revision"] == report["revision"] + 1000
-        second = run("restore", archive, *member.restore_flags)
+        second = call_main("restore", archive, *member.restore_flags)
         assert (second.returncode, second.stdout) == (1, "")
         assert second.stderr.splitlines()[1].startswith("hint: choose another --data-dir")
         new.start()
         assert new.etcdctl("get", "a", "--print-value-only") == "b\n"
-        diagnosed = run("diagnostic", *cluster_flags(new.access), "--expect", "127.0.0.1", env=environment())
+        diagnosed = call_main("diagnostic", *cluster_flags(new.access), "--expect", "127.0.0.1")
         assert (diagnosed.returncode, diagnosed.stdout.splitlines()[0]) == (0, "healthy")
         assert f"{member.id:x}" in diagnosed.stdout
 
@@ -51,13 +52,13 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
 def test_tls_flags_and_variables(tmp_path: Path) -> None:
     with Cluster(1, "3.7", tls=True, directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
         tls = cluster.access["tls"]
-        variables = environment(ETCDCTL_CACERT=str(tls.cacert), ETCDCTL_CERT=str(tls.cert), ETCDCTL_KEY=str(tls.key))
+        variables = {"ETCDCTL_CACERT": str(tls.cacert), "ETCDCTL_CERT": str(tls.cert), "ETCDCTL_KEY": str(tls.key)}
         bare = cluster.endpoints[0].removeprefix("https://")
-        assert run("diagnostic", "--endpoints", bare, env=variables).returncode == 0
-        named = ["--endpoints", cluster.endpoints[0], "--server-name"]
-        assert run("diagnostic", *named, "localhost", env=variables).returncode == 0
-        other = run("backup", tmp_path / "a.tar.gz", *named, "other.example", env=variables)
+        assert call_main("diagnostic", "--endpoints", bare, *LONG_TIMEOUT_FLAGS, **variables).returncode == 0
+        named = [*LONG_TIMEOUT_FLAGS, "--endpoints", cluster.endpoints[0], "--server-name"]
+        assert call_main("diagnostic", *named, "localhost", **variables).returncode == 0
+        other = call_main("backup", tmp_path / "a.tar.gz", *named, "other.example", **variables)
         assert (other.returncode, other.stdout) == (1, "")
         assert "--server-name" in other.stderr
-        without_tls = run("backup", tmp_path / "a.tar.gz", "--endpoints", f"http://{bare}", env=variables)
+        without_tls = call_main("backup", tmp_path / "a.tar.gz", "--endpoints", f"http://{bare}", **variables)
         assert (without_tls.returncode, without_tls.stdout) == (1, "")

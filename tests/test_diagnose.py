@@ -12,7 +12,7 @@ import pytest
 
 import dcos_etcd
 from background_writer import BackgroundWriter
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags
 from conftest import oldest_and_newest
 from dcos_etcd.testing import Cluster, ClusterFactory
 from diagnosing import LONG_TIMEOUT_FLAGS, SLOW_READ, diagnose_cluster, diagnose_until, finding_ids, get_finding
@@ -36,7 +36,7 @@ def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory)
         cluster,
         lambda: (
             cluster.etcdctl("member", "list", "--write-out=json", endpoints=[first]).rstrip("\n"),
-            run("diagnostic", "-w", "json", f"--endpoints={first}", *LONG_TIMEOUT_FLAGS, env=environment()),
+            call_main("diagnostic", "-w", "json", f"--endpoints={first}", *LONG_TIMEOUT_FLAGS),
         ),
     )
     assert (result.returncode, result.stderr) == (0, "")
@@ -102,7 +102,7 @@ def test_compares_the_members_with_the_expected_ones(etcd_state: Cluster) -> Non
     ]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no member") as caught:
         diagnose_cluster(etcd_state, expected_members=["10.9.9.9"])
-    result = run("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9", env=environment())
+    result = call_main("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9")
 
     assert (result.returncode, result.stdout) == (2, "")
     assert result.stderr == f"dcos-etcdctl: error: {caught.value.message}\n"

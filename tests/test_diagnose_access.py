@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags
 from conftest import LINES, each_line, find_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
 from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
@@ -123,7 +123,7 @@ def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Clust
     warnings = {}
     for mode in (0o600, 0o640, 0o644):
         key.chmod(mode)
-        result = run("diagnostic", *flags, env=environment())
+        result = call_main("diagnostic", *flags)
         assert result.returncode == 0
         warnings[mode] = result.stderr
 
@@ -131,7 +131,9 @@ def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Clust
     assert warnings == {0o600: "", 0o640: "", 0o644: warning}
 
 
-def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) -> None:
+def test_output_contains_no_secrets(
+    secured_cluster: Cluster, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
     outputs: list[str] = []
     for password in (PASSWORD, f"{PASSWORD}-wrong"):
         flags = cluster_flags({**secured_cluster.access, "user": ("root", password)})
@@ -139,13 +141,14 @@ def test_output_contains_no_secrets(secured_cluster: Cluster, tmp_path: Path) ->
             ["diagnostic"],
             ["diagnostic", "-w", "json"],
             ["backup", str(tmp_path / f"{len(outputs)}.tar.gz")],
-            ["backup", str(tmp_path / f"{len(outputs)}.tar.gz"), "-w", "json"],
+            ["backup", str(tmp_path / f"{len(outputs)}.tar.zst"), "-w", "json"],
         ):
-            result = run(*command, *flags, env=environment())
+            result = call_main(*command, *flags)
             outputs.append(result.stdout + result.stderr)
-        variables = environment(ETCDCTL_USER="root", ETCDCTL_PASSWORD=password)
-        result = run("diagnostic", *cluster_flags({**secured_cluster.access, "user": None}), env=variables)
+        flags = cluster_flags({**secured_cluster.access, "user": None})
+        result = call_main("diagnostic", *flags, ETCDCTL_USER="root", ETCDCTL_PASSWORD=password)
         outputs.append(result.stdout + result.stderr)
+    outputs += capfd.readouterr()  # the core would write directly to the file descriptors
 
     assert any(text.startswith("healthy\n") for text in outputs)
     assert any("authentication failed" in text or "password" in text for text in outputs)
