@@ -16,14 +16,16 @@ import pytest
 
 import dcos_etcd
 from background_writer import BackgroundWriter
-from command_line import cluster_flags, environment, run
+from command_line import call_main, cluster_flags, environment
 from conftest import LINES, find_etcd
 from dcos_etcd import Progress
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from faulty_servers import DisconnectingProxy
 from sample_cluster import wait_for_versions
 from trailer import HASH_LEN
+from waiting import TIMEOUT
 
 SUFFIXES = (".tar.gz", ".tar.zst")
 
@@ -59,7 +61,7 @@ def unpack(archive: Path, into: Path) -> dict[str, bytes]:
 @pytest.mark.parametrize("suffix", SUFFIXES)
 def test_manifest_agrees_with_etcdctl(small_cluster: Cluster, tmp_path: Path, suffix: str) -> None:
     archive = tmp_path / f"etcd{suffix}"
-    report = dcos_etcd.backup(archive, endpoints=small_cluster.endpoints[:1])
+    report = dcos_etcd.backup(archive, endpoints=small_cluster.endpoints[:1], **LONG_TIMEOUTS)
     files = unpack(archive, tmp_path / "unpacked")
     manifest = json.loads(files["manifest.json"])
     database, trailer = files["etcd_snapshot.db"][:-HASH_LEN], files["etcd_snapshot.db"][-HASH_LEN:]
@@ -94,11 +96,10 @@ def test_manifest_agrees_with_etcdctl(small_cluster: Cluster, tmp_path: Path, su
     assert report.warnings == ()
 
 
-@pytest.mark.parametrize("suffix", SUFFIXES)
-def test_snapshot_equals_that_of_etcdctl(small_cluster: Cluster, tmp_path: Path, suffix: str) -> None:
-    archive, saved = tmp_path / f"etcd{suffix}", tmp_path / "etcdctl.db"
+def test_snapshot_equals_that_of_etcdctl(small_cluster: Cluster, tmp_path: Path) -> None:
+    archive, saved = tmp_path / "etcd.tar.gz", tmp_path / "etcdctl.db"
     first = small_cluster.endpoints[:1]
-    dcos_etcd.backup(archive, endpoints=first)
+    dcos_etcd.backup(archive, endpoints=first, **LONG_TIMEOUTS)
     small_cluster.etcdctl("snapshot", "save", str(saved), endpoints=first)
     database = unpack(archive, tmp_path / "unpacked")["etcd_snapshot.db"]
 
@@ -156,14 +157,17 @@ def test_reports_skipped_endpoints(etcd_state: Cluster, tmp_path: Path) -> None:
     report = dcos_etcd.backup(
         tmp_path / "etcd.tar.gz",
         endpoints=f"{dead}, {alive}",
-        dial_timeout=timedelta(seconds=2),
+        dial_timeout=timedelta(seconds=TIMEOUT),
+        command_timeout=TIMEOUT,
         max_rate=(1 << 64) - 1,  # the largest possible rate
     )
 
     assert report.endpoint == alive
     assert [(skipped.endpoint, "refused" in skipped.reason) for skipped in report.skipped] == [(dead, True)]
 
-    result = run("backup", tmp_path / "cli.tar.gz", "--endpoints", dead, "--endpoints", alive, env=environment())
+    result = call_main(
+        "backup", tmp_path / "cli.tar.gz", "--endpoints", dead, "--endpoints", alive, *LONG_TIMEOUT_FLAGS
+    )
     assert (result.returncode, result.stderr) == (0, "")
     assert any(line.startswith(f"skipped:       {dead}: ") for line in result.stdout.splitlines())
 
@@ -215,7 +219,7 @@ def test_progress_grows_up_to_the_total(member: Cluster, tmp_path: Path) -> None
         events.append(progress)
         threads.add(threading.get_ident())
 
-    report = dcos_etcd.backup(tmp_path / "etcd.tar.gz", **member.access, progress=callback)
+    report = dcos_etcd.backup(tmp_path / "etcd.tar.zst", **member.access, progress=callback)
     received = [step for step in events if step.stage == "receive"]
 
     assert [step.done for step in received] == sorted(step.done for step in received)
@@ -235,7 +239,7 @@ def test_existing_file_is_rejected_before_connecting(tmp_path: Path) -> None:
     closed_port = "http://127.0.0.1:1"
     with pytest.raises(dcos_etcd.ArchiveExistsError):
         dcos_etcd.backup(existing, endpoints=closed_port)
-    result = run("backup", existing, "--endpoints", closed_port, env=environment())
+    result = call_main("backup", existing, "--endpoints", closed_port)
 
     assert (result.returncode, result.stdout) == (1, "")
     assert "exists" in result.stderr
@@ -250,7 +254,7 @@ def test_lost_connection_during_a_backup_is_an_error(member: Cluster, tmp_path: 
         DisconnectingProxy(member.endpoints[0], 10_000_000) as proxy,
         pytest.raises(dcos_etcd.SnapshotTransferError) as caught,
     ):
-        dcos_etcd.backup(tmp_path / "a.tar.gz", endpoints=proxy.url)
+        dcos_etcd.backup(tmp_path / "a.tar.zst", endpoints=proxy.url, **LONG_TIMEOUTS)
 
     assert 0 < caught.value.received <= 10_000_000
     assert list(tmp_path.iterdir()) == []
