@@ -16,7 +16,7 @@ import dcos_etcd
 from conftest import find_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
 from etcd_flags import QUICK_START
-from gateway import Gateway, connect
+from gateway import Gateway, connect, put_op
 
 FORMATS = ["tar.gz", "tar.zst", "db"]
 
@@ -65,7 +65,8 @@ def save_during_lease_changes(gateway: Gateway, rng: random.Random, path: Path, 
         for _ in range(300):
             live.append(1 + rng.getrandbits(62))
             gateway.call("lease/grant", {"TTL": "36000", "ID": str(live[-1])})
-            gateway.put(b"/key/%d" % rng.randrange(400), b"x" * rng.randrange(300))
+        for _ in range(6):
+            gateway.transact([put_op(b"/key/%d" % n, b"x" * rng.randrange(300)) for n in rng.sample(range(400), 50)])
         live.sort()
         # Delete 100 neighbours, so that leaf pages become empty, and 50 random leases.
         revoked = live[50:150] + rng.sample(live[150:], 50)
