@@ -49,8 +49,7 @@ def test_detects_a_running_member_but_not_a_stopped_or_killed_one(etcd_cluster: 
 def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_cluster: ClusterFactory) -> None:
     cluster = etcd_cluster(3)
     cluster.start()
-    for number in range(20):
-        connect(cluster).put(b"key%d" % (number % 5), b"value")
+    revision = [connect(cluster).put(b"key%d" % (number % 5), b"value") for number in range(20)][-1]
     wait_until_writes_are_applied(cluster)
     diagnosis = diagnose_until(cluster, lambda found: finding_ids(found) == [])
     diagnosed = {facts.name: facts for facts in diagnosis.endpoints}
@@ -62,8 +61,8 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
         facts = diagnosed[member.name]
         assert (found.exists, found.in_use, found.defects) == (True, None, ())
         assert (found.name, found.member_id, found.cluster_id) == (member.name, facts.member_id, facts.cluster_id)
-        # The diagnosed revision can be older than the last write, so these values are compared with constants.
-        assert (found.revision, found.total_key) == (21, 5)
+        # The diagnosed revision can be older than the last write.
+        assert (found.revision, found.total_key) == (revision, 5)
         assert found.database_size == (member.data_dir / "member/snap/db").stat().st_size
         expected = {(one.id, one.name, one.peer_urls) for one in diagnosis.members}
         assert {(one.id, one.name, one.peer_urls) for one in found.members} == expected
