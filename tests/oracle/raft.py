@@ -121,7 +121,7 @@ def read_wal(path: Path) -> list[tuple[int, dict[str, Any]]]:
             assert crc == chain, f"CRC at {at}"
             records.append((kind, parse_record(kind, get_bytes(fields, 3))))
         at += 8 + length + padding
-    assert content.count(0, at) == len(content) - at, "bytes after the last record"
+    assert content.endswith(bytes(len(content) - at)), "bytes after the last record"
     return records
 
 

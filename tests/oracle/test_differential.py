@@ -6,6 +6,7 @@ fields that etcd 3.7 omits.
 
 from __future__ import annotations
 
+import filecmp
 import itertools
 import json
 from collections.abc import Callable
@@ -100,10 +101,11 @@ def assert_same_log(ours: Path, theirs: Path, etcdutl: EtcdBinaries) -> dict[str
     """Compares two WALs: all bytes for etcd before 3.7, else all records. Returns the metadata record."""
     segment = "member/wal/0000000000000000-0000000000000000.wal"
     records = raft.read_wal(ours / segment)
-    assert records == raft.read_wal(theirs / segment)
     assert (ours / segment).stat().st_size == SEGMENT_SIZE
     if etcdutl.line < (3, 7):
-        assert (ours / segment).read_bytes() == (theirs / segment).read_bytes()
+        assert filecmp.cmp(ours / segment, theirs / segment, shallow=False)
+    else:
+        assert records == raft.read_wal(theirs / segment)
     return next(content for kind, content in records if kind == raft.METADATA)
 
 
