@@ -56,7 +56,7 @@ def test_cancelling_works_if_the_server_does_not_answer(
     patient: dict[str, Any] = {"dial_timeout": 600, "command_timeout": 600}
     endpoint = silent_server.url
     works: dict[str, Callable[[], Coroutine[Any, Any, object]]] = {
-        "backup": lambda: aio.backup(tmp_path / "etcd.tar.gz", endpoints=endpoint, **patient),
+        "backup": lambda: aio.backup(tmp_path / "etcd.tar.zst", endpoints=endpoint, **patient),
         "member_list": lambda: aio.member_list(endpoint, **patient),
         "diagnose": lambda: aio.diagnose(endpoint, **patient),
         "compare": lambda: aio.compare(archive, [endpoint], **patient),
@@ -75,7 +75,7 @@ def test_cancelling_works_if_the_server_does_not_answer(
 
 
 def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) -> None:
-    path = tmp_path / "etcd.tar.gz"
+    path = tmp_path / "snapshot.db"
     make_snapshot(path, {f"/{number}": b"x" * 300_000 for number in range(20)})
 
     async def check(cluster: Cluster) -> None:
@@ -114,7 +114,7 @@ def test_a_cancelled_archive_task_saves_all_changes(tmp_path: Path) -> None:
 
 def test_cancelling_again_does_not_skip_the_cleanup(member: Cluster, tmp_path: Path) -> None:
     async def check() -> None:
-        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=SLOW_RATE, **member.access)
+        task = await start_task(aio.backup, tmp_path / "etcd.tar.zst", max_rate=SLOW_RATE, **member.access)
         assert len(list_open_files(os.getpid(), tmp_path)) == 1
         for _ in range(5):
             task.cancel()
@@ -130,7 +130,7 @@ def test_closing_a_coroutine_stops_its_work(member: Cluster, tmp_path: Path) -> 
     """A closed coroutine can't wait for the cleanup, which then ends shortly after."""
 
     async def check() -> None:
-        work = aio.backup(tmp_path / "etcd.tar.gz", max_rate=SLOW_RATE, **member.access)
+        work = aio.backup(tmp_path / "etcd.tar.zst", max_rate=SLOW_RATE, **member.access)
         work.send(None)
         while not list_open_files(os.getpid(), tmp_path):  # noqa: ASYNC110 - there is no event for open files
             await asyncio.sleep(0.01)
@@ -151,7 +151,7 @@ def report(progress):
         print("started", flush=True)
 asyncio.run(aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]), progress=report))
 """
-    arguments = [str(tmp_path / "etcd.tar.gz"), member.endpoints[0], str(SLOW_RATE)]
+    arguments = [str(tmp_path / "etcd.tar.zst"), member.endpoints[0], str(SLOW_RATE)]
     with subprocess.Popen(
         [sys.executable, "-c", program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:
@@ -174,10 +174,10 @@ work = aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]),
 threading.Thread(target=asyncio.run, args=(work,), daemon=True).start()
 started.wait()
 """
-    ran = run_program(program, tmp_path / "etcd.tar.gz", member.endpoints[0], SLOW_RATE)
+    ran = run_program(program, tmp_path / "etcd.tar.zst", member.endpoints[0], SLOW_RATE)
 
     assert (ran.returncode, ran.stderr) == (0, "")
-    assert not (tmp_path / "etcd.tar.gz").exists()
+    assert not (tmp_path / "etcd.tar.zst").exists()
 
 
 def test_cancelling_a_test_restore_stops_its_servers(archive: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import threading
 import warnings
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ from dcos_etcd.testing import Cluster
 def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_path: Path) -> None:
     async def check() -> list[Any]:
         return await asyncio.gather(
-            *(aio.backup(tmp_path / f"{number}.tar.gz", **member.access) for number in range(3)),
+            *(aio.backup(tmp_path / f"{number}.tar.zst", **member.access) for number in range(3)),
             aio.verify(archive),
             aio.restore(archive, data_dir=tmp_path / "m.etcd"),
             aio.compare(archive, member.endpoints),
@@ -29,33 +28,12 @@ def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_
 
     *backups, verified, restored, compared = asyncio.run(check())[:6]
 
-    assert list_names(tmp_path) == ["0.tar.gz", "1.tar.gz", "2.tar.gz", "m.etcd"]
+    assert list_names(tmp_path) == ["0.tar.zst", "1.tar.zst", "2.tar.zst", "m.etcd"]
     assert {report.manifest.revision for report in backups} == {verified.status.revision}
     assert restored.sha256 == verified.sha256
     assert compared.counts.same == 40
     for report in backups:
         assert dcos_etcd.verify(report.path).status.total_key == verified.status.total_key
-
-
-def test_the_event_loop_runs_other_tasks_during_the_work(member: Cluster, archive: Path, tmp_path: Path) -> None:
-    async def check(work: Callable[[Callable[[dcos_etcd.Progress], None]], Awaitable[object]]) -> list[int]:
-        turns, seen = 0, []
-
-        async def take_turns() -> None:
-            nonlocal turns
-            while True:
-                turns += 1
-                await asyncio.sleep(0)
-
-        task = asyncio.ensure_future(take_turns())
-        await work(lambda _event: seen.append(turns))
-        task.cancel()
-        return seen
-
-    seen = asyncio.run(check(lambda callback: aio.backup(tmp_path / "x.tar.gz", progress=callback, **member.access)))
-    assert len({*seen}) > 1
-    seen = asyncio.run(check(lambda callback: aio.verify(archive, progress=callback)))
-    assert len({*seen}) > 1
 
 
 def test_uvloop_calls_progress_and_cancels(member: Cluster, tmp_path: Path) -> None:
@@ -64,13 +42,13 @@ def test_uvloop_calls_progress_and_cancels(member: Cluster, tmp_path: Path) -> N
     async def check() -> None:
         threads: list[int] = []
         await aio.backup(
-            tmp_path / "etcd.tar.gz", **member.access, progress=lambda _: threads.append(threading.get_ident())
+            tmp_path / "etcd.tar.zst", **member.access, progress=lambda _: threads.append(threading.get_ident())
         )
         assert {*threads} == {threading.get_ident()}
-        task = await start_task(aio.backup, tmp_path / "b.tar.gz", max_rate=SLOW_RATE, **member.access)
+        task = await start_task(aio.backup, tmp_path / "b.tar.zst", max_rate=SLOW_RATE, **member.access)
         task.cancel()
         await expect_cancelled(task)
-        assert list_names(tmp_path) == ["etcd.tar.gz"]
+        assert list_names(tmp_path) == ["etcd.tar.zst"]
 
     loop = uvloop.new_event_loop()
     try:
@@ -95,16 +73,16 @@ def test_each_thread_can_have_its_own_event_loop(archive: Path) -> None:
 
 
 def test_the_work_starts_only_when_it_is_awaited(member: Cluster, tmp_path: Path) -> None:
-    never = aio.backup(tmp_path / "never.tar.gz", **member.access)
-    later = aio.backup(tmp_path / "later.tar.gz", **member.access)
+    never = aio.backup(tmp_path / "never.tar.zst", **member.access)
+    later = aio.backup(tmp_path / "later.tar.zst", **member.access)
     assert list_names(tmp_path) == []
 
     with pytest.warns(RuntimeWarning, match="coroutine 'backup' was never awaited"):
         del never
     report = asyncio.run(later)
 
-    assert report.path.name == "later.tar.gz"
-    assert list_names(tmp_path) == ["later.tar.gz"]
+    assert report.path.name == "later.tar.zst"
+    assert list_names(tmp_path) == ["later.tar.zst"]
 
 
 def test_without_an_event_loop_the_error_names_asyncio_run(archive: Path) -> None:

@@ -28,12 +28,12 @@ def use_package_in_child(
 
     async def run_coroutines() -> tuple[int, str, bool]:
         report, verified = await asyncio.gather(
-            aio.backup(directory / f"{os.getpid()}.tar.gz", endpoints=endpoints), aio.verify(snapshot_path)
+            aio.backup(directory / f"{os.getpid()}.tar.zst", endpoints=endpoints), aio.verify(snapshot_path)
         )
         compared = await aio.compare(snapshot, endpoints, only_keys=True)
         return report.manifest.revision, verified.sha256, compared.equal
 
-    snapshot_path = directory / "parent.tar.gz"
+    snapshot_path = directory / "parent.tar.zst"
     first = asyncio.run(run_coroutines())
     answer.send((*first, len(dcos_etcd.member_list(endpoints).members), len(snapshot), snapshot["/7"].value[:20]))
 
@@ -44,7 +44,7 @@ def list_members(endpoints: list[str]) -> None:
 
 
 def test_workers_of_multiprocessing_can_use_the_package(member: Cluster, archive: Path, tmp_path: Path) -> None:
-    shutil.copy(archive, tmp_path / "parent.tar.gz")
+    shutil.copy(archive, tmp_path / "parent.tar.zst")
     dcos_etcd.member_list(**member.access)
     sha256 = asyncio.run(aio.verify(archive)).sha256
     forking = multiprocessing.get_context("fork")
@@ -68,7 +68,7 @@ def test_workers_of_multiprocessing_can_use_the_package(member: Cluster, archive
 
 def test_a_fork_during_a_backup_does_not_affect_the_backup(member: Cluster, tmp_path: Path) -> None:
     async def check() -> BaseProcess:
-        task = await start_task(aio.backup, tmp_path / "etcd.tar.gz", max_rate=8 << 20, **member.access)
+        task = await start_task(aio.backup, tmp_path / "etcd.tar.zst", max_rate=8 << 20, **member.access)
         child = multiprocessing.get_context("fork").Process(target=list_members, args=(member.endpoints,))
         child.start()
         await task
@@ -78,5 +78,5 @@ def test_a_fork_during_a_backup_does_not_affect_the_backup(member: Cluster, tmp_
     child.join(TIMEOUT)
 
     assert child.exitcode == 7
-    assert list_names(tmp_path) == ["etcd.tar.gz"]
-    dcos_etcd.verify(tmp_path / "etcd.tar.gz")
+    assert list_names(tmp_path) == ["etcd.tar.zst"]
+    dcos_etcd.verify(tmp_path / "etcd.tar.zst")
