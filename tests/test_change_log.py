@@ -118,40 +118,8 @@ def read_hashes(member: Member, revisions: list[int]) -> Hashes:
     return {revision: hash_kv(open_connection(member.peer_url), revision) for revision in revisions}
 
 
-def assert_same_hashes(repository: Path, hashes: Hashes, etcd_version: str) -> None:
-    for revision, expected in hashes.items():
-        with dcos_etcd.open(repository, revision=revision) as snapshot:
-            found = snapshot.hash_kv(etcd_version=etcd_version)
-            assert (found.revision, found.hash, found.compact_revision) == (revision, *expected)
-
-
-@pytest.mark.parametrize("release_line", LINES[1:-1])
+@pytest.mark.parametrize("release_line", LINES)
 def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> None:
-    """The next test shows this for the oldest and the newest release line."""
-    dice = random.Random(release_line)
-    repository = scratch / "backups"
-    with (
-        Cluster(1, binaries=find_etcd(release_line), extra_args=QUICK_START) as cluster,
-        record(repository, cluster.endpoints) as recorder,
-    ):
-        gateway = connect(cluster)
-        start = gateway.put(b"first", b"")
-        end = write_randomly(gateway, dice, 60)
-        recorder.wait_for(end)
-        hashes = read_hashes(cluster.members[0], dice.sample(range(start, end), 15))
-        gateway.compact(end - 20)
-        wait_until(lambda: is_compaction_recorded(recorder, gateway, end - 20))
-        start = gateway.read_revision()
-        last = write_randomly(gateway, dice, 30)
-        recorder.wait_for(last)
-        hashes |= read_hashes(cluster.members[0], dice.sample(range(start, last), 15))
-        recorder.stop()
-
-    assert_same_hashes(repository, hashes, cluster.binaries.version)
-
-
-@pytest.mark.parametrize("release_line", [LINES[0], LINES[-1]])
-def test_restores_every_recorded_revision_despite_failures(release_line: str, scratch: Path) -> None:
     dice = random.Random(release_line)
     repository = scratch / "backups"
     set_directory_available(repository, available=True)
@@ -183,7 +151,10 @@ def test_restores_every_recorded_revision_despite_failures(release_line: str, sc
         keys = gateway.read_keys()
 
     assert recorder.log.read_text().count("a new backup is needed") == 1
-    assert_same_hashes(repository, hashes, cluster.binaries.version)
+    for revision, expected in hashes.items():
+        with dcos_etcd.open(repository, revision=revision) as snapshot:
+            found = snapshot.hash_kv(etcd_version=cluster.binaries.version)
+            assert (found.revision, found.hash, found.compact_revision) == (revision, *expected)
 
     with pytest.warns(dcos_etcd.SnapshotWarning, match="nothing was recorded between then and"):
         snapshot = dcos_etcd.open(repository, at=datetime.now(timezone.utc) + timedelta(hours=1))
