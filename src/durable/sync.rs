@@ -176,6 +176,12 @@ mod tests {
     }
 
     #[test]
+    fn reports_a_failed_allocation() {
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        assert!(allocate_file(&full, 1).is_err());
+    }
+
+    #[test]
     fn writes_all_bytes() {
         let path = tempfile::NamedTempFile::new().unwrap();
         let file = File::create(path.path()).unwrap();

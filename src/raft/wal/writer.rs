@@ -136,11 +136,4 @@ mod tests {
         let error = write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap_err();
         assert!(matches!(error, Error::Io { action: "writing", .. }), "{error}");
     }
-
-    #[test]
-    fn reports_a_full_disk() {
-        // `/dev/full` doesn't support allocation, and every write to it fails.
-        let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-        assert!(allocate_segment(&full).is_err());
-    }
 }
