@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Seek, Write};
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::thread;
 
 use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
@@ -39,8 +38,6 @@ const REPORT_STEP: u64 = 1 << 20;
 pub struct BackupWithChanges<'a> {
     /// The verified backup.
     pub backup: &'a VerifiedSnapshot,
-    /// Path of the backup, for error messages.
-    pub backup_path: &'a Path,
     /// Repository with the changes.
     pub change_log: &'a ChangeLog,
     /// Change files without a gap between them, oldest first. They contain all revisions after the backup.
@@ -302,7 +299,7 @@ impl BackupWithChanges<'_> {
         output: impl Write + Seek,
         progress: &dyn Progress,
     ) -> Result<(ChangeHeaderSummary, Vec<i64>)> {
-        let write_error = |error| Error::io("writing the database of", self.backup_path)(error);
+        let write_error = |error| Error::io("writing the database of", self.backup.path())(error);
         let database = self.backup.database();
         let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
         let buckets = database.buckets().map_err(|defect| self.corrupt_backup_error(defect))?;
@@ -377,7 +374,8 @@ impl BackupWithChanges<'_> {
 
     /// Creates the error for a defect in a change file, or in the backup for `None`.
     fn corrupt_error(&self, change_file: Option<&ChangeFileName>, defect: Defect) -> Error {
-        let path = change_file.map_or_else(|| self.backup_path.to_owned(), |name| self.change_log.path_or_url_of(name));
+        let path =
+            change_file.map_or_else(|| self.backup.path().to_owned(), |name| self.change_log.path_or_url_of(name));
         Error::Corrupt { path, defects: vec![defect] }
     }
 }

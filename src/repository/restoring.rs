@@ -112,11 +112,7 @@ impl Repository {
             warnings.extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
             Ok(BuildNotes { steps: vec![facts.describe_hash_comparison()], warnings })
         };
-        let database = DatabaseWithChanges {
-            backup: changes.backup,
-            backup_path: changes.backup_path,
-            write_database: &write_database,
-        };
+        let database = DatabaseWithChanges { backup: changes.backup, write_database: &write_database };
         let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
         let source = format!("add the recorded changes after {} up to revision {}", backup.name, report.revision);
         add_source_of_data(&mut report, &source);

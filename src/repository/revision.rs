@@ -396,23 +396,16 @@ impl<'a> RecordingSearch<'a> {
         build: BuildFunction<'_, T>,
     ) -> Result<ExistingOrBuilt<T>> {
         let Self { ref change_log, identities, progress, .. } = *self;
-        let backup_path = stored_backup.path.as_path();
         let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-        let backup = VerifiedSnapshot::open_and_verify(backup_path, &options, progress)?;
+        let backup = VerifiedSnapshot::open_and_verify(&stored_backup.path, &options, progress)?;
         let contents = backup.contents();
         // A backup can be newer than the revision in its name, or older if its server had lost writes.
         let first_needed = contents.current_revision().min(revision) + 1 - COMPARED_REVISIONS;
         let mut change_files: Vec<_> =
             files_newest_first.iter().copied().take_while(|file| file.last_revision >= first_needed).collect();
         change_files.reverse();
-        let with_changes = BackupWithChanges {
-            backup: &backup,
-            backup_path,
-            change_log,
-            change_files: &change_files,
-            identities,
-            revision,
-        };
+        let with_changes =
+            BackupWithChanges { backup: &backup, change_log, change_files: &change_files, identities, revision };
         if contents.current_revision() >= revision {
             if let Some(compact_revision) = contents.meta.compact_revision().filter(|compacted| *compacted > revision) {
                 return Err(Error::Compacted { revision, compact_revision });

@@ -72,8 +72,6 @@ pub struct RestoreOptions {
 pub struct DatabaseWithChanges<'a> {
     /// The verified backup.
     pub backup: &'a VerifiedSnapshot,
-    /// Path or URL of the backup.
-    pub backup_path: &'a Path,
     /// Writes the database into an empty file.
     pub write_database: &'a dyn Fn(&File) -> Result<BuildNotes>,
 }
@@ -85,15 +83,6 @@ pub struct BuildNotes {
     pub steps: Vec<String>,
     /// Warnings about the built data.
     pub warnings: Vec<String>,
-}
-
-impl BuildNotes {
-    pub(super) fn add_to_report(self, mut report: RestoreReport) -> RestoreReport {
-        // The first step is the verification of the backup.
-        report.steps.splice(1..1, self.steps);
-        report.warnings.extend(self.warnings);
-        report
-    }
 }
 
 impl RestoreOptions {

@@ -83,8 +83,8 @@ impl<'p> RestorePlan<'p> {
         if !self.inputs.options.rewrite.needs_new_database() {
             return Ok(None);
         }
-        let file_path = self.inputs.changes.map_or(self.inputs.snapshot_path, |changes| changes.backup_path);
-        with_temp_file_elsewhere_if_full(file_path, |file, dir| self.rewrite_database(file, dir, progress)).map(Some)
+        with_temp_file_elsewhere_if_full(self.snapshot.path(), |file, dir| self.rewrite_database(file, dir, progress))
+            .map(Some)
     }
 
     /// Writes a new database into `empty_file`, then reads and checks the written database, and syncs the file.

@@ -9,8 +9,9 @@ use crate::raft::snap;
 use crate::schema::{DEFAULT_QUOTA, Revision, StoredMember};
 use crate::size::format_size;
 
-use super::inputs::CheckedRestoreInputs;
-use super::options::{NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or};
+use super::options::{
+    BuildNotes, NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
+};
 use super::plan::RestorePlan;
 use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
 
@@ -110,6 +111,15 @@ impl NewDatabaseReport {
     }
 }
 
+impl BuildNotes {
+    pub(super) fn add_to_report(self, mut report: RestoreReport) -> RestoreReport {
+        // The first step is the verification of the backup.
+        report.steps.splice(1..1, self.steps);
+        report.warnings.extend(self.warnings);
+        report
+    }
+}
+
 /// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
 /// snapshot was copied.
 pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
@@ -203,14 +213,14 @@ fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
 
 fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
     let RestorePlan { inputs, snapshot, ref membership, .. } = *plan;
-    let CheckedRestoreInputs { snapshot_path: path, options, .. } = *inputs;
+    let options = inputs.options;
     let snap_dir = options.data_dir.join("member").join("snap");
     let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
-    let (file_path, file) = inputs.changes.map_or((path, snapshot), |changes| (changes.backup_path, changes.backup));
+    let file = inputs.changes.map_or(snapshot, |changes| changes.backup);
     let mut steps = vec![
         format!(
             "verify {}: {} of database, sha256 {}, revision {}",
-            file_path.display(),
+            file.path().display(),
             format_size(file.database_size()),
             file.database_sha256(),
             file.contents().current_revision()

@@ -51,7 +51,7 @@ pub(super) fn verify_snapshot_without_copy(
             VerifiedSnapshot::open_and_verify(inputs.snapshot_path, &build_verify_options(inputs), progress)?;
         return Ok((snapshot, BuildNotes::default()));
     };
-    let (snapshot, notes) = with_temp_file_elsewhere_if_full(changes.backup_path, |file, _| {
+    let (snapshot, notes) = with_temp_file_elsewhere_if_full(changes.backup.path(), |file, _| {
         build_and_verify(inputs, changes, file, progress)
     })?;
     check_space_for_member(inputs, snapshot.database_size())?;

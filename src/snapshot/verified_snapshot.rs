@@ -175,6 +175,12 @@ impl VerifiedSnapshot {
         })
     }
 
+    /// Returns the path or URL of the file. For a database with recorded changes, returns that of its backup.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Returns the verified database for reading.
     #[must_use]
     pub fn database(&self) -> &Database<FileSource> {
