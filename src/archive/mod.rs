@@ -4,11 +4,11 @@
 //! # Format of the archives that are written
 //!
 //! A snapshot archive contains `etcd_snapshot.db` (the database and its 32-byte SHA-256, as etcd sent them), then
-//! `key_revisions.bin` (the newest revisions of each key, see [`KeyRevisionCollector`]), then `manifest.json`, then two zero
-//! blocks. The uncompressed tar is divided into blocks, and each block is compressed independently. The first block has
-//! the tar header of the snapshot. The next blocks have [`BLOCK_LEN`] bytes of the snapshot each. The blocks of
-//! `key_revisions.bin` follow in the same way. The manifest starts a new block. The bytes of an archive do not depend on
-//! the number of threads.
+//! `key_revisions.bin` (the newest revisions of each key, see [`KeyRevisionCollector`]), then `manifest.json`, then two
+//! zero blocks. The uncompressed tar is divided into blocks, and each block is compressed independently. The first
+//! block has the tar header of the snapshot. The next blocks have [`BLOCK_LEN`] bytes of the snapshot each. The blocks
+//! of `key_revisions.bin` follow in the same way. The manifest starts a new block. The bytes of an archive do not
+//! depend on the number of threads.
 //!
 //! - **gzip**: each block starts with an empty window and ends with a sync flush. All blocks are in one gzip member,
 //!   because Python's `tarfile` stops after the first member in mode `r|gz`.

@@ -324,8 +324,8 @@ fn extract_next_blocks(
     }
 }
 
-/// Returns the file length, the database length and the stored SHA-256 (`trailer`) of an uncompressed snapshot. Computes
-/// no hash, so `sha256` in the result is `None`. `path` is used only in error messages.
+/// Returns the file length, the database length and the stored SHA-256 (`trailer`) of an uncompressed snapshot.
+/// Computes no hash, so `sha256` in the result is `None`. `path` is used only in error messages.
 pub fn read_database_lengths_and_trailer(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
     let read = || {
         let file_len = file.metadata()?.len();

@@ -361,8 +361,8 @@ impl BackupWithChanges<'_> {
             return Ok(());
         }
         let message = format!(
-            "at revision {revision}, the cluster had the hash {hash} (compacted at {compact_revision}), but the recorded \
-             changes give {}",
+            "at revision {revision}, the cluster had the hash {hash} (compacted at {compact_revision}), but the \
+             recorded changes give {}",
             found.hash
         );
         Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)))

@@ -189,8 +189,8 @@ impl MemberInspection {
         self.repaired_at_start.extend(wal.torn_write.take());
         if let Some(applied) = self.applied_index.filter(|applied| *applied > wal.end_index) {
             let message = format!(
-                "{}: the log ends at index {}, but the database contains all entries up to index {applied}: acknowledged \
-                 writes are lost. etcd starts, but ignores new writes before index {}",
+                "{}: the log ends at index {}, but the database contains all entries up to index {applied}: \
+                 acknowledged writes are lost. etcd starts, but ignores new writes before index {}",
                 wal_dir.display(),
                 wal.end_index,
                 applied.saturating_add(1)

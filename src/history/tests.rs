@@ -227,14 +227,16 @@ proptest! {
             let (main, sub) = at_revision;
             let is_deletion = is_deletion && writer.live.contains_key(&[key][..]);
             let value = [key, u8::try_from(history.len()).unwrap()];
-            writer = if is_deletion { writer.delete(main, sub, &[key]) } else { writer.put(main, sub, &[key], &value, 0) };
+            writer =
+                if is_deletion { writer.delete(main, sub, &[key]) } else { writer.put(main, sub, &[key], &value, 0) };
             history.push((at(main, sub), key, main));
         }
         let compact_revision = history.get(compacted).map_or(0, |(_, _, main)| *main);
         let mut buckets = mark_compacted(writer.buckets(), compact_revision);
         let stored = buckets.get_mut(buckets::KEY).unwrap();
         for (index, (revision, key, main)) in history.iter().enumerate() {
-            let is_superseded = history[index + 1..].iter().any(|(_, other, main)| other == key && *main <= compact_revision);
+            let is_superseded =
+                history[index + 1..].iter().any(|(_, other, main)| other == key && *main <= compact_revision);
             let tombstone = [revision.as_slice(), b"t"].concat();
             if *main <= compact_revision && (is_superseded || stored.contains_key(&tombstone)) {
                 stored.remove(revision);

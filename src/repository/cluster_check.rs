@@ -1,7 +1,7 @@
 //! Refuses backups of a second cluster in the same repository.
 //!
-//! `prune` and `restore` do not distinguish clusters. So if two clusters back up to one repository, for example because a
-//! cron job was copied, `prune` could delete all backups of one of them.
+//! `prune` and `restore` do not distinguish clusters. So if two clusters back up to one repository, for example because
+//! a cron job was copied, `prune` could delete all backups of one of them.
 //!
 //! A restored cluster has a new id, and its backups must continue without a new setting. So a new id is accepted with a
 //! warning if the old and the new cluster have a member in common.
@@ -105,8 +105,8 @@ impl Repository {
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
         let clock_warning = is_from_future(newest.created_at).then(|| {
             format!(
-                "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: correct \
-                 the clock of this machine, or delete the other backup if its time is wrong",
+                "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
+                 correct the clock of this machine, or delete the other backup if its time is wrong",
                 newest.name
             )
         });
@@ -147,9 +147,9 @@ impl Repository {
         let (old_id, new_id) = (&newest.cluster_id, &new.cluster_id);
         if newest.can_have_common_member(new) && !has_alternating_clusters(new, &stored) {
             return Ok(Some(format!(
-                "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal after \
-                 a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' don't \
-                 distinguish them"
+                "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal \
+                 after a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' \
+                 don't distinguish them"
             )));
         }
         let (repository, old_cluster) = (self.path.display(), newest.id_and_member_names());

@@ -555,7 +555,8 @@ mod tests {
                 prop_assert!(kept.contains(name), "{name} was deleted, and {kept:?} were kept");
             }
             prop_assert!(other_files.iter().all(|path| path.exists()));
-            prop_assert!(repository.prune(&rules, false).unwrap().decisions.iter().all(|backup| !backup.keep.is_empty()));
+            let decisions = repository.prune(&rules, false).unwrap().decisions;
+            prop_assert!(decisions.iter().all(|backup| !backup.keep.is_empty()));
         }
     }
 }

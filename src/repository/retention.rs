@@ -33,8 +33,8 @@ const NEWEST: &str = "newest";
 impl KeepRules {
     /// Returns the rules that keep each backup, for example `daily`. A backup without a rule can be deleted.
     ///
-    /// `backups` must be sorted by time, with the oldest backup first. Backups with a problem do not count for any rule.
-    /// They are deleted only if there is a newer good backup.
+    /// `backups` must be sorted by time, with the oldest backup first. Backups with a problem do not count for any
+    /// rule. They are deleted only if there is a newer good backup.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if no rule is set.
@@ -150,15 +150,16 @@ mod tests {
 
             let found = rules.find_rules_for_backups(&all).unwrap();
 
-            let kept: BTreeSet<u64> =
-                all.iter().zip(&found).filter(|(_, rules)| !rules.is_empty()).map(|(backup, _)| backup.created_at).collect();
+            let kept = all.iter().zip(&found).filter(|(_, rules)| !rules.is_empty());
+            let kept: BTreeSet<u64> = kept.map(|(backup, _)| backup.created_at).collect();
             let good: Vec<u64> =
                 all.iter().filter(|backup| backup.problem.is_none()).map(|backup| backup.created_at).collect();
             let Some(newest) = good.last() else {
                 prop_assert_eq!(kept.len(), all.len());
                 return Ok(());
             };
-            let mut expected: BTreeSet<u64> = all.iter().map(|backup| backup.created_at).filter(|time| time >= newest).collect();
+            let mut expected: BTreeSet<u64> =
+                all.iter().map(|backup| backup.created_at).filter(|time| time >= newest).collect();
             expected.extend(good.iter().rev().take(last + 1));
             expected.extend(good.iter().filter(|time| within_seconds > 0 && *newest - *time <= within_seconds));
             for (format, count) in [("%Y%m%d%H", hourly), ("%Y%m%d", daily), ("%G%V", weekly), ("%Y%m", monthly)] {

@@ -105,7 +105,8 @@ impl<'o> CheckedRestoreInputs<'o> {
         let data_dir = self.data_dir.absolute_path();
         if self.snapshot_in_old_dir.is_some() || contains_all_hard_links_to(data_dir, real_snapshot_path) {
             return Err(Error::invalid_argument(format!(
-                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use --replace",
+                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
+                 --replace",
                 self.snapshot_path.display(),
                 self.options.data_dir.display()
             )));

@@ -38,8 +38,8 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
 pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Database<R>) -> Option<String> {
     database.unused_meta_defect().map(|defect| {
         format!(
-            "{}: one of the two meta pages is damaged ({defect}), so transaction {} of the other one is read, which may \
-             not be the newest",
+            "{}: one of the two meta pages is damaged ({defect}), so transaction {} of the other one is read, which \
+             may not be the newest",
             path.display(),
             database.meta().txid
         )
@@ -95,7 +95,8 @@ fn warn_if_member_database(path: &Path) -> Option<String> {
         .is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
     {
         return Some(format!(
-            "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup instead",
+            "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup \
+             instead",
             path.display()
         ));
     }

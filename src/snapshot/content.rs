@@ -87,8 +87,8 @@ impl DatabaseSummary {
                      --quota-backend-bytes"
                 }
                 "CORRUPT" => {
-                    ". The members had different data, and this snapshot may contain the wrong data: compare it with an \
-                     older one ('dcos-etcdctl diff OLD NEW') before you restore it"
+                    ". The members had different data, and this snapshot may contain the wrong data: compare it with \
+                     an older one ('dcos-etcdctl diff OLD NEW') before you restore it"
                 }
                 _ => "",
             };
@@ -102,21 +102,23 @@ impl DatabaseSummary {
         if self.keys_with_missing_lease > 0 {
             let keys = self.keys_with_missing_lease;
             warnings.push(format!(
-                "{keys} live keys refer to missing leases. They never expire, and `etcdctl put --ignore-lease` on one of them \
-                 crashes every member, again at each restart. Restore with --drop-leases (drop_leases=True) to remove \
-                 the references"
+                "{keys} live keys refer to missing leases. They never expire, and `etcdctl put --ignore-lease` on one \
+                 of them crashes every member, again at each restart. Restore with --drop-leases (drop_leases=True) to \
+                 remove the references"
             ));
         }
         if self.leases_unchecked {
             let leases = self.leases;
-            warnings
-                .push(format!("the snapshot has {leases} leases, more than the limit of {MAX_LEASES}, so keys were not checked for missing leases"));
+            warnings.push(format!(
+                "the snapshot has {leases} leases, more than the limit of {MAX_LEASES}, so keys were not checked for \
+                 missing leases"
+            ));
         }
         if self.overlong_leases > 0 {
             let leases = self.overlong_leases;
             warnings.push(format!(
-                "{leases} leases have a longer TTL than etcd allows, and etcd may delete their keys immediately. Restore with \
-                 --drop-leases (drop_leases=True) to keep the keys"
+                "{leases} leases have a longer TTL than etcd allows, and etcd may delete their keys immediately. \
+                 Restore with --drop-leases (drop_leases=True) to keep the keys"
             ));
         }
         if self.wrong_mod_revisions > 0 {

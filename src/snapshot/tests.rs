@@ -147,9 +147,11 @@ proptest! {
         for page_size in [PAGE_SIZE, PAGE_SIZE / 4] {
             let database = build_database(page_size, &buckets).unwrap();
             prop_assert!(database.len() > 8 << 20, "the database is too small for worker threads");
-            let (summary, _, defects) = DatabaseSummary::read_and_check(&Database::open(&database).unwrap(), &NoProgress).unwrap();
+            let opened = Database::open(&database).unwrap();
+            let (summary, _, defects) = DatabaseSummary::read_and_check(&opened, &NoProgress).unwrap();
             prop_assert_eq!(defects, []);
-            let DatabaseSummary { hash, total_key, keys_with_missing_lease, wrong_mod_revisions, revisions, .. } = summary;
+            let DatabaseSummary { hash, total_key, keys_with_missing_lease, wrong_mod_revisions, revisions, .. } =
+                summary;
             prop_assert_eq!((hash, total_key, keys_with_missing_lease, wrong_mod_revisions, revisions), expected);
         }
     }

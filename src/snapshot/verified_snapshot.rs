@@ -487,7 +487,10 @@ fn find_manifest_size_and_hash_defects(extracted: &SnapshotFileInfo, sha256: [u8
 /// snapshot.
 fn warn_if_release_can_lose_writes(etcd_version: &str) -> Option<String> {
     EtcdVersion::parse_version(etcd_version).is_some_and(EtcdVersion::has_data_loss_bug).then(|| {
-        format!("taken from etcd {etcd_version}, whose members can lose writes in a crash; compare them with `etcdctl endpoint hashkv --cluster`")
+        format!(
+            "taken from etcd {etcd_version}, whose members can lose writes in a crash; compare them with `etcdctl \
+             endpoint hashkv --cluster`"
+        )
     })
 }
 

@@ -314,7 +314,8 @@ impl<'a> Page<'a> {
             return Ok(());
         }
         let message = format!(
-            "element {element_index}: the data begins at byte {data_start}, but the data before ends at byte {previous_end}"
+            "element {element_index}: the data begins at byte {data_start}, but the data before ends at byte \
+             {previous_end}"
         );
         Err(self.new_defect("element-overlap", PAGE_HEADER_SIZE + element_index * ELEMENT_SIZE, &message))
     }

@@ -60,8 +60,8 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
             "cluster-unreachable",
             "no endpoint answered",
             endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
-            "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, start \
-             etcd on all members: after a start, etcd answers only when a majority of the members runs.",
+            "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
+             start etcd on all members: after a start, etcd answers only when a majority of the members runs.",
         ));
         return;
     }

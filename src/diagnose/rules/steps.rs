@@ -79,9 +79,9 @@ pub(super) fn steps_to_choose_and_restore_data(servers: &[&EndpointFacts], initi
         format!("dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {}", entry.endpoint)
     };
     format!(
-        "Stop all programs that write to etcd, and save the keys of each server:\n  {}\nCompare the files two by two to \
-         find the one with the correct keys:\n  dcos-etcdctl diff {name}-1.tar.gz {name}-2.tar.gz\nRename this file to \
-         {name}.tar.gz. {}",
+        "Stop all programs that write to etcd, and save the keys of each server:\n  {}\nCompare the files two by two \
+         to find the one with the correct keys:\n  dcos-etcdctl diff {name}-1.tar.gz {name}-2.tar.gz\nRename this file \
+         to {name}.tar.gz. {}",
         (1..).zip(servers).map(backup_command).collect::<Vec<_>>().join(" && "),
         steps_to_restore_on_all_machines(&name, initial_cluster)
     )
@@ -129,8 +129,8 @@ fn endpoint_override_for_removal(endpoints: &[EndpointFacts], removed_member_id:
 pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
     format!(
         "{command_prefix}etcdctl member add {member_name} --learner --peer-urls={peer_url}\nThen start \
-         etcd there with a new data directory and the settings that 'member add' printed, and run this diagnosis again. \
-         It prints the command that makes the new member a voting member."
+         etcd there with a new data directory and the settings that 'member add' printed, and run this diagnosis \
+         again. It prints the command that makes the new member a voting member."
     )
 }
 

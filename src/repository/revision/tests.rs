@@ -340,7 +340,8 @@ fn names_nearest_revisions_if_file_missing() {
     let error = find(dir.path(), None, Some(85)).unwrap_err().to_string();
     assert_eq!(
         error,
-        "revision 85 can't be restored: not all changes up to it were recorded; use --revision 50 (2026-12-14T00:01:00Z)"
+        "revision 85 can't be restored: not all changes up to it were recorded; use --revision 50 \
+         (2026-12-14T00:01:00Z)"
     );
     let error = find(dir.path(), Some(START + 130), None).unwrap_err().to_string();
     assert!(error.ends_with("recorded; use --revision 50 (2026-12-14T00:01:00Z)"), "{error}");
