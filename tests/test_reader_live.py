@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import os
 import shutil
 import struct
@@ -164,6 +165,14 @@ def test_warns_about_a_copied_database_but_not_a_snapshot(
     assert COPIED in dcos_etcd.verify(copied_database, skip_hash_check=True).warnings[0]
     report = dcos_etcd.restore(copied_database, data_dir=scratch / "restored", skip_hash_check=True)
     assert COPIED in report.warnings[0]
+
+
+def test_warns_about_a_compressed_copy_of_a_database(copied_database: Path, scratch: Path) -> None:
+    compressed = scratch / "db.gz"
+    compressed.write_bytes(gzip.compress(copied_database.read_bytes(), compresslevel=1))
+
+    for arguments in (("status",), ("keys",), ("verify", "--skip-hash-check")):
+        assert COPIED in " ".join(call_main(*arguments, compressed).stderr.split()), arguments
 
 
 def find_newest_meta(database: bytes) -> tuple[int, int]:

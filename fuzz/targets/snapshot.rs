@@ -44,9 +44,10 @@ fuzz_target!(|bytes: &[u8]| {
 
 /// Returns the result of the verification without the parts that depend on the compression.
 fn format_comparable_result(verify_result: &Result<VerifyReport>) -> String {
-    match verify_result {
+    let text = match verify_result {
         Ok(report) => format!("{:?} {} {} {:?}", report.status, report.pages, report.pages_free, report.warnings),
         Err(Error::Corrupt { defects, .. }) => format!("{defects:?}"),
-        Err(error) => error.to_string().replace(".db.gz", ".db"),
-    }
+        Err(error) => error.to_string(),
+    };
+    text.replace(".db.gz", ".db")
 }

@@ -21,7 +21,7 @@ pub(super) const PAGE_UNIT: u64 = 512;
 
 /// Returns whether a snapshot of `snapshot_len` bytes ends with a SHA-256. A database consists of whole pages, so 32
 /// extra bytes are a SHA-256. etcd uses the same rule in `hasChecksum`.
-pub fn has_hash_trailer(snapshot_len: u64) -> bool {
+pub(super) fn has_hash_trailer(snapshot_len: u64) -> bool {
     snapshot_len % PAGE_UNIT == HASH_LEN
 }
 

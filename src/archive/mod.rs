@@ -56,7 +56,7 @@ mod writer;
 
 pub use format::{Codec, SnapshotFileFormat};
 pub use key_revisions::KeyRevisionCollector;
-pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY, has_hash_trailer};
+pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use manifest::{FORMAT_VERSION, Manifest};
 pub use random_access::RandomAccessArchive;
 pub use snapshot_file::{SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};

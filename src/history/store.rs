@@ -12,9 +12,7 @@ use std::time::Duration;
 use bbolt::{Bucket, Database, Defect, EntryRef, FileSource, ReadAt};
 
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
-use crate::archive::{
-    RandomAccessArchive, SnapshotFile, SnapshotFileFormat, has_hash_trailer, read_database_lengths_and_trailer,
-};
+use crate::archive::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat, read_database_lengths_and_trailer};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
@@ -133,12 +131,11 @@ impl SnapshotReader {
 
     fn from_snapshot_file(snapshot_file: &SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (snapshot_file.path(), snapshot_file.format());
-        let (source, mut warnings) = open_or_extract_database(snapshot_file, extraction_progress)?;
+        let OpenedDatabase { source, has_hash_trailer, mut warnings } =
+            open_or_extract_database(snapshot_file, extraction_progress)?;
         let corrupt = |defects| Error::Corrupt { path: path.to_owned(), defects };
         let database = Database::open(source).map_err(corrupt)?;
-        if format == SnapshotFileFormat::DATABASE {
-            warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_stored_sha256(&database), &database));
-        }
+        warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
         warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
         let read = open_key_bucket_and_read_meta(&database);
         fail_if_txid_changed(path, format, &database)?;
@@ -494,28 +491,30 @@ impl<'a> EntryReadProgress<'a> {
     }
 }
 
-/// Returns whether the SHA-256 of the database is stored at the end of the file. This is always true for archives.
-fn has_stored_sha256(database: &Database<DatabaseStorage>) -> bool {
-    match database.source() {
-        DatabaseStorage::File(file) => file.file().metadata().is_ok_and(|metadata| has_hash_trailer(metadata.len())),
-        DatabaseStorage::Archive(_) => true,
-    }
+/// Result of [`open_or_extract_database`].
+struct OpenedDatabase {
+    source: DatabaseStorage,
+    /// True if etcd's SHA-256 follows the database in the file.
+    has_hash_trailer: bool,
+    warnings: Vec<String>,
 }
 
 /// Opens the database in `snapshot_file` for reading. Returns a warning if the database had to be extracted into a
 /// temporary file, and a second one if the reason is a lost footer.
-fn open_or_extract_database(
-    snapshot_file: &SnapshotFile,
-    progress: &dyn Progress,
-) -> Result<(DatabaseStorage, Vec<String>)> {
+fn open_or_extract_database(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<OpenedDatabase> {
     if let Some(file) = snapshot_file.local_uncompressed_database_file() {
         let path = snapshot_file.path();
-        let len = read_database_lengths_and_trailer(path, file)?.database_len;
+        let info = read_database_lengths_and_trailer(path, file)?;
         let file = file.try_clone().map_err(Error::io("opening", path))?;
-        return Ok((DatabaseStorage::File(FileSource::new(file, len)), Vec::new()));
+        let source = DatabaseStorage::File(FileSource::new(file, info.database_len));
+        return Ok(OpenedDatabase { source, has_hash_trailer: info.trailer.is_some(), warnings: Vec::new() });
     }
     if let Some(archive) = snapshot_file.open_for_random_access() {
-        return Ok((DatabaseStorage::Archive(archive), Vec::new()));
+        return Ok(OpenedDatabase {
+            source: DatabaseStorage::Archive(archive),
+            has_hash_trailer: true,
+            warnings: Vec::new(),
+        });
     }
     let (file, extracted) = snapshot::extract_to_temp_file_checking_hash(snapshot_file, progress)?;
     let mut warnings = vec![format!(
@@ -524,5 +523,5 @@ fn open_or_extract_database(
         format_size(file.len())
     )];
     warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
-    Ok((DatabaseStorage::File(file), warnings))
+    Ok(OpenedDatabase { source: DatabaseStorage::File(file), has_hash_trailer: extracted.trailer.is_some(), warnings })
 }

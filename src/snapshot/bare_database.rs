@@ -1,5 +1,5 @@
-//! Detects two problems of an uncompressed database: the file is a member's database instead of a snapshot, or another
-//! process writes to the file while it is read.
+//! Detects two problems of a database file: it is a member's database instead of a snapshot, or another process writes
+//! to it while it is read.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 /// Path of the database file in the data directory of a member.
 const PATH_IN_DATA_DIR: &str = "member/snap/db";
 
-/// Returns a warning if the uncompressed database at `path` is the database of a member or a copy of such a database.
-/// Returns no warning for a snapshot.
+/// Returns a warning if the file at `path` is the database of a member, or a copy of such a database, which may be
+/// compressed. Returns no warning for a snapshot. Only a snapshot has a hash trailer.
 ///
 /// The meta pages of a snapshot differ only in the transaction id, because bbolt's `Tx.WriteTo` writes the same meta
 /// twice. The meta pages of a server's database also differ in other fields.
@@ -22,9 +22,11 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
     has_hash_trailer: bool,
     database: &Database<R>,
 ) -> Option<String> {
-    let is_copy = !has_hash_trailer && database.has_metas_that_differ_beyond_txid();
+    if has_hash_trailer {
+        return None;
+    }
     warn_if_member_database(path).or_else(|| {
-        is_copy.then(|| {
+        database.has_metas_that_differ_beyond_txid().then(|| {
             format!(
                 "{} is not a snapshot but a copy of a member's database: writes that are only in the member's WAL are \
                  missing, and the copy may be inconsistent if etcd was running",

@@ -7,7 +7,7 @@ use std::sync::mpsc::Sender;
 
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
-use crate::archive::{Manifest, SnapshotFile, SnapshotFileFormat, SnapshotFileInfo, read_database_lengths_and_trailer};
+use crate::archive::{Manifest, SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
 use crate::durable::{allocate_file, create_unnamed_file, run_while_repeatedly_syncing_file};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
@@ -153,10 +153,7 @@ impl VerifiedSnapshot {
         if extracted.trailer.is_none() && !options.skip_hash_check {
             return Err(Error::MissingHash { path: path.to_owned() });
         }
-        let mut file_warnings = Vec::new();
-        if extracted.format == SnapshotFileFormat::DATABASE {
-            file_warnings.extend(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &database));
-        }
+        let mut file_warnings = Vec::from_iter(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &database));
         file_warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
         if let Some(manifest) = &extracted.manifest {
             file_warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
@@ -299,7 +296,9 @@ pub fn check_database_and_get_status(
         let hash_defect = find_hash_or_length_defect(&database.extracted, database.sha256, false);
         let opened = database.result.into_valid_database(path, Vec::from_iter(hash_defect))?;
         let status = build_snapshot_status(&opened.database, &opened.contents);
-        Ok(StatusAndWarning { status, warning: database.extracted.warn_if_footer_is_missing().map(str::to_owned) })
+        let warning = warn_if_not_a_snapshot(path, database.extracted.trailer.is_some(), &opened.database)
+            .or_else(|| database.extracted.warn_if_footer_is_missing().map(str::to_owned));
+        Ok(StatusAndWarning { status, warning })
     })
 }
 
