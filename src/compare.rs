@@ -200,7 +200,7 @@ impl KeySource {
                 // The keys of the last response are freed before the next request, so that memory contains only one
                 // response.
                 page.clear();
-                let found = keys.read_next_page(other_keys.find_key_after(keys.max_keys_in_next_page())).await?;
+                let found = keys.read_next_page(other_keys.nth_or_last_waiting_key(keys.max_keys_in_next_page())).await?;
                 *received += found.iter().map(|one| (one.key.len() + one.value.len()) as u64).sum::<u64>();
                 let digests = found.iter().map(|one| (one.key.clone(), one.into())).collect();
                 progress.report_progress(ProgressStage::Read, *received, None)?;
@@ -357,7 +357,7 @@ impl KeysWaitingForComparison {
     }
 
     /// Returns the waiting key after the first `key_count` keys, or the last waiting key if there are not so many.
-    fn find_key_after(&self, key_count: usize) -> Option<&[u8]> {
+    fn nth_or_last_waiting_key(&self, key_count: usize) -> Option<&[u8]> {
         let keys = self.keys.as_slice();
         keys.get(key_count).or(keys.last()).map(|(key, _)| key.as_slice())
     }

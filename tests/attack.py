@@ -46,7 +46,10 @@ class RestoreAttack:
         subprocess.run(["cp", "-a", directory, self.original], check=True)
 
     def choose_points(self, part_of_path: str) -> list[int]:
-        """Returns the numbers of the points to attack: only the first and the last one of equal points."""
+        """Returns the numbers of the points to attack.
+
+        If the same system call uses the same path several times, only the first and the last time are attacked.
+        """
         all_points, status = self._restore(attacked_point=None)
         assert status == 0
         # The user may replace the destination by an own directory. The restore then uses this directory.

@@ -12,6 +12,7 @@ WAL_BYTES = 2_000_000
 class FileState(NamedTuple):
     mode: int
     owner: tuple[int, int]
+    file_size: int
     content: bytes
 
 
@@ -21,7 +22,7 @@ def read_tree(directory: Path) -> dict[str, FileState]:
     for path in (directory, *sorted(directory.rglob("*"))):
         status = path.lstat()
         found[str(path.relative_to(directory))] = FileState(
-            status.st_mode, (status.st_uid, status.st_gid), read_content(path)
+            status.st_mode, (status.st_uid, status.st_gid), status.st_size if path.is_file() else 0, read_content(path)
         )
     return found
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class FixedAnswerServer(HTTPServer):
-    """A server that runs within a `with` block."""
+    """Records each request and sends a fixed answer. Runs within a `with` block."""
 
     def __init__(self, answer: str = "") -> None:
         super().__init__(("127.0.0.1", 0), _RequestHandler)

@@ -1,4 +1,4 @@
-"""Gives long elections to the clusters that pages of the documentation create, so that a stall can't fail a page.
+"""Sets a long election timeout for the clusters of the documentation, so that a stall can't fail a page.
 
 This module is also a pytest plugin, for the tests on these pages.
 """

@@ -112,7 +112,7 @@ def test_restores_a_revision_with_its_history(
     release_line: str, history_of_line: Callable[[str], ClusterHistory], restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_line(release_line)
-    for revision in (old.compacted, old.leased_at, old.deleted_at):
+    for revision in (old.compacted, old.leased_at, old.deleted_at, old.last):
         cluster, report = restore_cluster(release_line, old.archive, revision=revision)
 
         assert report.rewritten.revision == connect(cluster).read_revision() == revision

@@ -22,8 +22,9 @@ const MAX_NEW_TOKENS: u32 = 5;
 /// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
 const MAX_PARALLEL_REQUESTS: usize = 16;
 
-/// Maximum size of an answer from etcd in bytes. If a page of keys is larger, it is requested again with fewer keys. A
-/// single key fits, because etcd accepts only requests up to 1.5 MiB by default (`--max-request-bytes`).
+/// Maximum size of an answer to a Range request in bytes. If a page of keys is larger, `ClusterKeyReader` requests it
+/// again with fewer keys. A single key fits, because etcd accepts only requests up to 1.5 MiB by default
+/// (`--max-request-bytes`).
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// Smallest possible key. As the `range_end` of a request, it means that the range has no upper limit.

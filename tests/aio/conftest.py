@@ -23,6 +23,6 @@ def member() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def archive(member: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    path = tmp_path_factory.mktemp("archive") / "etcd.tar.zst"
+    path = tmp_path_factory.mktemp("archive") / "etcd.tar.gz"
     dcos_etcd.backup(path, **member.access)
     return path

@@ -56,7 +56,7 @@ def test_an_exception_in_the_callback_stops_the_work(
         raise error
 
     works: dict[str, Callable[[], Coroutine[Any, Any, object]]] = {
-        "backup": lambda: aio.backup(tmp_path / "etcd.tar.zst", **member.access, progress=callback),
+        "backup": lambda: aio.backup(tmp_path / "etcd.tar.gz", **member.access, progress=callback),
         "restore": lambda: aio.restore(archive, data_dir=tmp_path / "m.etcd", progress=callback),
         "verify": lambda: aio.verify(archive, progress=callback),
         "compare": lambda: aio.compare(archive, member.endpoints, progress=callback),

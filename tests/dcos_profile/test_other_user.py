@@ -11,7 +11,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import dcos
-from dcos_profile.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, restore_on_master
+from dcos_profile.master import MASTERS, OWNER, UNREACHABLE_URL, FakeMaster, FakeMesosDns, restore_on_master
 from kill_points import run_on_host, skip_test_without_tracer
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as two users")
@@ -56,8 +56,12 @@ def test_restore_does_not_change_or_leak_files_of_root(archive: Path, tmp_path: 
 def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()
     options = {"root": str(machine.root), "masters": MASTERS}
+    restore_code = (
+        f"dcos_etcd.dcos._local_master.MESOS_DNS = {UNREACHABLE_URL!r}\n"
+        f"dcos_etcd.dcos.restore({str(archive)!r}, **{options})"
+    )
 
-    attack_restore(machine.state_dir, "link", f"dcos_etcd.dcos.restore({str(archive)!r}, **{options})", "initial-")
+    attack_restore(machine.state_dir, "link", restore_code, "initial-")
 
 
 @pytest.mark.parametrize("name", ["initial-nodes", "initial-state"])

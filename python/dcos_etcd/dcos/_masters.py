@@ -111,6 +111,7 @@ class _MasterListSources:
     initial_nodes: tuple[str, ...] | None
     old_members: tuple[str, ...] | None
     may_disagree: bool
+    """True if the caller accepts sources that disagree."""
 
     @property
     def master_lists_by_source(self) -> dict[str, tuple[str, ...]]:
