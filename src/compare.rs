@@ -200,7 +200,8 @@ impl KeySource {
                 // The keys of the last response are freed before the next request, so that memory contains only one
                 // response.
                 page.clear();
-                let found = keys.read_next_page(other_keys.nth_or_last_waiting_key(keys.max_keys_in_next_page())).await?;
+                let found =
+                    keys.read_next_page(other_keys.nth_or_last_waiting_key(keys.max_keys_in_next_page())).await?;
                 *received += found.iter().map(|one| (one.key.len() + one.value.len()) as u64).sum::<u64>();
                 let digests = found.iter().map(|one| (one.key.clone(), one.into())).collect();
                 progress.report_progress(ProgressStage::Read, *received, None)?;

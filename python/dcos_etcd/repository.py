@@ -296,7 +296,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
 
     The call ends for example after Ctrl-C, or if another signal handler or `progress` raises an exception. The changes
     that the cluster already has are saved first, which takes a few seconds at most. Then the exception has a note
-    (`__notes__`) that says so.
+    (`__notes__`) that says so. If they can't be restored, for example because there is no backup after the last gap,
+    the note is missing, and `archive_in_background` raises `OSError`.
 
     If a server or the repository fails, the call continues when it works again. Only errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.

@@ -74,7 +74,7 @@ impl ChangeFileHeader {
         self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
-    /// Stores that revisions were received late. They must not begin before the late revisions that are already stored.
+    /// Stores that revisions were received late. `late.first` must not be below the start of the last stored range.
     pub fn add_late_revisions(&mut self, late: LateRevisions) {
         match self.late.last_mut() {
             Some(stored) if stored.written_after == late.written_after && late.first <= stored.last + 1 => {

@@ -29,7 +29,7 @@ pub(super) struct CancellableThread<T> {
 }
 
 impl<T: Send + 'static> CancellableThread<T> {
-    /// Runs `work` on a new thread. The functions in `crate::threads` show `work` whether it is cancelled.
+    /// Runs `work` on a new thread. `work` can call `is_this_thread_cancelled`.
     pub(super) fn start(name: &str, work: impl FnOnce() -> T + Send + 'static) -> io::Result<Self> {
         let (sender, result) = oneshot::channel();
         let is_cancelled = CancelFlag::default();

@@ -87,11 +87,12 @@ impl BackupSchedule {
         wait_for_background_work(&mut self.running).await
     }
 
-    /// Waits a short time until a cancelled backup has deleted its incomplete files.
-    pub(super) async fn wait_for_cleanup(self) {
-        if let Some(backup) = self.running {
-            let _ = timeout(MAX_CLEANUP_TIME, backup).await;
-        }
+    /// Waits a short time until the running backup is complete, or is cancelled and has deleted its incomplete files.
+    /// Returns true if it is complete, and the history needs no other backup.
+    pub(super) async fn wait_for_last_backup(self) -> bool {
+        let Some(backup) = self.running else { return false };
+        let outcome = timeout(MAX_CLEANUP_TIME, backup).await;
+        matches!(outcome, Ok(Ok(ScheduledBackupOutcome::Complete(_)))) && !self.is_required
     }
 
     /// Schedules the next backup after a successful backup or check.

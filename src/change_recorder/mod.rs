@@ -69,8 +69,8 @@ pub struct RecordingReport {
 /// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.
 /// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
 /// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running.
-/// `Io` if the recorder stops without changes that it has received, because they could lack deletions. This happens
-/// only with etcd releases before 3.4.36 and 3.5.18, or if the release is unknown.
+/// `Io` if the last received changes can't be restored after the recorder has stopped: there is no backup after the
+/// last gap, or the changes were discarded because an etcd before 3.4.36 or 3.5.18 may have left out deletions.
 pub async fn record_changes_and_back_up(
     path: &Path,
     options: &RecordingOptions,

@@ -100,8 +100,6 @@ pub(super) struct Recorder {
     hashes: HashSchedule,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision_to_record: Option<i64>,
-    /// True if a new history has begun after the cancellation, and discarded changes are missing before it.
-    has_lost_changes_while_stopping: bool,
 }
 
 impl Recorder {
@@ -148,7 +146,6 @@ impl Recorder {
             failure_notice_at: None,
             hashes: HashSchedule::new(),
             final_revision_to_record: None,
-            has_lost_changes_while_stopping: false,
         })
     }
 
@@ -162,19 +159,19 @@ impl Recorder {
             }
             return Err(error);
         }
-        let has_unsaved_changes = self.lacks_discarded_changes() || self.has_lost_changes_while_stopping;
         let report = self.writer.finish(self.unqueued_file).await?;
-        self.backups.wait_for_cleanup().await;
-        if has_unsaved_changes {
-            let message = "the last received changes were not saved, because this etcd release may have left out \
-                           deletions: start the recording again, or take a backup";
-            return Err(Error::io("recording changes in", &self.path)(io::Error::other(message)));
-        }
-        Ok(report)
-    }
-
-    fn lacks_discarded_changes(&self) -> bool {
-        self.position.as_ref().is_some_and(HistoryPosition::lacks_discarded_changes)
+        let has_new_backup = self.backups.wait_for_last_backup().await;
+        let problem = match self.position.filter(|_| self.has_started) {
+            Some(position) if position.lacks_discarded_changes() => {
+                "were not saved, because this etcd release may have left out deletions"
+            }
+            Some(position) if !position.has_backup && !has_new_backup => {
+                "can't be restored, because there is no backup after the last gap"
+            }
+            _ => return Ok(report),
+        };
+        let message = format!("the last received changes {problem}: start the recording again, or take a backup");
+        Err(Error::io("recording changes in", &self.path)(io::Error::other(message)))
     }
 
     /// Receives changes from one endpoint after the other, until the progress callback cancels the recorder.
@@ -382,7 +379,6 @@ impl Recorder {
             (self.notify)(format!("a new backup is needed, because {message}"));
             // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.
             self.restart_reason = None;
-            self.has_lost_changes_while_stopping |= self.progress.is_requested() && self.lacks_discarded_changes();
             // Recording begins a few revisions before the backup, so that a restore can compare the overlap.
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
@@ -492,8 +488,8 @@ impl Recorder {
             last_compaction = connection.find_last_compaction(position.compaction.revision).await.ok();
         }
         let RevisionsToCatchUp { late, can_lack_deletions } = self.before_watch;
-        let can_be_compacted = last_compaction.is_none_or(|compacted| compacted >= late.first);
-        if can_lack_deletions && header.first_revision <= late.last && can_be_compacted {
+        let may_have_been_compacted = last_compaction.is_none_or(|compacted| compacted >= late.first);
+        if can_lack_deletions && header.first_revision <= late.last && may_have_been_compacted {
             position.go_back_to(position_before);
             self.hashes.discard_hashes();
             if last_compaction.is_none() {

@@ -321,7 +321,7 @@ impl SnapshotReader {
 
     /// Returns the bucket `name`, or `None` if etcd has not created the bucket yet.
     ///
-    /// A bucket whose name seems to be a damaged copy of `name` is an error. Otherwise it would look like a missing
+    /// Returns an error if another bucket has a damaged copy of `name`. Otherwise it would look like a missing
     /// bucket, and its entries would be left out silently.
     pub(super) fn find_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
         let to_error = |defect| self.convert_to_corrupt_or_changed_error(defect);

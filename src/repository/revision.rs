@@ -102,7 +102,7 @@ pub(super) fn find_snapshot_or_call_build<T>(
         }
         return Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_file(path, revision)), None));
     };
-    let start_search = || RecordingSearch::list_files_and_backups(&repository, at, identities, progress);
+    let start_search = || RecordingSearch::new(&repository, at, identities, progress);
     let (recorded, warning) = match (revision, at) {
         (Some(revision), _) => (start_search()?.find_snapshot_at_revision(revision, build)?, None),
         (None, Some(_)) => start_search()?.find_snapshot_at_time(build)?,
@@ -143,7 +143,7 @@ struct RecordingSearch<'a> {
 }
 
 impl<'a> RecordingSearch<'a> {
-    fn list_files_and_backups(
+    fn new(
         repository: &'a Repository,
         at: Option<u64>,
         identities: &'a Identities,
@@ -155,7 +155,7 @@ impl<'a> RecordingSearch<'a> {
     }
 
     /// Returns the wanted time, or the latest possible time if only a revision is wanted.
-    fn until(&self) -> u64 {
+    fn wanted_time_or_max(&self) -> u64 {
         self.at.unwrap_or(u64::MAX)
     }
 
@@ -171,8 +171,10 @@ impl<'a> RecordingSearch<'a> {
         revision: i64,
         build: BuildFunction<'_, T>,
     ) -> Result<Option<ExistingOrBuilt<T>>> {
-        let Some(newest_file) = self.files.find_newest_file_started_before(self.until()) else { return Ok(None) };
-        let files_until = self.files.clone().keep_files_started_before(self.until());
+        let Some(newest_file) = self.files.find_newest_file_started_before(self.wanted_time_or_max()) else {
+            return Ok(None);
+        };
+        let files_until = self.files.clone().keep_files_started_before(self.wanted_time_or_max());
         let Some(last_file) = files_until.find_newest_file_with_revision(revision) else {
             let current_revision = newest_file.last_revision;
             if revision <= current_revision || self.has_backup_after_changes(newest_file) {
@@ -209,12 +211,14 @@ impl<'a> RecordingSearch<'a> {
         &self,
         build: BuildFunction<'_, T>,
     ) -> Result<(Option<ExistingOrBuilt<T>>, Option<String>)> {
-        let Some(last_file) = self.files.find_newest_file_started_before(self.until()) else { return Ok((None, None)) };
+        let Some(last_file) = self.files.find_newest_file_started_before(self.wanted_time_or_max()) else {
+            return Ok((None, None));
+        };
         let DataAtTime { recorded_revision, warning } = self.choose_data_at_time(last_file)?;
         let Some(revision) = recorded_revision else { return Ok((None, warning)) };
         let (files, backups) = self.choose_files_and_backups(last_file, revision)?;
         let snapshot = self.use_first_suitable_backup(&backups, &files, revision, build)?;
-        let is_time_of_backup = self.backups.iter().any(|backup| backup.created_at == self.until());
+        let is_time_of_backup = self.backups.iter().any(|backup| backup.created_at == self.wanted_time_or_max());
         if snapshot.is_none() && !is_time_of_backup {
             return Err(Error::invalid_argument(format!(
                 "--at: the cluster was at revision {revision}, but not all changes since the last backup were \
@@ -230,7 +234,7 @@ impl<'a> RecordingSearch<'a> {
     /// # Errors
     /// The errors of [`ChangeLog::find_last_revision_at`].
     fn choose_data_at_time(&self, last_file: ChangeFileName) -> Result<DataAtTime> {
-        let (at, change_log) = (self.until(), &self.change_log);
+        let (at, change_log) = (self.wanted_time_or_max(), &self.change_log);
         let use_recording = |found: RevisionAtTime| DataAtTime {
             recorded_revision: Some(found.revision),
             warning: self.warn_if_not_proven(found, last_file.last_arrival),
@@ -261,7 +265,7 @@ impl<'a> RecordingSearch<'a> {
     /// Returns a warning if the cluster may have changed between `known_at`, when it had the found revision, and the
     /// wanted time.
     fn warn_if_not_proven(&self, found: RevisionAtTime, known_at: u64) -> Option<String> {
-        let (RevisionAtTime { revision, is_proven }, at) = (found, self.until());
+        let (RevisionAtTime { revision, is_proven }, at) = (found, self.wanted_time_or_max());
         if is_proven {
             return None;
         }
@@ -284,7 +288,8 @@ impl<'a> RecordingSearch<'a> {
     fn has_backup_after_changes(&self, newest_file: ChangeFileName) -> bool {
         let newest_files = self.list_files_back_to_gap(newest_file);
         self.backups.iter().any(|backup| {
-            let is_taken_later = (newest_file.last_arrival + 1..=self.until()).contains(&backup.created_at);
+            let is_taken_later =
+                (newest_file.last_arrival + 1..=self.wanted_time_or_max()).contains(&backup.created_at);
             // A backup of the same cluster with a lower revision is older than the changes, even if a wrong clock gave
             // it a later time.
             let has_older_data =
@@ -323,10 +328,12 @@ impl<'a> RecordingSearch<'a> {
     ) -> Result<(Vec<ChangeFileName>, Vec<StoredBackup>)> {
         let files_with_revision: Vec<_> =
             self.files.iter().copied().filter(|file| file.contains_revision(revision)).collect();
-        let recorded_at = files_with_revision.iter().map(|file| file.last_arrival).min().unwrap_or(self.until());
+        let recorded_at =
+            files_with_revision.iter().map(|file| file.last_arrival).min().unwrap_or(self.wanted_time_or_max());
         // A backup of `revision` that was taken after the revision was recorded may come from the restored cluster.
         let is_late = |backup: &StoredBackup| {
-            backup.created_at > self.until() || (backup.revision == revision && backup.created_at > recorded_at)
+            backup.created_at > self.wanted_time_or_max()
+                || (backup.revision == revision && backup.created_at > recorded_at)
         };
         let has_backup = |files: &[ChangeFileName]| {
             let mut earlier_backups =

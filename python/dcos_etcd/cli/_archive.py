@@ -4,7 +4,7 @@ import argparse
 import os
 from contextlib import suppress
 
-from dcos_etcd._notes import get_notes
+from dcos_etcd._notes import add_note, get_notes
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._backup import add_backup_flags, read_backup_options
 from dcos_etcd.cli._connection import collect_connection_arguments
@@ -63,6 +63,7 @@ def run_archive(flags: argparse.Namespace) -> int:
     except (KeyboardInterrupt, SystemExit) as stop:
         # A signal is the normal end of this command.
         if CHANGES_SAVED_NOTE not in get_notes(stop):
+            add_note(stop, "the last changes may not be restorable: start 'archive' again, or take a backup")
             raise
         _print_notice_unless_quiet(f"stopped: {CHANGES_SAVED_NOTE}")
     return DONE
