@@ -162,6 +162,13 @@ impl SnapshotFile {
         self.snapshot_len
     }
 
+    /// Returns [`SnapshotFile::snapshot_len_or_lower_limit`], but at most 100 times the length of the file. A small
+    /// forged archive can claim any length.
+    #[must_use]
+    pub fn plausible_snapshot_len(&self) -> u64 {
+        self.snapshot_len.min(self.file_len.saturating_mul(100))
+    }
+
     /// Opens the archive for random access. Returns `None` if the file has no block index.
     #[must_use]
     pub fn open_for_random_access(&self) -> Option<RandomAccessArchive> {

@@ -76,9 +76,6 @@ impl VerifiedSnapshot {
 
     /// Extracts the database of the snapshot at `path` into the empty `target_file`, and verifies the extracted
     /// database. `target_file` is synced to disk at the same time.
-    ///
-    /// The disk space for the length that the snapshot claims to have is allocated first. So the caller must have
-    /// checked that this space is free.
     pub fn extract_database_and_verify(
         path: &Path,
         target_file: &File,
@@ -87,9 +84,9 @@ impl VerifiedSnapshot {
     ) -> Result<Self> {
         run_and_fail_if_database_changes(path, || {
             let snapshot_file = SnapshotFile::open(path, &options.identities)?;
-            // Writes that extend a file wait for its syncs, which makes a restore about a quarter slower.
-            allocate_file(target_file, snapshot_file.snapshot_len_or_lower_limit())
-                .map_err(Error::io("writing the database of", path))?;
+            // Writes that extend a file wait for its syncs, which makes a restore about a quarter slower. An error is
+            // ignored, because the writes report it too.
+            let _ = allocate_file(target_file, snapshot_file.plausible_snapshot_len());
             let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
                 extract_database_and_collect_defects(&snapshot_file, target_file, progress)
             });
