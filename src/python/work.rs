@@ -135,8 +135,9 @@ impl PyStartableTask {
             use_cancel_flag_for_this_thread(cancel_flag);
             function(Arc::new(reporter))
         });
-        *state = TaskState::Running(thread.map_err(|error| thread_start_error(py, &error))?);
-        Ok(())
+        let started = thread.map(|thread| *state = TaskState::Running(thread));
+        drop(state);
+        started.map_err(|error| thread_start_error(py, &error))
     }
 
     fn is_running(&self) -> bool {
@@ -167,6 +168,8 @@ impl PyStartableTask {
         });
         let Ok(event) = event else { return Ok(None) };
         queue.unhandled = Some(event.unhandled);
+        // Creating a Python object can start the garbage collector, which runs Python code. So no lock may be held.
+        drop(queue);
         Ok(Some((event.handler_name, event.arguments.into_python_object(py)?)))
     }
 
