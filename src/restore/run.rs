@@ -35,8 +35,7 @@ pub fn restore_with_changes_and_hooks(
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let inputs = CheckedRestoreInputs::check_options_and_dirs(snapshot_path, changes, options)?;
-    check_free_space(&inputs)?;
+    let inputs = check_inputs_and_free_space(snapshot_path, changes, options)?;
     if options.dry_run {
         return simulate_restore(&inputs, progress);
     }
@@ -55,6 +54,17 @@ impl RestoreOptions {
     pub fn check_options_and_dirs(&self, snapshot_path: &Path) -> Result<()> {
         CheckedRestoreInputs::check_options_and_dirs(snapshot_path, None, self).map(drop)
     }
+}
+
+/// Checks the options, the directories and the free space. Changes nothing.
+fn check_inputs_and_free_space<'o>(
+    snapshot_path: &'o Path,
+    changes: Option<&'o DatabaseWithChanges<'o>>,
+    options: &'o RestoreOptions,
+) -> Result<CheckedRestoreInputs<'o>> {
+    let inputs = CheckedRestoreInputs::check_options_and_dirs(snapshot_path, changes, options)?;
+    check_free_space(&inputs)?;
+    Ok(inputs)
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
