@@ -114,7 +114,8 @@ class VerifyReport(ReportDisplay):
         file_size: The size of the file in bytes.
         database_size: The size of the database in bytes, without the hash at its end.
         sha256: The SHA-256 of the database in hexadecimal.
-        hash_checked: True if the snapshot contains a SHA-256, which was compared.
+        hash_checked: True if the snapshot contains a SHA-256 that matches the database. For an archive with block
+            hashes, the backup has compared the SHA-256, and `verify` has compared the hashes of all blocks.
         status: The values that `etcdutl snapshot status` prints.
         manifest: The manifest of the archive, or `None` if another program wrote the file.
         pages: The number of database pages.
