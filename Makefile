@@ -18,7 +18,7 @@ MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
 # Options for pytest, as in `make py-test ARGS='-k matrix -x'`, or for the measurements, as in
 # `make bench ARGS='--directory /mnt/scratch'`.
 ARGS ?=
-# Number of pytest processes. Most tests wait for servers, so this can be more than the number of cores.
+# Number of tests that run at the same time. Most tests wait for servers, so it can exceed the number of cores.
 WORKERS ?= 3
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
@@ -76,7 +76,7 @@ docs: $(MODULE) ## Build the documentation in target/docs. A warning is an error
 # The tests share the optimized dependencies of the module. Optimizing this crate too would take four more minutes, and
 # the tests would not be faster.
 rust-test: $(TOOLS) ## Run the Rust tests
-	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0
+	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0 -- --test-threads=$(WORKERS)
 
 py-test: $(MODULE) ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
