@@ -24,7 +24,7 @@ from diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands
 from etcd_flags import QUICK_START
 from faulty_servers import put_proxies_between_members
 from gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
-from waiting import wait_until
+from waiting import repeat_until, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -370,19 +370,24 @@ def defragment_a_database(tester: AdviceTester) -> None:
     cluster = tester.start_single_member(keys={"/large": [LARGE] * 84})
     assert "database-fragmented" not in tester.read_advice()
 
-    def find_failed_read() -> bool:
-        """Diagnoses the cluster again and again during a defragmentation."""
-        advice = ""
-        with ThreadPoolExecutor() as pool:
-            defragmentation = pool.submit(cluster.etcdctl, "defrag")
-            while not defragmentation.done():
-                advice += tester.read_advice().get("serializable-read-failed", "")
-        return "while its database is defragmented" in advice
+    # A defragmentation can't end while etcd sends a snapshot, and this snapshot is not read.
+    with ThreadPoolExecutor() as pool, closing(open_connection(cluster.endpoints[0])) as snapshot:
+        snapshot.request("POST", "/v3/maintenance/snapshot", "{}")
+        response = snapshot.getresponse()
+        assert response.status == 200
+        defragmentation = pool.submit(connect(cluster).call, "maintenance/defragment")
+        tester.wait_for_advice("serializable-read-failed", "while its database is defragmented")
+    defragmentation.result()
 
-    tester.options = {"command_timeout": 0.05}
-    wait_until(find_failed_read)
+    def write_and_read_advice() -> dict[str, str]:
+        """etcd counts pages as free only at a write after the end of all reads that began before the compaction."""
+        client.put(b"/new", b"")
+        return tester.read_advice()
+
     tester.options = LONG_TIMEOUTS
-    connect(cluster).compact(connect(cluster).read_revision())
+    client = connect(cluster)
+    client.compact(client.read_revision())
+    repeat_until(write_and_read_advice, lambda advice: "database-fragmented" in advice)
 
     tester.follow_advice("database-fragmented", "etcdctl defrag")
 
