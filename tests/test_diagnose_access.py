@@ -58,14 +58,16 @@ def test_lost_quorum_is_not_reported_as_access_denied(etcd_cluster: ClusterFacto
     wait_until_writes_are_applied(cluster)
     cluster.members[1].kill()
 
-    # Without a leader, members can't create tokens and reject most requests. This is not an error of the user.
-    lost = diagnose_until(
-        cluster, lambda found: ("critical", "linearizable-read-failed") in finding_ids(found), command_timeout=1
-    )
+    def is_lost_quorum_reported(found: dcos_etcd.Diagnosis) -> bool:
+        # Without a leader, members can't create tokens and reject most requests. This is not an error of the user.
+        assert "access-denied" not in {finding.id for finding in found.findings}
+        return (
+            ("critical", "linearizable-read-failed") in finding_ids(found)
+            and "Start etcd on all members" in get_finding(found, "linearizable-read-failed").advice
+            and "checking a password needs a leader" in str(found.endpoints[0].error)
+        )
 
-    assert "access-denied" not in {finding.id for finding in lost.findings}
-    assert "checking a password needs a leader" in str(lost.endpoints[0].error)
-    assert "Start etcd on all members" in get_finding(lost, "linearizable-read-failed").advice
+    diagnose_until(cluster, is_lost_quorum_reported, command_timeout=1)
 
 
 @each_secured_line

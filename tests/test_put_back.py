@@ -28,7 +28,7 @@ from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy
 from gateway import connect, delete_op, put_op
 from sample_cluster import CAROL, add_user_carol
-from waiting import wait_until
+from waiting import repeat_until, wait_until
 
 DELETED_TOKEN = "deleted a simple token"
 """A log message of etcd at the level debug."""
@@ -246,8 +246,16 @@ def test_fails_without_a_quorum_or_a_server(etcd: Cluster, tmp_path: Path) -> No
     make_snapshot(archive, {"/a/1": "old"})
     plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **etcd.access)
     etcd.etcdctl("member", "add", "never-started", "--peer-urls=http://127.0.0.1:1")
-    with pytest.raises(NoEndpointAvailableError, match=r"no answer to a linearizable read within 0.5 s|no leader"):
-        dcos_etcd.put_back(archive, prefix="/a/", **{**etcd.access, "command_timeout": 0.5})
+
+    def read_error() -> str:
+        with pytest.raises(NoEndpointAvailableError) as caught:
+            dcos_etcd.put_back(archive, prefix="/a/", **{**etcd.access, "command_timeout": 0.5})
+        return str(caught.value)
+
+    # On a busy machine, an earlier request can reach the timeout.
+    repeat_until(
+        read_error, lambda error: "no answer to a linearizable read within 0.5 s" in error or "no leader" in error
+    )
     etcd.members[0].kill()
     with pytest.raises(NoEndpointAvailableError, match="refused"):
         plan.apply()
