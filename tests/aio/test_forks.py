@@ -6,17 +6,20 @@ import asyncio
 import multiprocessing
 import os
 import shutil
+import socket
 import sys
+import threading
 from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 from pathlib import Path
 
 import pytest
 
 import dcos_etcd
-from aio.tasks import TIMEOUT, list_names, start_task
+from aio.tasks import TIMEOUT, list_names
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUTS
+from faulty_servers import TcpProxy
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -28,18 +31,20 @@ def use_package_in_child(
 
     async def run_coroutines() -> tuple[int, str, bool]:
         report, verified = await asyncio.gather(
-            aio.backup(directory / f"{os.getpid()}.tar.zst", endpoints=endpoints), aio.verify(snapshot_path)
+            aio.backup(directory / f"{os.getpid()}.tar.zst", endpoints=endpoints, **LONG_TIMEOUTS),
+            aio.verify(snapshot_path),
         )
-        compared = await aio.compare(snapshot, endpoints, only_keys=True)
+        compared = await aio.compare(snapshot, endpoints, only_keys=True, **LONG_TIMEOUTS)
         return report.manifest.revision, verified.sha256, compared.equal
 
     snapshot_path = directory / "parent.tar.zst"
     first = asyncio.run(run_coroutines())
-    answer.send((*first, len(dcos_etcd.member_list(endpoints).members), len(snapshot), snapshot["/7"].value[:20]))
+    listed = dcos_etcd.member_list(endpoints, **LONG_TIMEOUTS)
+    answer.send((*first, len(listed.members), len(snapshot), snapshot["/7"].value[:20]))
 
 
 def list_members(endpoints: list[str]) -> None:
-    listed = asyncio.run(aio.member_list(endpoints))
+    listed = asyncio.run(aio.member_list(endpoints, **LONG_TIMEOUTS))
     sys.exit(6 + len(listed.members))
 
 
@@ -66,16 +71,35 @@ def test_workers_of_multiprocessing_can_use_the_package(member: Cluster, archive
         assert snapshot["/7"].value[:20] == value
 
 
-def test_a_fork_during_a_backup_does_not_affect_the_backup(member: Cluster, tmp_path: Path) -> None:
-    async def check() -> BaseProcess:
-        task = await start_task(aio.backup, tmp_path / "etcd.tar.zst", max_rate=8 << 20, **member.access)
-        child = multiprocessing.get_context("fork").Process(target=list_members, args=(member.endpoints,))
-        child.start()
-        await task
-        return child
+class PausingProxy(TcpProxy):
+    """A proxy that pauses after the first `limit` bytes, until `resumed` is set."""
 
-    child = asyncio.run(check())
-    child.join(TIMEOUT)
+    def __init__(self, server: str, limit: int) -> None:
+        super().__init__(server)
+        self._bytes_left = limit
+        self.paused, self.resumed = threading.Event(), threading.Event()
+
+    def is_lost(self, client: socket.socket, target: socket.socket, data: bytes) -> bool:  # noqa: ARG002
+        self._bytes_left -= len(data)
+        if self._bytes_left < 0:
+            self.paused.set()
+            self.resumed.wait(TIMEOUT)
+        return False
+
+
+def test_a_fork_during_a_backup_does_not_affect_the_backup(member: Cluster, tmp_path: Path) -> None:
+    child = multiprocessing.get_context("fork").Process(target=list_members, args=(member.endpoints,))
+
+    async def fork_during_backup(proxy: PausingProxy) -> None:
+        task = asyncio.ensure_future(aio.backup(tmp_path / "etcd.tar.zst", endpoints=proxy.url, **LONG_TIMEOUTS))
+        assert await asyncio.to_thread(proxy.paused.wait, TIMEOUT)
+        child.start()
+        child.join(TIMEOUT)
+        proxy.resumed.set()
+        await task
+
+    with PausingProxy(member.endpoints[0], limit=4_000_000) as proxy:
+        asyncio.run(fork_during_backup(proxy))
 
     assert child.exitcode == 7
     assert list_names(tmp_path) == ["etcd.tar.zst"]
