@@ -20,6 +20,7 @@ import dcos_etcd
 from command_line import call_main
 from conftest import LINES, find_etcd
 from dcos_etcd.testing import Cluster, Member
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START, STABLE_LEADER
 from faulty_servers import TcpProxy
 from gateway import Gateway, connect, delete_op, hash_kv, open_connection, put_op
@@ -72,7 +73,7 @@ def record(repository: Path, endpoints: list[str], *flags: str) -> Iterator[Reco
 
     The block begins when the first backup is complete, or when the recorder continues the changes of an earlier one.
     """
-    recorder = Recorder(repository, endpoints, *flags)
+    recorder = Recorder(repository, endpoints, *LONG_TIMEOUT_FLAGS, *flags)
     try:
         recorder.wait_for_message("backup: |recording continues after")
         yield recorder
@@ -336,7 +337,8 @@ def test_records_until_the_block_ends(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with Cluster(1, extra_args=QUICK_START) as cluster, TcpProxy(cluster.endpoints[0]) as proxy:
         gateway = connect(cluster)
-        with repository.archive_in_background(endpoints=[proxy.url, *cluster.endpoints], max_delay=0.1):
+        endpoints = [proxy.url, *cluster.endpoints]
+        with repository.archive_in_background(endpoints=endpoints, max_delay=0.1, **LONG_TIMEOUTS):
             first = gateway.put(b"key", b"first")
             wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
@@ -385,7 +387,7 @@ def test_program_ends_while_recording(scratch: Path) -> None:
     with Cluster(1, extra_args=QUICK_START) as cluster:
         program = (
             "import dcos_etcd;"
-            f"recording = dcos_etcd.Repository({str(scratch)!r}).archive_in_background(endpoints={cluster.endpoints});"
+            f"recording = dcos_etcd.Repository({str(scratch)!r}).archive_in_background(**{cluster.access});"
             "recording.__enter__()"
         )
         subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)

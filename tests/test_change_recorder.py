@@ -192,7 +192,7 @@ def test_leaves_a_member_without_quorum(scratch: Path) -> None:
         leader = cluster.leader()
         [separated, _] = [member for member in cluster.members if member is not leader]
         endpoints = [separated.client_url, leader.client_url]
-        recorder = stack.enter_context(record(scratch / "backups", endpoints))
+        recorder = stack.enter_context(record(scratch / "backups", endpoints, "--command-timeout=5s"))
         gateway = connect(cluster, leader.client_url)
         recorder.wait_for(gateway.put(b"before", b""))
 

@@ -18,6 +18,7 @@ from conftest import AT_LEAST
 from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredWrites
 from dcos_etcd._formats import dump_json
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy, RequestHoldingProxy
 from gateway import connect, put_op
@@ -105,12 +106,12 @@ def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, t
         RequestHoldingProxy(cluster.endpoints[0], b"mark-b") as changing,
     ):
         # This request also changes a key. If it arrives late, its condition fails, so there is no warning.
-        report = dcos_etcd.put_back(snapshot, changing.url, prefix="/b/")
+        report = dcos_etcd.put_back(snapshot, changing.url, prefix="/b/", **LONG_TIMEOUTS)
         assert (report.created, report.updated, report.unanswered, report.warnings) == (1, 1, (), ())
         cluster.etcdctl("del", "/b/2")
         changing.release()
 
-        report = dcos_etcd.put_back(snapshot, creating.url, prefix="/a/")
+        report = dcos_etcd.put_back(snapshot, creating.url, prefix="/a/", **LONG_TIMEOUTS)
         assert (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=creating.url, creates=1),))
         [warning] = report.warnings
         assert warning.startswith(
@@ -132,7 +133,7 @@ def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster
         wait_until(lambda: gateway.range(b"/a/0000"))
 
     with RequestHoldingProxy(etcd_state.endpoints[0], VALUE, execute_request) as proxy:
-        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/000")
+        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/000", **LONG_TIMEOUTS)
     assert (report.already_correct, report.created, report.unanswered, report.warnings) == (10, 0, (), ())
     assert list_versions(etcd_state) == [1] * 10
 
@@ -171,7 +172,7 @@ def test_next_run_finishes_after_the_endpoint_was_lost(etcd_state: Cluster, snap
         InterceptingProxy(etcd_state.endpoints[0], b"/a/", disconnect) as proxy,
         pytest.raises(PutBackStoppedError) as stopped,
     ):
-        dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/")
+        dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/", **LONG_TIMEOUTS)
     assert isinstance(stopped.value.__cause__, NoEndpointAvailableError)
     assert 0 < stopped.value.completed_changes < 2000
 
@@ -192,7 +193,7 @@ def run_command_and_send_signal(cluster: Cluster, archive: Path, number: signal.
     with InterceptingProxy(cluster.endpoints[0], b"/a/", send_signal) as proxy:
         command = [sys.executable, "-m", "dcos_etcd", "put-back", str(archive), "--prefix=/a/", "--yes"]
         with subprocess.Popen(
-            [*command, f"--endpoints={proxy.url}"],
+            [*command, f"--endpoints={proxy.url}", *LONG_TIMEOUT_FLAGS],
             env=environment(),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.PIPE,
@@ -219,7 +220,9 @@ def test_next_run_finishes_a_killed_run(etcd_state: Cluster, snapshot: Path) -> 
     report = dcos_etcd.put_back(snapshot, prefix="/a/", **etcd_state.access)
     assert (report.created, report.planned.unchanged) == (2000 - written, written)
     assert report.transactions == -(-report.created // 128)
-    assert dcos_etcd.compare(snapshot, etcd_state.endpoints, ignore_rewritten=True, only_keys=True).equal
+    assert dcos_etcd.compare(
+        snapshot, etcd_state.endpoints, ignore_rewritten=True, only_keys=True, **LONG_TIMEOUTS
+    ).equal
 
 
 def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot: Path) -> None:
@@ -232,7 +235,7 @@ def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot
         return number >= MIDDLE
 
     with InterceptingProxy(etcd_state.endpoints[0], b"/a/", interrupt) as proxy:
-        plan = dcos_etcd.plan_put_back(snapshot, proxy.url, prefix="/a/")
+        plan = dcos_etcd.plan_put_back(snapshot, proxy.url, prefix="/a/", **LONG_TIMEOUTS)
         assert not plan.report
         gateway.put(b"/a/0000", b"mine")
         with pytest.raises(KeyboardInterrupt):

@@ -43,7 +43,7 @@ def test_iterator_rejects_a_nested_next_and_loses_no_item() -> None:
 def test_nested_apply_of_a_plan_returns_its_own_report(etcd_state: Cluster, tmp_path: Path) -> None:
     path = tmp_path / "snapshot.db"
     make_snapshot(path, {"/a": "1", "/b": "2"})
-    plan = dcos_etcd.plan_put_back(path, etcd_state.endpoints, prefix="")
+    plan = dcos_etcd.plan_put_back(path, prefix="", **etcd_state.access)
     inner: list[dcos_etcd.PutBackReport] = []
 
     def callback(_event: dcos_etcd.Progress) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from command_line import run_program
+from command_line import cluster_flags, run_program
 from dcos_etcd.testing import Cluster
 from gateway import connect
 
@@ -60,7 +60,7 @@ def run_with_limit(directory: Path, limit: int, *arguments: str) -> subprocess.C
 
 def test_backup_needs_four_threads(member: Cluster, tmp_path: Path) -> None:
     """The main thread, and one thread each for the network, the writer and the compression."""
-    command = ["-m", "dcos_etcd", "backup", "a.tar.gz", f"--endpoints={member.endpoints[0]}"]
+    command = ["-m", "dcos_etcd", "backup", "a.tar.gz", *cluster_flags(member.access)]
     for limit in (2, 3):
         ran = run_with_limit(tmp_path, limit, *command)
 
@@ -78,27 +78,28 @@ def test_backup_needs_four_threads(member: Cluster, tmp_path: Path) -> None:
 
 
 def test_raises_an_os_error_and_works_after_the_limit_is_raised(member: Cluster, tmp_path: Path) -> None:
-    code = """
-        import asyncio, errno, resource, sys
+    code = f"""
+        import asyncio, errno, resource
         import dcos_etcd
         from dcos_etcd import aio
+        access = {member.access}
         soft, hard = resource.getrlimit(resource.RLIMIT_NPROC)
         for limit in (1, 2, 3):
             resource.setrlimit(resource.RLIMIT_NPROC, (limit, hard))
             try:
-                dcos_etcd.member_list(sys.argv[1])
+                dcos_etcd.member_list(**access)
             except OSError as error:
                 assert error.errno == errno.EAGAIN, error
         resource.setrlimit(resource.RLIMIT_NPROC, (hard, hard))
-        print(len(dcos_etcd.member_list(sys.argv[1]).members))
+        print(len(dcos_etcd.member_list(**access).members))
         resource.setrlimit(resource.RLIMIT_NPROC, (1, hard))
-        for work in (aio.member_list(sys.argv[1]), aio.verify("absent")):
+        for work in (aio.member_list(**access), aio.verify("absent")):
             try:
                 asyncio.run(work)
             except OSError as error:
                 print(errno.errorcode[error.errno])
     """
-    ran = run_with_limit(tmp_path, 50, "-c", textwrap.dedent(code), member.endpoints[0])
+    ran = run_with_limit(tmp_path, 50, "-c", textwrap.dedent(code))
 
     assert ran.stderr == ""
     assert ran.stdout.split() == ["1", "EAGAIN", "EAGAIN"]
@@ -106,17 +107,17 @@ def test_raises_an_os_error_and_works_after_the_limit_is_raised(member: Cluster,
 
 def test_atexit_handler_can_await_a_backup(etcd_state: Cluster, tmp_path: Path) -> None:
     ran = run_program(
-        """
+        f"""
         import asyncio, atexit, sys
+        access = {etcd_state.access}
         @atexit.register
         def last():
-            report = asyncio.run(dcos_etcd.aio.backup(sys.argv[1], endpoints=sys.argv[2]))
+            report = asyncio.run(dcos_etcd.aio.backup(sys.argv[1], **access))
             print("last", report.manifest.revision)
         import dcos_etcd
-        print(len(dcos_etcd.member_list(sys.argv[2]).members))
+        print(len(dcos_etcd.member_list(**access).members))
         """,
         tmp_path / "etcd.tar.gz",
-        etcd_state.endpoints[0],
     )
 
     assert (ran.returncode, ran.stderr) == (0, "")

@@ -18,10 +18,12 @@ from aio.tasks import SLOW_RATE, TIMEOUT, expect_cancelled, list_names, start_ta
 from command_line import run_program
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster, Member, make_snapshot
+from diagnosing import LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from faulty_servers import SilentServer, StallingProxy
 from gateway import connect
 from processes import list_open_files
+from waiting import wait_until
 
 
 @pytest.mark.parametrize("compact", [False, True], ids=["copied database", "rewritten database"])
@@ -80,13 +82,14 @@ def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) ->
 
     async def check(cluster: Cluster) -> None:
         with StallingProxy(cluster.endpoints[0], limit=3_000_000) as server:
-            plan = await aio.plan_put_back(path, server.url, prefix="/", command_timeout=600)
+            plan = await aio.plan_put_back(path, server.url, prefix="/", dial_timeout=TIMEOUT, command_timeout=600)
             task = asyncio.ensure_future(aio.apply(plan))
             assert await asyncio.to_thread(server.stalled.wait, TIMEOUT)
             task.cancel()
             await expect_cancelled(task)
-        await aio.put_back(path, cluster.endpoints, prefix="/")
-        assert (await aio.compare(path, cluster.endpoints, ignore_rewritten=True, only_keys=True)).equal
+        await aio.put_back(path, prefix="/", **cluster.access)
+        compared = await aio.compare(path, cluster.endpoints, ignore_rewritten=True, only_keys=True, **LONG_TIMEOUTS)
+        assert compared.equal
 
     with Cluster(1, extra_args=QUICK_START) as cluster:
         asyncio.run(check(cluster))
@@ -143,17 +146,19 @@ def test_closing_a_coroutine_stops_its_work(member: Cluster, tmp_path: Path) -> 
 
 
 def test_ctrl_c_in_asyncio_run_cancels_a_backup(member: Cluster, tmp_path: Path) -> None:
-    program = """
+    program = f"""
 import asyncio, sys
 from dcos_etcd import aio
 def report(progress):
     if progress.done:
         print("started", flush=True)
-asyncio.run(aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]), progress=report))
+asyncio.run(aio.backup(sys.argv[1], max_rate={SLOW_RATE}, **{member.access}, progress=report))
 """
-    arguments = [str(tmp_path / "etcd.tar.zst"), member.endpoints[0], str(SLOW_RATE)]
     with subprocess.Popen(
-        [sys.executable, "-c", program, *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [sys.executable, "-c", program, tmp_path / "etcd.tar.zst"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
     ) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "started\n"
@@ -166,15 +171,15 @@ asyncio.run(aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv
 
 
 def test_an_interpreter_that_exits_during_a_backup_prints_no_error(member: Cluster, tmp_path: Path) -> None:
-    program = """
+    program = f"""
 import asyncio, sys, threading
 from dcos_etcd import aio
 started = threading.Event()
-work = aio.backup(sys.argv[1], endpoints=sys.argv[2], max_rate=int(sys.argv[3]), progress=lambda _: started.set())
+work = aio.backup(sys.argv[1], max_rate={SLOW_RATE}, **{member.access}, progress=lambda _: started.set())
 threading.Thread(target=asyncio.run, args=(work,), daemon=True).start()
 started.wait()
 """
-    ran = run_program(program, tmp_path / "etcd.tar.zst", member.endpoints[0], SLOW_RATE)
+    ran = run_program(program, tmp_path / "etcd.tar.zst")
 
     assert (ran.returncode, ran.stderr) == (0, "")
     assert not (tmp_path / "etcd.tar.zst").exists()
@@ -189,8 +194,7 @@ def test_cancelling_a_test_restore_stops_its_servers(archive: Path, monkeypatch:
 
     async def check() -> None:
         task = asyncio.ensure_future(aio._drill(archive, members=1))
-        while not servers:  # noqa: ASYNC110 - another thread starts the servers
-            await asyncio.sleep(0.01)
+        await asyncio.to_thread(wait_until, lambda: servers)
         task.cancel()
         await expect_cancelled(task)
 

@@ -14,6 +14,7 @@ import dcos_etcd
 from aio.tasks import SLOW_RATE, expect_cancelled, list_names, start_task
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUTS
 
 
 def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_path: Path) -> None:
@@ -22,7 +23,7 @@ def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_
             *(aio.backup(tmp_path / f"{number}.tar.zst", **member.access) for number in range(3)),
             aio.verify(archive),
             aio.restore(archive, data_dir=tmp_path / "m.etcd"),
-            aio.compare(archive, member.endpoints),
+            aio.compare(archive, member.endpoints, **LONG_TIMEOUTS),
             *(aio.member_list(**member.access) for _ in range(20)),
         )
 

@@ -6,7 +6,6 @@ import asyncio
 import contextvars
 import gc
 import threading
-import time
 import weakref
 from collections.abc import Callable, Coroutine
 from pathlib import Path
@@ -19,6 +18,8 @@ from aio.tasks import list_names
 from dcos_etcd import aio
 from dcos_etcd._notes import get_notes
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUTS
+from waiting import wait_until
 
 
 def test_the_callback_runs_on_the_event_loops_thread_in_the_tasks_context(archive: Path) -> None:
@@ -59,8 +60,8 @@ def test_an_exception_in_the_callback_stops_the_work(
         "backup": lambda: aio.backup(tmp_path / "etcd.tar.gz", **member.access, progress=callback),
         "restore": lambda: aio.restore(archive, data_dir=tmp_path / "m.etcd", progress=callback),
         "verify": lambda: aio.verify(archive, progress=callback),
-        "compare": lambda: aio.compare(archive, member.endpoints, progress=callback),
-        "put_back": lambda: aio.put_back(archive, member.endpoints, prefix="/", progress=callback),
+        "compare": lambda: aio.compare(archive, member.endpoints, progress=callback, **LONG_TIMEOUTS),
+        "put_back": lambda: aio.put_back(archive, prefix="/", **member.access, progress=callback),
     }
     with pytest.raises(CallbackError) as caught:
         asyncio.run(works[function]())
@@ -85,8 +86,7 @@ def test_an_exception_after_the_work_has_a_note(member: Cluster, archive: Path, 
     path = tmp_path / function
 
     def callback(_event: dcos_etcd.Progress) -> None:
-        while not path.exists():
-            time.sleep(0.01)
+        wait_until(path.exists)
         raise LookupError
 
     works: dict[str, Callable[[], Coroutine[Any, Any, object]]] = {

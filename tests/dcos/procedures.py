@@ -12,7 +12,7 @@ from typing import Any
 from dcos import old_tool
 from dcos.bed import BACKUPS, DATA_DIR, STATE, Certificates, DcosTestBed, Master, Variant, copy_tree
 from dcos.hosts import OWNER
-from diagnosing import list_commands, run_until_accepted
+from diagnosing import LONG_TIMEOUT_FLAGS, list_commands, run_until_accepted
 from gateway import ClusterState, delete_op
 from sample_cluster import put_sample_keys
 from waiting import repeat_until, wait_until
@@ -65,7 +65,7 @@ def create_saved_cluster(directory: Path, variant: Variant) -> SavedCluster:
             leader.etcdctl("user", "add", "alice:wonderland")
             leader.etcdctl("user", "grant-role", "alice", "reader")
         state = leader.read_state()
-        result = leader.run_cli_checked("backup", ARCHIVE)
+        result = leader.run_cli_checked("backup", ARCHIVE, *LONG_TIMEOUT_FLAGS)
         old_tool.backup(leader, OLD_ARCHIVE)
         gateway = leader.connect()
         gateway.put(b"after the backup", b"must be gone")
