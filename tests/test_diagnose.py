@@ -16,6 +16,7 @@ from command_line import call_main, cluster_flags
 from conftest import oldest_and_newest
 from dcos_etcd.testing import Cluster, ClusterFactory
 from diagnosing import LONG_TIMEOUT_FLAGS, SLOW_READ, diagnose_cluster, diagnose_until, finding_ids, get_finding
+from etcd_flags import STABLE_LEADER
 from faulty_servers import SilentServer
 from gateway import wait_until_writes_are_applied
 from processes import pause_process
@@ -26,7 +27,7 @@ T = TypeVar("T")
 
 @oldest_and_newest
 def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(3)
+    cluster = etcd_cluster(3, extra_args=STABLE_LEADER)
     cluster.start()
     cluster.etcdctl("put", "a", "b")
     wait_until_writes_are_applied(cluster)

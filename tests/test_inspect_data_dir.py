@@ -10,7 +10,7 @@ from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import ClusterFactory
 from diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids
-from etcd_flags import QUICK_START
+from etcd_flags import QUICK_START, STABLE_LEADER
 from gateway import connect, wait_until_writes_are_applied
 
 
@@ -47,7 +47,7 @@ def test_detects_a_running_member_but_not_a_stopped_or_killed_one(etcd_cluster: 
 
 @oldest_and_newest
 def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(3)
+    cluster = etcd_cluster(3, extra_args=STABLE_LEADER)
     cluster.start()
     revision = [connect(cluster).put(b"key%d" % (number % 5), b"value") for number in range(20)][-1]
     wait_until_writes_are_applied(cluster)
@@ -76,7 +76,7 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
 
 
 def test_removed_member_is_in_neither_member_list(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(3, extra_args=ALLOW_EARLY_RECONFIG)
+    cluster = etcd_cluster(3, extra_args=[*ALLOW_EARLY_RECONFIG, *STABLE_LEADER])
     cluster.start()
     removed, kept, _ = cluster.members
     gone = f"{removed.id:x}"

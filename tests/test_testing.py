@@ -26,7 +26,7 @@ from dcos_etcd.testing import (
     NotReadyError,
     PortTakenError,
 )
-from etcd_flags import QUICK_START
+from etcd_flags import QUICK_START, STABLE_LEADER
 from processes import is_running, wait_until_ended, wait_until_stopped
 
 PROGRAM_TO_KILL = """
@@ -226,7 +226,7 @@ def test_all_public_names_are_documented() -> None:
 
 @oldest_and_newest
 def test_adds_removes_and_restarts_members(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(3, extra_args=["--strict-reconfig-check=false"])
+    cluster = etcd_cluster(3, extra_args=["--strict-reconfig-check=false", *STABLE_LEADER])
     cluster.start()
     cluster.etcdctl("put", b"\xff", "b")
     leader = cluster.leader()
