@@ -26,6 +26,7 @@ from dcos_etcd import (
     SnapshotClosedError,
     SnapshotWarning,
     UnsupportedStorageVersionError,
+    _core,
 )
 from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
@@ -303,19 +304,29 @@ def test_reports_a_damaged_page_and_reads_the_others(sample: SampleSnapshot, scr
     assert defect.code == "page-type"
 
 
-def test_ctrl_c_interrupts_reading(sample: SampleSnapshot) -> None:
-    program = (
-        "import signal, sys, dcos_etcd\n"
-        "signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))\n"
-        "with dcos_etcd.open(sys.argv[1]) as snapshot:\n"
-        "    signal.setitimer(signal.ITIMER_REAL, 0.05)\n"
-        "    while True:\n"
-        "        snapshot.hash_kv()\n"
-    )
-    result = run_program(program, sample.db)
+@pytest.mark.parametrize("read", [len, dcos_etcd.Snapshot.hash_kv])
+def test_ctrl_c_interrupts_reading(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, read: Callable[[dcos_etcd.Snapshot], object]
+) -> None:
+    """The signal arrives at the first progress event. A task sends it after some thousand keys, and then waits."""
+    make_snapshot(tmp_path / "etcd.db", {f"/{number}": "" for number in range(5000)})
+    next_event = _core.StartableTask.next_event
+    interrupted: list[_core.StartableTask] = []
 
-    assert result.returncode == -signal.SIGINT
-    assert result.stderr.endswith("KeyboardInterrupt\n")
+    def send_signal_at_event(task: _core.StartableTask, *, wait_briefly: bool) -> None:
+        if next_event(task, wait_briefly=wait_briefly):
+            interrupted.append(task)
+            signal.raise_signal(signal.SIGINT)
+
+    with dcos_etcd.open(tmp_path / "etcd.db") as snapshot:
+        with monkeypatch.context() as patch:
+            patch.setattr(_core.StartableTask, "next_event", send_signal_at_event)
+            with pytest.raises(KeyboardInterrupt):
+                read(snapshot)
+        [task] = interrupted
+        assert not task.is_running()
+        assert not task.cancel_wait_and_check_success(), "the task has read all keys"
+        assert len(snapshot) == 5000
 
 
 # Command line

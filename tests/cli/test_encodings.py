@@ -33,10 +33,13 @@ def snapshot(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("charset", ["ascii", "latin-1", "utf-8"])
-def test_lists_all_keys_with_any_stdout_charset(snapshot: Path, charset: str) -> None:
+def test_lists_all_keys_with_any_stdout_charset(
+    snapshot: Path, charset: str, capfd: pytest.CaptureFixture[str]
+) -> None:
     def read_output(*arguments: str) -> list[str]:
         with redirect_stdout(io.TextIOWrapper(io.BytesIO(), encoding=charset)) as stdout:
             assert cli.main(arguments) == 0
+        assert capfd.readouterr().err == ""
         stdout.seek(0)
         return stdout.read().splitlines()
 

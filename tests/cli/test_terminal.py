@@ -129,17 +129,27 @@ def test_json_is_the_same_on_a_terminal_and_in_a_pipe() -> None:
 
 # Progress.
 
-DIFF = "import sys; from dcos_etcd.cli import main; sys.exit(main(['diff', *sys.argv[1:]]))"
+DIFF = """
+import sys
+from dcos_etcd import _progress, cli
+_progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+sys.exit(cli.main(["diff", *sys.argv[1:]]))
+"""
 
 
 @pytest.mark.parametrize("form", ["table", "json"])
 def test_progress_bar_ends_before_the_first_difference(tmp_path: Path, form: str) -> None:
+    # Progress is reported only after some thousand keys.
+    equal_keys = {f"/{number}": "" for number in range(5000)}
     for name, value in (("a.db", "1"), ("b.db", "2")):
-        make_snapshot(tmp_path / name, {"/a": value, "/b": value})
+        make_snapshot(tmp_path / name, {"/a": value, "/b": value, **equal_keys})
     code, written = terminal.run_python(DIFF, str(tmp_path / "a.db"), str(tmp_path / "b.db"), "-w", form)
 
     assert code == 1
-    assert written.rpartition("\r\x1b[K")[2].startswith("CHANGE     REVISION A" if form == "table" else '{"part":')
+    progress, _, differences = written.rpartition("\r\x1b[K")
+    assert progress.startswith("\r\x1b[K") is (form == "table"), "only a table has a progress bar"
+    assert "\n" not in progress
+    assert differences.startswith("CHANGE     REVISION A" if form == "table" else '{"part":')
 
 
 GET = "import sys; from dcos_etcd.cli import main; sys.exit(main(['get', *sys.argv[1:]]))"

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from dcos.bed import BACKUPS, CA, CLIENT_KEY, DCOS_SHELL, INSPECTOR, DcosTestBed
+from dcos.bed import BACKUPS, CA, CLIENT_CERT, CLIENT_KEY, DCOS_SHELL, INSPECTOR, DcosTestBed
 from dcos.procedures import (
     SavedCluster,
     check_cluster,
@@ -110,6 +110,8 @@ def test_restores_keys_users_and_roles(bed: DcosTestBed, saved: SavedCluster) ->
     bed.start()
 
     check_cluster(bed, saved.state)
-    flags = [f"--endpoints={bed.leader.client_url}", f"--cacert={CA}", "--command-timeout=1s"]
-    assert bed.leader.machine.run("etcdctl", *flags, "get", "a").returncode != 0
+    # Authentication is still enabled: alice can log in, but may read only the keys of her role.
+    flags = [f"--endpoints={bed.leader.client_url}", f"--cacert={CA}", f"--cert={CLIENT_CERT}", f"--key={CLIENT_KEY}"]
+    read_as_alice = ["etcdctl", *flags, "--user=alice:wonderland", "get", "a"]
+    repeat_until(lambda: bed.leader.machine.run(*read_as_alice), lambda done: "permission denied" in done.stderr)
     assert len(wait_until_healthy(bed.masters[2])["members"]) == 3
