@@ -152,8 +152,7 @@ class PageRunner:
     def run_tests(self) -> None:
         """Runs pytest on the test files that were saved from code blocks."""
         if self._tests:
-            plugins = ["-p", "no:cacheprovider", "-p", "stable_leaders", "-o", f"pythonpath={ROOT / 'tests'}"]
-            command = [sys.executable, "-m", "pytest", "-q", *plugins, *self._tests]
+            command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *self._tests]
             done = self._run_process(command, timeout=PYTEST_TIMEOUT)
             assert done.returncode == 0, done.stdout
 
