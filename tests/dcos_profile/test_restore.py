@@ -40,7 +40,8 @@ def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path)
     assert report.replaced == machine.state_dir / old_data_dir
     assert read_tree(report.replaced) == old
     new = read_tree(machine.data_dir)
-    assert new["fixtures/client/key.pem"] == (0o100600, OWNER, b"old fixtures/client/key.pem")
+    key = new["fixtures/client/key.pem"]
+    assert (key.mode, key.content) == (0o100600, b"old fixtures/client/key.pem")
     assert {file.owner for file in new.values()} == {OWNER}
     assert (new["."].mode, new["member/snap/db"].mode) == (0o40700, 0o100600)
     after = machine.read_state_dir()
