@@ -61,16 +61,19 @@ def _open_progress_line_if_possible() -> Generator[Callable[[str], object] | Non
             line.update({"text/html": "", "text/plain": ""}, raw=True)
     # `sys.stderr` is `None` if the process was started without standard error, for example as a daemon.
     elif sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") not in ("dumb", "unknown"):
-        has_text = False
+        has_text = is_removed = False
 
         def show_text(text: str) -> None:
             nonlocal has_text
-            has_text = True
-            _replace_stderr_line(text)
+            # `diff` removes the line before its work ends, to print the differences.
+            if not is_removed:
+                has_text = True
+                _replace_stderr_line(text)
 
         try:
             yield show_text
         finally:
+            is_removed = True
             if has_text:
                 _replace_stderr_line("")
     else:

@@ -139,8 +139,8 @@ sys.exit(cli.main(["diff", *sys.argv[1:]]))
 
 @pytest.mark.parametrize("form", ["table", "json"])
 def test_progress_bar_ends_before_the_first_difference(tmp_path: Path, form: str) -> None:
-    # Progress is reported only after some thousand keys.
-    equal_keys = {f"/{number}": "" for number in range(5000)}
+    # Progress is reported only after some thousand keys. They are before and after the differences.
+    equal_keys = {f"/{prefix}{number}": "" for prefix in ("0", "z") for number in range(5000)}
     for name, value in (("a.db", "1"), ("b.db", "2")):
         make_snapshot(tmp_path / name, {"/a": value, "/b": value, **equal_keys})
     code, written = terminal.run_python(DIFF, str(tmp_path / "a.db"), str(tmp_path / "b.db"), "-w", form)
