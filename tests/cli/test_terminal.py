@@ -139,8 +139,8 @@ sys.exit(cli.main(["diff", *sys.argv[1:]]))
 
 @pytest.mark.parametrize("form", ["table", "json"])
 def test_progress_bar_ends_before_the_first_difference(tmp_path: Path, form: str) -> None:
-    # Progress is reported only after some thousand keys. They are before and after the differences.
-    equal_keys = {f"/{prefix}{number}": "" for prefix in ("0", "z") for number in range(5000)}
+    # Progress is reported only after some thousand keys.
+    equal_keys = {f"/{number}": "" for number in range(5000)}
     for name, value in (("a.db", "1"), ("b.db", "2")):
         make_snapshot(tmp_path / name, {"/a": value, "/b": value, **equal_keys})
     code, written = terminal.run_python(DIFF, str(tmp_path / "a.db"), str(tmp_path / "b.db"), "-w", form)
@@ -182,3 +182,16 @@ def test_the_progress_line_is_removed_after_an_error() -> None:
 
 def test_a_dumb_terminal_shows_no_progress() -> None:
     assert terminal.run_python(FAIL, TERM="dumb")[1].startswith("Traceback")
+
+
+REPORT_AFTER_THE_END = """
+from dcos_etcd import _progress
+_progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+with _progress.open_progress_callback(True) as callback:
+    pass
+callback("read", 500, 1000)
+"""
+
+
+def test_a_removed_progress_bar_is_not_drawn_again() -> None:
+    assert terminal.run_python(REPORT_AFTER_THE_END) == (0, "")
