@@ -162,13 +162,6 @@ impl SnapshotFile {
         self.snapshot_len
     }
 
-    /// Returns [`SnapshotFile::snapshot_len_or_lower_limit`], but at most 100 times the length of the file. A small
-    /// forged archive can claim any length.
-    #[must_use]
-    pub fn plausible_snapshot_len(&self) -> u64 {
-        self.snapshot_len.min(self.file_len.saturating_mul(100))
-    }
-
     /// Opens the archive for random access. Returns `None` if the file has no block index.
     #[must_use]
     pub fn open_for_random_access(&self) -> Option<RandomAccessArchive> {
@@ -176,7 +169,7 @@ impl SnapshotFile {
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
     }
 
-    /// Extracts the database into `target`, a file that is open for reading and writing. Its content is replaced.
+    /// Extracts the database into `target`, an empty file that is open for reading and writing.
     ///
     /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other
     /// files are extracted by one thread, which checks no hash. Then `sha256` in the result is `None`, and the caller

@@ -44,5 +44,5 @@ pub(crate) use proc_tables::tests::rerun_test_with_mounted_dir;
 pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
 pub use staged_dir::{OldDirDeletionError, StagedDir};
-pub use sync::{WritebackWriter, allocate_file, run_while_repeatedly_syncing_file, sync_dir};
+pub use sync::{WritebackWriter, run_while_repeatedly_syncing_file, sync_dir};
 pub use temp_files::create_unnamed_file;

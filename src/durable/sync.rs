@@ -9,8 +9,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::fs::{Advice, fadvise};
 
 use super::pinned_dir::{PinnedDir, open_regular_file_in};
 use crate::error::{Error, Result};
@@ -56,16 +55,6 @@ pub(super) fn set_owner_and_sync_tree(top_dir: &PinnedDir, owner: Option<OwnerId
 pub(super) fn set_owner_if_given(file: &File, path_in_errors: &Path, owner: Option<OwnerIds>) -> Result<()> {
     let Some((user, group)) = owner else { return Ok(()) };
     fchown(file, Some(user), Some(group)).map_err(Error::io("changing the owner of", path_in_errors))
-}
-
-/// Extends an empty file to `len` bytes of zeros, and allocates their disk space. If the file system doesn't support
-/// allocation, only the length is set.
-pub fn allocate_file(file: &File, len: u64) -> io::Result<()> {
-    match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, len)) {
-        // `EINVAL` is the result for a length of 0, and on some file systems without allocation.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => file.set_len(len),
-        allocated => Ok(allocated?),
-    }
 }
 
 /// Time between two syncs of a file that is being written.
@@ -164,21 +153,6 @@ mod tests {
         let (done, synced) = run_while_repeatedly_syncing_file(&File::from(OwnedFd::from(writer)), || "done");
         assert_eq!("done", done);
         assert_eq!(io::ErrorKind::InvalidInput, synced.unwrap_err().kind());
-    }
-
-    #[test]
-    fn allocates_files_of_any_length() {
-        for len in [0, 1, 100_000] {
-            let file = tempfile::tempfile().unwrap();
-            allocate_file(&file, len).unwrap();
-            assert_eq!(len, file.metadata().unwrap().len());
-        }
-    }
-
-    #[test]
-    fn reports_a_failed_allocation() {
-        let full = File::options().write(true).open("/dev/full").unwrap();
-        assert!(allocate_file(&full, 1).is_err());
     }
 
     #[test]

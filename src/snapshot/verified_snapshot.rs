@@ -8,7 +8,7 @@ use std::sync::mpsc::Sender;
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
 use crate::archive::{Manifest, SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
-use crate::durable::{allocate_file, create_unnamed_file, run_while_repeatedly_syncing_file};
+use crate::durable::{create_unnamed_file, run_while_repeatedly_syncing_file};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::hex::hex;
@@ -84,9 +84,6 @@ impl VerifiedSnapshot {
     ) -> Result<Self> {
         run_and_fail_if_database_changes(path, || {
             let snapshot_file = SnapshotFile::open(path, &options.identities)?;
-            // Writes that extend a file wait for its syncs, which makes a restore about a quarter slower. An error is
-            // ignored, because the writes report it too.
-            let _ = allocate_file(target_file, snapshot_file.plausible_snapshot_len());
             let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
                 extract_database_and_collect_defects(&snapshot_file, target_file, progress)
             });
@@ -346,7 +343,7 @@ impl<T> HashedDatabase<T> {
     }
 }
 
-/// Extracts the database into `target_file`, computes its SHA-256, and collects its defects.
+/// Extracts the database into the empty `target_file`, computes its SHA-256, and collects its defects.
 fn extract_database_and_collect_defects(
     snapshot_file: &SnapshotFile,
     target_file: &File,
@@ -357,7 +354,7 @@ fn extract_database_and_collect_defects(
     })
 }
 
-/// Extracts the database into `target_file`, and then calls `work` with the length of the database.
+/// Extracts the database into the empty `target_file`, and then calls `work` with the length of the database.
 ///
 /// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
 /// because the extraction checks these hashes instead.

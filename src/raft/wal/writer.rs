@@ -1,14 +1,16 @@
 //! Writes the WAL of a restored member.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use prost::Message;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 use super::frame::{SEGMENT_SIZE, WalEncoder, restored_wal_segment_name};
-use crate::durable::{allocate_file, sync_dir};
+use crate::durable::sync_dir;
 use crate::error::{Error, Result};
 use crate::raft::membership::InitialMembership;
 use crate::raft::messages::{ConfChange, ConfState, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
@@ -61,12 +63,25 @@ pub fn write_restored_wal(dir: &Path, membership: &InitialMembership) -> Result<
     let path = dir.join(restored_wal_segment_name());
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        allocate_file(&file, SEGMENT_SIZE)?;
+        allocate_segment(&file)?;
         file.write_all(&encode_restored_wal_records(membership))?;
         file.sync_all()
     };
     write().map_err(Error::io("writing", &path))?;
     sync_dir(dir)
+}
+
+/// Allocates the disk space of a whole WAL segment. If the file system doesn't support allocation, only the file size
+/// is set.
+fn allocate_segment(file: &File) -> io::Result<()> {
+    loop {
+        return match fallocate(file, FallocateFlags::empty(), 0, SEGMENT_SIZE) {
+            Ok(()) => Ok(()),
+            Err(Errno::INTR) => continue,
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(SEGMENT_SIZE),
+            Err(errno) => Err(errno.into()),
+        };
+    }
 }
 
 #[cfg(test)]
@@ -135,5 +150,12 @@ mod tests {
         write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap();
         let error = write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap_err();
         assert!(matches!(error, Error::Io { action: "writing", .. }), "{error}");
+    }
+
+    #[test]
+    fn reports_a_full_disk() {
+        // `/dev/full` doesn't support allocation, and every write to it fails.
+        let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
+        assert!(allocate_segment(&full).is_err());
     }
 }
