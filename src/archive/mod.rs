@@ -52,6 +52,7 @@ mod tar_header;
 mod tar_reader;
 #[cfg(test)]
 pub(crate) mod tests;
+mod write_detector;
 mod writer;
 
 pub use format::{Codec, SnapshotFileFormat};
@@ -60,4 +61,5 @@ pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use manifest::{FORMAT_VERSION, Manifest};
 pub use random_access::RandomAccessArchive;
 pub use snapshot_file::{SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
+pub(crate) use write_detector::WriteDetector;
 pub use writer::ArchiveWriter;

@@ -19,6 +19,7 @@ use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
 use super::manifest::Manifest;
 use super::random_access::RandomAccessArchive;
 use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
+use super::write_detector::WriteDetector;
 use crate::durable::open_regular_file_unless_untrusted_symlink;
 use crate::encryption::{DecryptedSource, Identities};
 use crate::error::{Error, Result, convert_read_error};
@@ -51,6 +52,7 @@ pub struct SnapshotFile {
     snapshot_len: u64,
     /// Manifest and block index. `None` if the file has no block hashes.
     blocks: Option<(Manifest, BlockIndex)>,
+    write_detector: WriteDetector,
 }
 
 /// Format, lengths, hashes and manifest of a snapshot file. For an archive, they are known only after the extraction.
@@ -103,12 +105,14 @@ impl SnapshotFile {
         if let Some(url) = ObjectUrl::parse(path)? {
             return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(&url)?), identities);
         }
+        // The detector starts first, because a write can change the length of the file.
+        let write_detector = WriteDetector::start(path);
         let source = open_regular_file_as_source(path)?;
         let file = source.file().try_clone().map_err(Error::io("opening", path))?;
         let opened = Self::open_source(path, Arc::new(source), identities)?;
         let is_encrypted = opened.source.len() != opened.file_len;
         let database_file = Some(file).filter(|_| opened.format == SnapshotFileFormat::DATABASE && !is_encrypted);
-        Ok(Self { database_file, ..opened })
+        Ok(Self { database_file, write_detector, ..opened })
     }
 
     pub(super) fn open_source(path: &Path, source: Arc<dyn ReadAt>, identities: &Identities) -> Result<Self> {
@@ -140,7 +144,16 @@ impl SnapshotFile {
             Codec::None => source.len(),
             Codec::Gzip | Codec::Zstd => read_database_len(&head).unwrap_or_default().max(source.len()),
         });
-        Ok(Self { path: path.to_owned(), source, file_len, database_file: None, format, snapshot_len, blocks })
+        Ok(Self {
+            path: path.to_owned(),
+            source,
+            file_len,
+            database_file: None,
+            format,
+            snapshot_len,
+            blocks,
+            write_detector: WriteDetector::default(),
+        })
     }
 
     /// Returns the path of the file.
@@ -153,6 +166,11 @@ impl SnapshotFile {
     #[must_use]
     pub fn format(&self) -> SnapshotFileFormat {
         self.format
+    }
+
+    /// Returns the detector for writes of other processes since the file was opened.
+    pub(crate) fn write_detector(&self) -> &WriteDetector {
+        &self.write_detector
     }
 
     /// Returns the length of the uncompressed snapshot in bytes. For a compressed database that is not in a tar

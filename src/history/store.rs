@@ -106,15 +106,14 @@ impl SnapshotReader {
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] for damaged meta pages or a damaged root; [`Error::StorageVersion`];
     /// [`Error::Changed`] if another process keeps writing to the database; [`Error::Io`]; [`Error::Interrupted`].
     pub fn open_snapshot(path: &Path, identities: &Identities, extraction_progress: &dyn Progress) -> Result<Self> {
-        let snapshot_file = SnapshotFile::open(path, identities)?;
-        if snapshot_file.local_uncompressed_database_file().is_none() {
-            return Self::from_snapshot_file(&snapshot_file, extraction_progress);
-        }
         let mut attempts = 1;
         loop {
-            let opened = snapshot::run_and_fail_if_database_changes(path, || {
-                Self::from_snapshot_file(&SnapshotFile::open(path, identities)?, extraction_progress)
-            });
+            let snapshot_file = SnapshotFile::open(path, identities)?;
+            let opened = Self::from_snapshot_file(&snapshot_file, extraction_progress);
+            if snapshot_file.local_uncompressed_database_file().is_none() {
+                return opened;
+            }
+            let opened = snapshot_file.write_detector().result_if_database_unchanged(opened);
             let is_settled = match &opened {
                 Err(Error::Changed { .. }) => false,
                 // If a meta page seems damaged, etcd may be writing this page now. So the database is opened again.

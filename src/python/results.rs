@@ -21,7 +21,7 @@ use crate::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackRepo
 use crate::repository::{DrillResult, PruneDecision, PruneReport, RecordedRevisionRange, StoredBackup};
 use crate::restore::RestoreReport;
 use crate::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
-use crate::snapshot::{StatusAndWarning, VerifyReport};
+use crate::snapshot::{StatusAndWarnings, VerifyReport};
 
 /// Creates a Python `dict`, for example `dict!(py, size: 7, name: "a")`.
 macro_rules! dict {
@@ -71,9 +71,7 @@ pub(super) fn serialize_to_dict<'py>(
 into_python!(RecordingReport);
 into_python!(BackupReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
 into_python!(VerifyReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
-into_python!(StatusAndWarning, |py, found| {
-    serialize_to_dict(&found.status, dict!(py, warnings: Vec::from_iter(found.warning)))?
-});
+into_python!(StatusAndWarnings, |py, found| serialize_to_dict(&found.status, dict!(py, warnings: found.warnings))?);
 into_python!(RestoreReport, |py, report| {
     let (path, data_dir, wal_dir) = (report.path.as_os_str(), report.data_dir.as_os_str(), report.wal_dir.as_os_str());
     serialize_to_dict(&report, dict!(py, path: path, data_dir: data_dir, wal_dir: wal_dir, replaced: &report.replaced))?

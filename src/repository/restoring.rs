@@ -1,21 +1,27 @@
 //! Restores a member from a repository: from its newest backup, or at any recorded time or revision.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{RecordedRevisionRange, Repository, StoredBackup};
+use crate::archive::SnapshotFile;
 use crate::change_log::BackupWithChanges;
 use crate::clock::format_rfc3339;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::restore::{
-    BuildNotes, DatabaseWithChanges, MoveHooks, RestoreOptions, RestoreReport, restore_with_changes_and_hooks,
+    DatabaseWithChanges, MoveHooks, RestoreDestination, RestoreOptions, RestoreReport, RestoreSource,
+    restore_to_destination,
 };
 
 /// Says in a report what happens to the data that is not recorded.
 const UNRECORDED_DATA_NOTE: &str =
     "users and roles are those of this backup; alarms are removed and members are replaced, as in every restore";
+
+/// Function that restores a source to the checked destination.
+type RestoreFunction<'a> = &'a dyn Fn(RestoreSource<'_>, &RestoreOptions) -> Result<RestoreReport>;
 
 /// Restores a snapshot file, or the data of a repository. `at` (Unix time in seconds) and the revision in `options`
 /// select the data as in [`find_or_build_snapshot`](super::find_or_build_snapshot).
@@ -26,24 +32,27 @@ pub fn restore_from_file_or_repository(
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let revision = options.rewrite.revision;
-    if at.is_some() || revision.is_some() {
-        options.check_options_and_dirs(path)?;
+    let destination = RestoreDestination::check_options_and_dirs(options)?;
+    if path.is_dir() {
+        destination.fail_if_restore_would_delete(path, options)?;
     }
-    let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
-        Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, move_hooks)
+    let restore = |source: RestoreSource<'_>, options: &RestoreOptions| {
+        restore_to_destination(source, &destination, options, progress, move_hooks)
     };
-    let (found, warning) =
-        find_snapshot_or_call_build(path, at, revision, &options.identities, progress, &restore_changes)?;
+    let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
+        Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, &restore)
+    };
+    let (revision, identities) = (options.rewrite.revision, &options.identities);
+    let (found, warning) = find_snapshot_or_call_build(path, at, revision, identities, progress, &restore_changes)?;
     let mut report = match found {
         ExistingOrBuilt::Built(report) => report,
         ExistingOrBuilt::Existing(snapshot) => {
             let Some(backup) = &snapshot.backup else {
-                return restore_with_changes_and_hooks(path, None, options, progress, move_hooks);
+                return restore(RestoreSource::File(&SnapshotFile::open(path, identities)?), options);
             };
             let mut options = options.clone();
             options.rewrite.revision = snapshot.revision;
-            Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, progress, move_hooks)?
+            Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, &restore)?
         }
     };
     report.warnings.extend(warning);
@@ -58,8 +67,7 @@ impl Repository {
         backup: &StoredBackup,
         at: Option<u64>,
         options: &RestoreOptions,
-        progress: &dyn Progress,
-        move_hooks: &dyn MoveHooks,
+        restore: RestoreFunction<'_>,
     ) -> Result<RestoreReport> {
         let has_revision = options.rewrite.revision.is_some();
         let problem = self.find_reason_not_to_restore(backup);
@@ -78,7 +86,8 @@ impl Repository {
         // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a
         // finished restore.
         let newest_changes = if has_revision { Ok(None) } else { self.find_newest_range_if_restorable(at) };
-        let mut report = restore_with_changes_and_hooks(&backup.path, None, options, progress, move_hooks)?;
+        let mut report =
+            restore(RestoreSource::File(&SnapshotFile::open(&backup.path, &options.identities)?), options)?;
         report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
         report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
         if let Some(revision) = options.rewrite.revision {
@@ -98,7 +107,7 @@ impl Repository {
         changes: &BackupWithChanges<'_>,
         options: &RestoreOptions,
         progress: &dyn Progress,
-        move_hooks: &dyn MoveHooks,
+        restore: RestoreFunction<'_>,
     ) -> Result<RestoreReport> {
         let problem = self.find_reason_not_to_restore(backup);
         let mut options = options.clone();
@@ -106,14 +115,18 @@ impl Repository {
         options.rewrite.revision = None;
         // No single file has this data, so only a derived token can keep members with different data apart.
         options.derive_token |= has_several_members(&options);
-        let write_database = |file: &File| {
-            let facts = changes.write_database(file, progress)?;
-            let mut warnings = Vec::from_iter(problem.map(|problem| warn_about_bad_backup(backup, problem)));
-            warnings.extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
-            Ok(BuildNotes { steps: vec![facts.describe_hash_comparison()], warnings })
-        };
-        let database = DatabaseWithChanges { backup: changes.backup, write_database: &write_database };
-        let mut report = restore_with_changes_and_hooks(&self.path, Some(&database), &options, progress, move_hooks)?;
+        let facts = Cell::default();
+        let write_database = |file: &File| changes.write_database(file, progress).map(|found| facts.set(found));
+        let database =
+            DatabaseWithChanges { repository: &self.path, backup: changes.backup, write_database: &write_database };
+        let mut report = restore(RestoreSource::BackupWithChanges(&database), &options)?;
+        let facts = facts.into_inner();
+        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+        report
+            .warnings
+            .extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
+        // The first step is the verification of the backup.
+        report.steps.insert(1, facts.describe_hash_comparison());
         let source = format!("add the recorded changes after {} up to revision {}", backup.name, report.revision);
         add_source_of_data(&mut report, &source);
         Ok(report)

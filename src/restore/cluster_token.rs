@@ -3,7 +3,7 @@
 use ring::digest::{SHA256, digest};
 
 use super::inputs::CheckedRestoreInputs;
-use super::options::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions};
+use super::options::{AuthAndLeaseOptions, RestoreOptions, RestoreSource, RewriteOptions};
 use crate::hex::hex;
 use crate::snapshot::VerifiedSnapshot;
 
@@ -18,7 +18,7 @@ pub(super) fn build_cluster_token(inputs: &CheckedRestoreInputs<'_>, snapshot: &
     if options.derive_token {
         let revision = contents.current_revision();
         token.push_str(&derive_token_suffix(options, &snapshot.database_sha256(), revision));
-        if inputs.changes.is_some() {
+        if matches!(inputs.source, RestoreSource::BackupWithChanges(_)) {
             // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
             token = format!("{token}-r{revision}-{:08x}", contents.hash);
         }

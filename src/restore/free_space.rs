@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::statvfs;
 
 use super::inputs::{CheckedRestoreInputs, WalDestination};
-use crate::archive::SnapshotFile;
+use super::options::RestoreSource;
 use crate::durable::create_unnamed_file;
 use crate::error::{Error, Result};
 use crate::raft::SEGMENT_SIZE;
@@ -30,15 +30,12 @@ const WAL_SIZE: u64 = 2 * SEGMENT_SIZE;
 /// The size of a database with recorded changes is not known yet. It can be much smaller than its backup. So the
 /// caller must call [`check_space_for_member`] after it has built the database.
 pub(super) fn check_free_space(inputs: &CheckedRestoreInputs<'_>) -> Result<()> {
-    let CheckedRestoreInputs { snapshot_path, changes, options, .. } = *inputs;
-    if changes.is_some() {
-        return check_space_for_member(inputs, 0);
-    }
-    let snapshot = SnapshotFile::open(snapshot_path, &options.identities)?;
+    let CheckedRestoreInputs { source, options, .. } = *inputs;
+    let RestoreSource::File(snapshot) = source else { return check_space_for_member(inputs, 0) };
     let database = snapshot.snapshot_len_or_lower_limit();
     let is_archive = snapshot.local_uncompressed_database_file().is_none();
     let is_rewritten = options.rewrite.needs_new_database();
-    let temp_dir = choose_temp_dir_preferably_with_space(&temp_file_dirs(snapshot_path), database);
+    let temp_dir = choose_temp_dir_preferably_with_space(&temp_file_dirs(snapshot.path()), database);
     let temp_file = temp_dir.as_deref().map(|dir| (dir, database));
 
     let mut files = list_member_files(inputs, database);
@@ -60,8 +57,8 @@ pub(super) fn check_space_for_member(inputs: &CheckedRestoreInputs<'_>, database
 
 /// Returns the directory and the number of bytes for the database of the new member, and for its WAL.
 fn list_member_files<'a>(inputs: &'a CheckedRestoreInputs<'_>, database_len: u64) -> Vec<(&'a Path, u64)> {
-    let data_dir = inputs.data_dir.absolute_path();
-    let wal = match &inputs.wal_dir {
+    let data_dir = inputs.destination.data_dir.absolute_path();
+    let wal = match &inputs.destination.wal_dir {
         WalDestination::InDataDir(_) => (data_dir, WAL_SIZE),
         WalDestination::Separate(wal_dir) => (wal_dir.absolute_path(), WAL_SIZE + MARGIN),
     };

@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use bbolt::Defect;
 
-use super::options::{DEFAULT_WAL_DIR, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions};
+use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
 use crate::data_dir::find_member_lock;
 use crate::durable::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 use crate::error::{Error, Result};
@@ -16,17 +16,10 @@ use crate::raft::derive_membership;
 /// `.restore-`.
 pub(super) const DISABLED_SEGMENT: &str = ".restore-unfinished.wal";
 
-/// The snapshot path, options and directories of a restore, after they were checked.
-pub(super) struct CheckedRestoreInputs<'o> {
-    /// Path of the snapshot, as the caller wrote it.
-    pub(super) snapshot_path: &'o Path,
-    /// The backup and the recorded changes, if `snapshot_path` is a repository from which the database is built.
-    pub(super) changes: Option<&'o DatabaseWithChanges<'o>>,
-    pub(super) options: &'o RestoreOptions,
+/// The data directory and the WAL directory of a restore, after they were checked.
+pub struct RestoreDestination {
     pub(super) data_dir: DirDestination,
     pub(super) wal_dir: WalDestination,
-    /// Path of the snapshot relative to the old data directory, if the snapshot is in this directory.
-    pub(super) snapshot_in_old_dir: Option<PathBuf>,
 }
 
 /// Destination of the new WAL directory.
@@ -37,25 +30,14 @@ pub(super) enum WalDestination {
     Separate(DirDestination),
 }
 
-impl<'o> CheckedRestoreInputs<'o> {
-    /// Checks the options, and the data and WAL directories. The snapshot is not read, and nothing is changed.
-    pub(super) fn check_options_and_dirs(
-        snapshot_path: &'o Path,
-        changes: Option<&'o DatabaseWithChanges<'o>>,
-        options: &'o RestoreOptions,
-    ) -> Result<Self> {
+impl RestoreDestination {
+    /// Checks the options, and the data and WAL directories. Changes nothing.
+    ///
+    /// Call it before a repository is searched for a revision, so that wrong options are reported early.
+    pub fn check_options_and_dirs(options: &RestoreOptions) -> Result<Self> {
         options.check_restore_options()?;
         let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
         derive_membership(&options.bootstrap)?;
-        // If the snapshot is missing, the error is reported later, when the snapshot is opened.
-        let real_snapshot_path = snapshot_path.canonicalize().unwrap_or_default();
-        if is_in_restore_temp_dir(&real_snapshot_path) {
-            return Err(Error::invalid_argument(format!(
-                "{} is in a temporary directory that an interrupted restore left, and the next restore deletes it: \
-                 move the snapshot to another directory",
-                snapshot_path.display()
-            )));
-        }
         let may_replace_content = options.existing != NonEmptyDataDirPolicy::Refuse;
         let data_dir =
             DirDestination::check_dir_is_missing_or_empty(&options.data_dir, "data-dir", may_replace_content)
@@ -68,26 +50,77 @@ impl<'o> CheckedRestoreInputs<'o> {
                 false,
             )?),
         };
-        let snapshot_in_old_dir = real_snapshot_path.strip_prefix(data_dir.absolute_path()).ok().map(Path::to_owned);
-        let inputs = Self { snapshot_path, changes, options, data_dir, wal_dir, snapshot_in_old_dir };
-        inputs.fail_if_data_dir_in_use()?;
-        if options.existing == NonEmptyDataDirPolicy::Discard && inputs.data_dir.has_content() {
-            inputs.fail_if_unsafe_to_delete_old_dir(&real_snapshot_path)?;
+        let destination = Self { data_dir, wal_dir };
+        destination.fail_if_data_dir_in_use(options)?;
+        if destination.will_delete_old_dir(options) {
+            fail_if_old_dir_has_no_member(destination.data_dir.absolute_path(), options)?;
         }
-        Ok(inputs)
+        Ok(destination)
     }
 
     /// Returns an error if a running etcd uses the data directory that the restore will replace.
-    pub(super) fn fail_if_data_dir_in_use(&self) -> Result<()> {
+    pub(super) fn fail_if_data_dir_in_use(&self, options: &RestoreOptions) -> Result<()> {
         if !self.data_dir.has_content() {
             return Ok(());
         }
         // The old member may have a separate WAL directory whose path is unknown. The lock on its database file is
         // enough to detect a running etcd.
-        match find_member_lock(&self.options.data_dir, None)? {
+        match find_member_lock(&options.data_dir, None)? {
             Some(found) => Err(found.into_in_use_error()),
             None => Ok(()),
         }
+    }
+
+    /// Returns an error if the restore would delete the snapshot file or the repository at `path`.
+    pub fn fail_if_restore_would_delete(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
+        // The real path is empty for a URL.
+        let real_path = path.canonicalize().unwrap_or_default();
+        if is_in_restore_temp_dir(&real_path) {
+            return Err(Error::invalid_argument(format!(
+                "{} is in a temporary directory that an interrupted restore left, and the next restore deletes it: \
+                 move the snapshot to another directory",
+                path.display()
+            )));
+        }
+        let data_dir = self.data_dir.absolute_path();
+        if self.will_delete_old_dir(options)
+            && (real_path.starts_with(data_dir) || contains_all_hard_links_to(data_dir, &real_path))
+        {
+            return Err(Error::invalid_argument(format!(
+                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
+                 --replace",
+                path.display(),
+                options.data_dir.display()
+            )));
+        }
+        Ok(())
+    }
+
+    fn will_delete_old_dir(&self, options: &RestoreOptions) -> bool {
+        options.existing == NonEmptyDataDirPolicy::Discard && self.data_dir.has_content()
+    }
+}
+
+/// The source, the destination and the options of a restore, after they were checked.
+pub(super) struct CheckedRestoreInputs<'o> {
+    pub(super) source: RestoreSource<'o>,
+    pub(super) destination: &'o RestoreDestination,
+    pub(super) options: &'o RestoreOptions,
+    /// Path of the source relative to the old data directory, if the source is in this directory.
+    pub(super) snapshot_in_old_dir: Option<PathBuf>,
+}
+
+impl<'o> CheckedRestoreInputs<'o> {
+    /// Checks that the restore will not delete its own source. The source is not read, and nothing is changed.
+    pub(super) fn check_that_source_is_kept(
+        source: RestoreSource<'o>,
+        destination: &'o RestoreDestination,
+        options: &'o RestoreOptions,
+    ) -> Result<Self> {
+        destination.fail_if_restore_would_delete(source.snapshot_file_path(), options)?;
+        let real_path = source.requested_path().canonicalize().unwrap_or_default();
+        let snapshot_in_old_dir = real_path.strip_prefix(destination.data_dir.absolute_path()).ok().map(Path::to_owned);
+        Ok(Self { source, destination, options, snapshot_in_old_dir })
     }
 
     /// Returns an error if `defects`, the defects in the files of the new member, is not empty.
@@ -97,37 +130,27 @@ impl<'o> CheckedRestoreInputs<'o> {
         }
         Err(Error::RestoredData { path: self.options.data_dir.clone(), defects })
     }
+}
 
-    /// Returns an error if `--discard-old` would delete the snapshot, or if the old data directory contains no etcd
-    /// member. A directory without a member is accepted if `copy_entries` lists all of its entries, because they are
-    /// then copied to the new data directory.
-    fn fail_if_unsafe_to_delete_old_dir(&self, real_snapshot_path: &Path) -> Result<()> {
-        let data_dir = self.data_dir.absolute_path();
-        if self.snapshot_in_old_dir.is_some() || contains_all_hard_links_to(data_dir, real_snapshot_path) {
-            return Err(Error::invalid_argument(format!(
-                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
-                 --replace",
-                self.snapshot_path.display(),
-                self.options.data_dir.display()
-            )));
-        }
-        if ["member/snap", "member/wal"].iter().any(|path| data_dir.join(path).exists()) {
-            return Ok(());
-        }
-        let names = PinnedDir::open(data_dir).and_then(|directory| list_names_without_restore_leftovers(&directory));
-        let names = names.map_err(Error::io("reading directory", data_dir))?;
-        let Some(lost) = names.iter().find(|name| !self.options.copy_entries.iter().any(|copied| *name == &**copied))
-        else {
-            return Ok(());
-        };
-        let message = format!(
-            "--discard-old: data-dir \"{}\" is not deleted, because it contains {} but no etcd member (member/snap or \
-             member/wal): use --replace to keep it, or choose another directory",
-            self.options.data_dir.display(),
-            lost.display()
-        );
-        Err(Error::DataDirNotEmpty { path: self.options.data_dir.clone(), message })
+/// Returns an error if the old data directory, which `--discard-old` would delete, contains no etcd member. A directory
+/// without a member is accepted if `copy_entries` lists all of its entries, because they are then copied to the new
+/// data directory.
+fn fail_if_old_dir_has_no_member(data_dir: &Path, options: &RestoreOptions) -> Result<()> {
+    if ["member/snap", "member/wal"].iter().any(|path| data_dir.join(path).exists()) {
+        return Ok(());
     }
+    let names = PinnedDir::open(data_dir).and_then(|directory| list_names_without_restore_leftovers(&directory));
+    let names = names.map_err(Error::io("reading directory", data_dir))?;
+    let Some(lost) = names.iter().find(|name| !options.copy_entries.iter().any(|copied| *name == &**copied)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "--discard-old: data-dir \"{}\" is not deleted, because it contains {} but no etcd member (member/snap or \
+         member/wal): use --replace to keep it, or choose another directory",
+        options.data_dir.display(),
+        lost.display()
+    );
+    Err(Error::DataDirNotEmpty { path: options.data_dir.clone(), message })
 }
 
 /// Returns the path of the new WAL directory relative to the data directory, or `None` if `--wal-dir` is outside of the

@@ -25,9 +25,10 @@ mod run;
 mod source;
 mod staged_member;
 
+pub use inputs::RestoreDestination;
 pub use options::{
-    AuthAndLeaseOptions, BuildNotes, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions,
+    AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource, RewriteOptions,
 };
 pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
-pub use run::{restore, restore_with_changes_and_hooks};
+pub use run::{restore, restore_to_destination};
 pub use staged_member::{MoveHooks, NoMoveHooks};

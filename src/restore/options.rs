@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
+use crate::archive::SnapshotFile;
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::raft::BootstrapConfig;
@@ -68,21 +69,41 @@ pub struct RestoreOptions {
     pub dry_run: bool,
 }
 
+/// The data that is restored.
+#[derive(Clone, Copy)]
+pub enum RestoreSource<'a> {
+    /// An open snapshot file, which is not verified yet.
+    File(&'a SnapshotFile),
+    /// A backup and the recorded changes after it.
+    BackupWithChanges(&'a DatabaseWithChanges<'a>),
+}
+
 /// A database that does not exist yet. The restore builds it from a backup and the recorded changes after it.
 pub struct DatabaseWithChanges<'a> {
+    /// Path or URL of the repository that contains the backup and the changes.
+    pub repository: &'a Path,
     /// The verified backup.
     pub backup: &'a VerifiedSnapshot,
     /// Writes the database into an empty file.
-    pub write_database: &'a dyn Fn(&File) -> Result<BuildNotes>,
+    pub write_database: &'a dyn Fn(&File) -> Result<()>,
 }
 
-/// Steps and warnings about a database that was built with recorded changes, for the report of the restore.
-#[derive(Debug, Default)]
-pub struct BuildNotes {
-    /// Steps that follow the verification of the backup.
-    pub steps: Vec<String>,
-    /// Warnings about the built data.
-    pub warnings: Vec<String>,
+impl<'a> RestoreSource<'a> {
+    /// Returns the path of the snapshot file or of the repository, as the caller wrote it.
+    pub(super) fn requested_path(self) -> &'a Path {
+        match self {
+            Self::File(file) => file.path(),
+            Self::BackupWithChanges(changes) => changes.repository,
+        }
+    }
+
+    /// Returns the path of the snapshot file, or of the backup in the repository.
+    pub(super) fn snapshot_file_path(self) -> &'a Path {
+        match self {
+            Self::File(file) => file.path(),
+            Self::BackupWithChanges(changes) => changes.backup.path(),
+        }
+    }
 }
 
 impl RestoreOptions {

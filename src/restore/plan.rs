@@ -37,7 +37,7 @@ pub(super) struct RestorePlan<'p> {
 
 impl<'p> RestorePlan<'p> {
     pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, snapshot: &'p VerifiedSnapshot) -> Result<Self> {
-        let CheckedRestoreInputs { snapshot_path: path, options, .. } = *inputs;
+        let options = inputs.options;
         let cluster_token = build_cluster_token(inputs, snapshot);
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
@@ -51,7 +51,7 @@ impl<'p> RestorePlan<'p> {
             bumped_revision,
             options.rewrite.removals,
         )
-        .map_err(|defect| corrupt_snapshot_error(path, defect))?;
+        .map_err(|defect| corrupt_snapshot_error(inputs.source.requested_path(), defect))?;
         Ok(Self { inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
     }
 
@@ -98,7 +98,7 @@ impl<'p> RestorePlan<'p> {
         let inputs = DatabaseRewriteInputs {
             database: self.snapshot.database(),
             hash: self.snapshot.contents().hash,
-            from: self.inputs.snapshot_path,
+            from: self.inputs.source.requested_path(),
             rewrite: options,
             revision: self.revision,
             changes: &self.changes,
@@ -134,7 +134,7 @@ impl<'p> RestorePlan<'p> {
         Err(Error::invalid_argument(format!(
             "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
             quote_prefixes_and_join_with_or(&options.prefixes),
-            self.inputs.snapshot_path.display(),
+            self.inputs.source.requested_path().display(),
             self.revision
         )))
     }
@@ -147,7 +147,7 @@ impl<'p> RestorePlan<'p> {
         let pages = self
             .changes
             .create_pages_to_write(database)
-            .map_err(|defect| corrupt_snapshot_error(self.inputs.snapshot_path, defect))?;
+            .map_err(|defect| corrupt_snapshot_error(self.inputs.source.requested_path(), defect))?;
         let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
         let write = || -> io::Result<()> {
             // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot

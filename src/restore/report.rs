@@ -10,7 +10,7 @@ use crate::schema::{DEFAULT_QUOTA, Revision, StoredMember};
 use crate::size::format_size;
 
 use super::options::{
-    BuildNotes, NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
+    NonEmptyDataDirPolicy, RestoreSource, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
 };
 use super::plan::RestorePlan;
 use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
@@ -111,15 +111,6 @@ impl NewDatabaseReport {
     }
 }
 
-impl BuildNotes {
-    pub(super) fn add_to_report(self, mut report: RestoreReport) -> RestoreReport {
-        // The first step is the verification of the backup.
-        report.steps.splice(1..1, self.steps);
-        report.warnings.extend(self.warnings);
-        report
-    }
-}
-
 /// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
 /// snapshot was copied.
 pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
@@ -133,7 +124,7 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
     warnings.extend(warn_if_revision_bump_too_small(plan));
     warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
     RestoreReport {
-        path: inputs.snapshot_path.to_owned(),
+        path: inputs.source.requested_path().to_owned(),
         data_dir: options.data_dir.clone(),
         wal_dir: options.wal_dir_or_default(),
         name: options.bootstrap.name.clone(),
@@ -216,7 +207,10 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
     let options = inputs.options;
     let snap_dir = options.data_dir.join("member").join("snap");
     let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
-    let file = inputs.changes.map_or(snapshot, |changes| changes.backup);
+    let file = match inputs.source {
+        RestoreSource::File(_) => snapshot,
+        RestoreSource::BackupWithChanges(changes) => changes.backup,
+    };
     let mut steps = vec![
         format!(
             "verify {}: {} of database, sha256 {}, revision {}",

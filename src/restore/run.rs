@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use super::free_space::check_free_space;
-use super::inputs::CheckedRestoreInputs;
-use super::options::{DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions};
+use super::inputs::{CheckedRestoreInputs, RestoreDestination};
+use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
 use super::plan::RestorePlan;
 use super::report::{RestoreReport, build_restore_report};
 use super::rewrite::RewriteOutcome;
 use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
 use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
+use crate::archive::SnapshotFile;
 use crate::data_dir::{find_member_lock, verify_raft_files_and_membership};
 use crate::durable::{OldDirDeletionError, StagedDir};
 use crate::error::Result;
@@ -22,57 +23,38 @@ use crate::snapshot::VerifiedSnapshot;
 /// To restore a cluster, call `restore` once for each member. Pass the same snapshot, `initial_cluster` and token each
 /// time, and the name of the member to restore.
 pub fn restore(snapshot_path: &Path, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
-    restore_with_changes_and_hooks(snapshot_path, None, options, progress, &NoMoveHooks)
+    let destination = RestoreDestination::check_options_and_dirs(options)?;
+    let snapshot_file = SnapshotFile::open(snapshot_path, &options.identities)?;
+    restore_to_destination(RestoreSource::File(&snapshot_file), &destination, options, progress, &NoMoveHooks)
 }
 
-/// Does the same as [`restore`], and calls `move_hooks` before and after the new directory is moved into place.
-///
-/// With `changes`, the database is built from a backup and recorded changes. `snapshot_path` is then their repository.
-pub fn restore_with_changes_and_hooks(
-    snapshot_path: &Path,
-    changes: Option<&DatabaseWithChanges<'_>>,
+/// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
+/// `move_hooks` before and after the new directory is moved into place.
+pub fn restore_to_destination(
+    source: RestoreSource<'_>,
+    destination: &RestoreDestination,
     options: &RestoreOptions,
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let inputs = check_inputs_and_free_space(snapshot_path, changes, options)?;
+    let inputs = CheckedRestoreInputs::check_that_source_is_kept(source, destination, options)?;
+    check_free_space(&inputs)?;
     if options.dry_run {
         return simulate_restore(&inputs, progress);
     }
     let staged = StagedMember::create(&inputs)?;
-    let (snapshot, build_notes) = verify_snapshot_and_copy_if_needed(&staged, progress)?;
+    let snapshot = verify_snapshot_and_copy_if_needed(&staged, progress)?;
     let written = write_member_files(staged, &snapshot, progress)?;
     let checked = verify_new_member_files(written)?;
-    let report = move_member_and_handle_old_dir(checked, move_hooks, progress)?;
-    Ok(build_notes.add_to_report(report))
-}
-
-impl RestoreOptions {
-    /// Checks the options and the directories, as a restore does first. Changes nothing.
-    ///
-    /// Call it before a repository is searched for a revision, so that wrong options are reported early.
-    pub fn check_options_and_dirs(&self, snapshot_path: &Path) -> Result<()> {
-        CheckedRestoreInputs::check_options_and_dirs(snapshot_path, None, self).map(drop)
-    }
-}
-
-/// Checks the options, the directories and the free space. Changes nothing.
-fn check_inputs_and_free_space<'o>(
-    snapshot_path: &'o Path,
-    changes: Option<&'o DatabaseWithChanges<'o>>,
-    options: &'o RestoreOptions,
-) -> Result<CheckedRestoreInputs<'o>> {
-    let inputs = CheckedRestoreInputs::check_options_and_dirs(snapshot_path, changes, options)?;
-    check_free_space(&inputs)?;
-    Ok(inputs)
+    move_member_and_handle_old_dir(checked, move_hooks, progress)
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
 fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
-    let (snapshot, build_notes) = verify_snapshot_without_copy(inputs, progress)?;
+    let snapshot = verify_snapshot_without_copy(inputs, progress)?;
     let plan = RestorePlan::new(inputs, &snapshot)?;
     let rewritten = snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
-    Ok(build_notes.add_to_report(build_restore_report(&plan, rewritten.as_ref())))
+    Ok(build_restore_report(&plan, rewritten.as_ref()))
 }
 
 /// A new member whose files are written but not yet checked.

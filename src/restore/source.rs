@@ -5,32 +5,34 @@ use std::io::ErrorKind;
 
 use super::free_space::check_space_for_member;
 use super::inputs::CheckedRestoreInputs;
-use super::options::{BuildNotes, DatabaseWithChanges};
+use super::options::{DatabaseWithChanges, RestoreSource};
 use super::staged_member::StagedMember;
 use crate::durable::run_while_repeatedly_syncing_file;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
-use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::snapshot::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
 
 /// Verifies the snapshot, and copies its database to the new member. The database is not copied if options such as
 /// `--prefix` need a new one.
 pub(super) fn verify_snapshot_and_copy_if_needed(
     staged: &StagedMember<'_>,
     progress: &dyn Progress,
-) -> Result<(VerifiedSnapshot, BuildNotes)> {
+) -> Result<VerifiedSnapshot> {
     let (inputs, file) = (staged.inputs, &staged.database_file);
     if inputs.options.rewrite.needs_new_database() {
         return verify_snapshot_without_copy(inputs, progress);
     }
-    let Some(changes) = inputs.changes else {
-        let options = build_verify_options(inputs);
-        let snapshot = VerifiedSnapshot::extract_database_and_verify(inputs.snapshot_path, file, &options, progress)?;
-        return Ok((snapshot, BuildNotes::default()));
+    let changes = match inputs.source {
+        RestoreSource::File(snapshot_file) => {
+            let skip_hash_check = inputs.options.skip_hash_check;
+            return VerifiedSnapshot::extract_database_and_verify(snapshot_file, file, skip_hash_check, progress);
+        }
+        RestoreSource::BackupWithChanges(changes) => changes,
     };
     let (built, synced) = run_while_repeatedly_syncing_file(file, || build_and_verify(inputs, changes, file, progress));
     let data_dir = &inputs.options.data_dir;
     synced.map_err(Error::io("syncing the database in", data_dir))?;
-    let (snapshot, notes) = built.map_err(|error| match error {
+    let snapshot = built.map_err(|error| match error {
         Error::Io { source, .. } if source.kind() == ErrorKind::StorageFull => {
             Error::io("writing the database in", data_dir)(source)
         }
@@ -38,24 +40,25 @@ pub(super) fn verify_snapshot_and_copy_if_needed(
     })?;
     // The database is written, so only the other files need space.
     check_space_for_member(inputs, 0)?;
-    Ok((snapshot, notes))
+    Ok(snapshot)
 }
 
 /// Verifies the snapshot. Nothing is written to the new member.
 pub(super) fn verify_snapshot_without_copy(
     inputs: &CheckedRestoreInputs<'_>,
     progress: &dyn Progress,
-) -> Result<(VerifiedSnapshot, BuildNotes)> {
-    let Some(changes) = inputs.changes else {
-        let snapshot =
-            VerifiedSnapshot::open_and_verify(inputs.snapshot_path, &build_verify_options(inputs), progress)?;
-        return Ok((snapshot, BuildNotes::default()));
+) -> Result<VerifiedSnapshot> {
+    let changes = match inputs.source {
+        RestoreSource::File(file) => {
+            return VerifiedSnapshot::verify_open_file(file, inputs.options.skip_hash_check, progress);
+        }
+        RestoreSource::BackupWithChanges(changes) => changes,
     };
-    let (snapshot, notes) = with_temp_file_elsewhere_if_full(changes.backup.path(), |file, _| {
+    let snapshot = with_temp_file_elsewhere_if_full(changes.backup.path(), |file, _| {
         build_and_verify(inputs, changes, file, progress)
     })?;
     check_space_for_member(inputs, snapshot.database_size())?;
-    Ok((snapshot, notes))
+    Ok(snapshot)
 }
 
 fn build_and_verify(
@@ -63,16 +66,11 @@ fn build_and_verify(
     changes: &DatabaseWithChanges<'_>,
     empty_file: &File,
     progress: &dyn Progress,
-) -> Result<(VerifiedSnapshot, BuildNotes)> {
-    let notes = (changes.write_database)(empty_file)?;
-    let snapshot = changes.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
+) -> Result<VerifiedSnapshot> {
+    (changes.write_database)(empty_file)?;
+    changes.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
         // The backup was verified before, so these defects are not its fault.
         Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
         error => error,
-    })?;
-    Ok((snapshot, notes))
-}
-
-fn build_verify_options(inputs: &CheckedRestoreInputs<'_>) -> VerifyOptions {
-    VerifyOptions { skip_hash_check: inputs.options.skip_hash_check, identities: inputs.options.identities.clone() }
+    })
 }

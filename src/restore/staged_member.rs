@@ -63,10 +63,10 @@ impl<'d> StagedMember<'d> {
     /// Creates the new directories with an empty database, an empty WAL directory, and the mode 0700.
     pub(super) fn create(inputs: &'d CheckedRestoreInputs<'d>) -> Result<Self> {
         let owner = inputs.options.owner;
-        let data = StagedDir::create(inputs.data_dir.clone(), owner)?;
+        let data = StagedDir::create(inputs.destination.data_dir.clone(), owner)?;
         let snap_dir = data.new_dir_proc_fd_path().join("member/snap");
         create_private_dir_and_parents(&snap_dir)?;
-        let (separate_wal, wal_path) = match &inputs.wal_dir {
+        let (separate_wal, wal_path) = match &inputs.destination.wal_dir {
             WalDestination::InDataDir(path) => (None, data.new_dir_proc_fd_path().join(path)),
             WalDestination::Separate(wal_dir) => {
                 let owner = if wal_dir.is_destination_missing() { data.new_owner() } else { owner };
@@ -121,7 +121,7 @@ impl<'d> StagedMember<'d> {
             return Err(Error::Interrupted);
         }
         move_hooks.on_before_move()?;
-        inputs.fail_if_data_dir_in_use()?;
+        inputs.destination.fail_if_data_dir_in_use(inputs.options)?;
         if let Some(wal) = &mut separate_wal {
             wal.move_to_destination()?;
             // The disabled WAL is kept even if this restore fails later. An earlier, killed restore may have left a

@@ -1,13 +1,11 @@
-//! Detects two problems of a database file: it is a member's database instead of a snapshot, or another process writes
-//! to it while it is read.
+//! Detects two problems of a database file: it is a member's database instead of a snapshot, or one of its meta pages
+//! is damaged.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use bbolt::{Database, FileSource, ReadAt, read_newest_valid_meta};
+use bbolt::{Database, ReadAt};
 
 use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
-use crate::error::{Error, Result};
 
 /// Path of the database file in the data directory of a member.
 const PATH_IN_DATA_DIR: &str = "member/snap/db";
@@ -46,49 +44,6 @@ pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Da
             database.meta().txid
         )
     })
-}
-
-/// Device number, inode number and last transaction id of a database file. If they differ when the same path is read
-/// again, the file was changed or replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct InodeAndTxid {
-    device: u64,
-    inode: u64,
-    txid: u64,
-}
-
-impl InodeAndTxid {
-    /// Reads the device number, the inode number and the last transaction id of the database file at `path`.
-    /// Returns `None` for other files, such as archives.
-    pub(crate) fn read_inode_and_txid_if_database(path: &Path) -> Option<Self> {
-        let file = open_regular_file_unless_untrusted_symlink(path).ok()?;
-        let metadata = file.metadata().ok()?;
-        let meta = read_newest_valid_meta(&FileSource::new(file, metadata.len())).ok()?;
-        Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })
-    }
-
-    /// Returns `result`, or [`Error::Changed`] if another process wrote to the database at `path` since `self` was
-    /// read.
-    ///
-    /// bbolt reuses the pages that older transactions freed. So if another process wrote to the database while it was
-    /// read, neither a success nor a defect is reliable.
-    pub(crate) fn result_if_database_unchanged<T>(self, path: &Path, result: Result<T>) -> Result<T> {
-        match (result, Self::read_inode_and_txid_if_database(path)) {
-            (Ok(_) | Err(Error::Corrupt { .. }), Some(now)) if now != self => {
-                Err(Error::Changed { path: path.to_owned(), before: self.txid, now: now.txid })
-            }
-            (result, _) => result,
-        }
-    }
-}
-
-/// Calls `work`, which reads the database file at `path`, and returns its result. Returns [`Error::Changed`] instead if
-/// another process wrote to the database during the call.
-pub(crate) fn run_and_fail_if_database_changes<T>(path: &Path, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    match InodeAndTxid::read_inode_and_txid_if_database(path) {
-        Some(before) => before.result_if_database_unchanged(path, work()),
-        None => work(),
-    }
 }
 
 /// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.

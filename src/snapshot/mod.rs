@@ -22,15 +22,13 @@ mod sha256;
 mod tests;
 mod verified_snapshot;
 
-pub(crate) use bare_database::{
-    run_and_fail_if_database_changes, warn_if_meta_page_is_damaged, warn_if_not_a_snapshot,
-};
+pub(crate) use bare_database::{warn_if_meta_page_is_damaged, warn_if_not_a_snapshot};
 pub use content::DatabaseSummary;
 pub(crate) use content::misnamed_bucket_defect;
 pub(crate) use live_key_counter::count_matching_live_keys;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use verified_snapshot::{
-    StatusAndWarning, VerifiedSnapshot, VerifyOptions, check_database_and_get_status, check_hash_or_length_alignment,
+    StatusAndWarnings, VerifiedSnapshot, VerifyOptions, check_database_and_get_status, check_hash_or_length_alignment,
     extract_to_temp_file_checking_hash, verify,
 };
 pub(crate) use verified_snapshot::{temp_file_dirs, with_temp_file_elsewhere_if_full};

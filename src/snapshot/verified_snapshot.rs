@@ -7,7 +7,7 @@ use std::sync::mpsc::Sender;
 
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
-use crate::archive::{Manifest, SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
+use crate::archive::{Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_database_lengths_and_trailer};
 use crate::durable::{create_unnamed_file, run_while_repeatedly_syncing_file};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
@@ -16,7 +16,7 @@ use crate::progress::Progress;
 use crate::schema::NEWEST_STORAGE_VERSION;
 use crate::version::EtcdVersion;
 
-use super::bare_database::{InodeAndTxid, run_and_fail_if_database_changes, warn_if_not_a_snapshot};
+use super::bare_database::warn_if_not_a_snapshot;
 use super::content::DatabaseSummary;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::sha256::run_while_hashing_file;
@@ -40,8 +40,8 @@ pub struct VerifiedSnapshot {
     contents: DatabaseSummary,
     page_usage: PageCounts,
     hash_checked: bool,
-    /// Inode and last transaction id of an uncompressed database before it was verified. `None` for an archive.
-    inode_and_txid: Option<InodeAndTxid>,
+    /// Detects writes of other processes, if the database is read in place.
+    write_detector: WriteDetector,
     /// Warnings about the file and the server that wrote it. They also apply to a database that is built from the file.
     file_warnings: Vec<String>,
 }
@@ -57,43 +57,50 @@ impl VerifiedSnapshot {
     /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
     /// verified.
     pub fn open_and_verify(path: &Path, options: &VerifyOptions, progress: &dyn Progress) -> Result<Self> {
-        let snapshot_file = SnapshotFile::open(path, &options.identities)?;
-        let Some(file) = snapshot_file.local_uncompressed_database_file() else {
-            return with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-                let database = extract_database_and_collect_defects(&snapshot_file, temp_file, progress)?;
-                Self::new_if_valid(path, database, options)
-            });
-        };
-        let inode_and_txid = InodeAndTxid::read_inode_and_txid_if_database(path);
-        let verified = run_and_fail_if_database_changes(path, || {
-            let database = run_while_hashing_database(path, file, progress, |database_len| {
-                DatabaseAndDefects::open_and_collect_defects(path, file, database_len, progress)
-            })?;
-            Self::new_if_valid(path, database, options)
-        });
-        verified.map(|snapshot| Self { inode_and_txid, ..snapshot })
+        Self::verify_open_file(&SnapshotFile::open(path, &options.identities)?, options.skip_hash_check, progress)
     }
 
-    /// Extracts the database of the snapshot at `path` into the empty `target_file`, and verifies the extracted
-    /// database. `target_file` is synced to disk at the same time.
-    pub fn extract_database_and_verify(
-        path: &Path,
-        target_file: &File,
-        options: &VerifyOptions,
+    /// Does the same as [`VerifiedSnapshot::open_and_verify`] for a file that is already open.
+    pub fn verify_open_file(
+        snapshot_file: &SnapshotFile,
+        skip_hash_check: bool,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        run_and_fail_if_database_changes(path, || {
-            let snapshot_file = SnapshotFile::open(path, &options.identities)?;
-            let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
-                extract_database_and_collect_defects(&snapshot_file, target_file, progress)
+        let path = snapshot_file.path();
+        let Some(file) = snapshot_file.local_uncompressed_database_file() else {
+            return with_temp_file_elsewhere_if_full(path, |temp_file, _| {
+                let database = extract_database_and_collect_defects(snapshot_file, temp_file, progress)?;
+                Self::new_if_valid(path, database, skip_hash_check)
             });
-            // If the disk of `target_file` fails, both syncing and reading this file can fail. The sync error is
-            // reported, because the read error would wrongly suggest that the snapshot is unreadable.
-            if !matches!(database, Err(Error::Interrupted)) {
-                synced.map_err(Error::io("syncing the copy of", path))?;
-            }
-            Self::new_if_valid(path, database?, options)
-        })
+        };
+        let database = run_while_hashing_database(path, file, progress, |database_len| {
+            DatabaseAndDefects::open_and_collect_defects(path, file, database_len, progress)
+        });
+        let verified = database.and_then(|database| Self::new_if_valid(path, database, skip_hash_check));
+        let write_detector = snapshot_file.write_detector().clone();
+        let snapshot = write_detector.result_if_database_unchanged(verified)?;
+        Ok(Self { write_detector, ..snapshot })
+    }
+
+    /// Extracts the database of `snapshot_file` into the empty `target_file`, and verifies the extracted database.
+    /// `target_file` is synced to disk at the same time.
+    pub fn extract_database_and_verify(
+        snapshot_file: &SnapshotFile,
+        target_file: &File,
+        skip_hash_check: bool,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let path = snapshot_file.path();
+        let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
+            extract_database_and_collect_defects(snapshot_file, target_file, progress)
+        });
+        // If the disk of `target_file` fails, both syncing and reading this file can fail. The sync error is reported,
+        // because the read error would wrongly suggest that the snapshot is unreadable.
+        if !matches!(database, Err(Error::Interrupted)) {
+            synced.map_err(Error::io("syncing the copy of", path))?;
+        }
+        let verified = database.and_then(|database| Self::new_if_valid(path, database, skip_hash_check));
+        snapshot_file.write_detector().result_if_database_unchanged(verified)
     }
 
     /// Verifies the pages and entries of the database in `file`, which this process has built from this snapshot and
@@ -112,7 +119,7 @@ impl VerifiedSnapshot {
             contents,
             page_usage,
             hash_checked: self.hash_checked,
-            inode_and_txid: None,
+            write_detector: WriteDetector::default(),
             file_warnings: self.file_warnings.clone(),
         })
     }
@@ -123,36 +130,28 @@ impl VerifiedSnapshot {
     /// # Errors
     /// [`Error::Changed`], and the error of `result`.
     pub(crate) fn result_if_database_unchanged<T>(&self, result: Result<T>) -> Result<T> {
-        match self.inode_and_txid {
-            Some(inode_and_txid) => inode_and_txid.result_if_database_unchanged(&self.path, result),
-            None => result,
-        }
+        self.write_detector.result_if_database_unchanged(result)
     }
 
     /// Creates a verified snapshot from a checked database. Returns an error if the database has a defect, the SHA-256
     /// is wrong, the SHA-256 is missing, or the storage version is not supported.
-    fn new_if_valid(
-        path: &Path,
-        database: HashedDatabase<DatabaseAndDefects>,
-        options: &VerifyOptions,
-    ) -> Result<Self> {
+    fn new_if_valid(path: &Path, database: HashedDatabase<DatabaseAndDefects>, skip_hash_check: bool) -> Result<Self> {
         let HashedDatabase { extracted, sha256, result: checked } = database;
-        let mut defects = Vec::from_iter(find_hash_or_length_defect(&extracted, sha256, options.skip_hash_check));
+        let mut defects = Vec::from_iter(find_hash_or_length_defect(&extracted, sha256, skip_hash_check));
         defects.extend(find_manifest_size_and_hash_defects(&extracted, sha256));
         let SummarizedDatabase { database, contents, page_usage } = checked.into_valid_database(path, defects)?;
         if let Some(found) = contents.meta.unsupported_storage_version() {
             let (path, found) = (path.to_owned(), found.to_owned());
             return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
         }
-        if extracted.trailer.is_none() && !options.skip_hash_check {
+        if extracted.trailer.is_none() && !skip_hash_check {
             return Err(Error::MissingHash { path: path.to_owned() });
         }
-        let mut file_warnings = Vec::from_iter(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &database));
-        file_warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+        let mut file_warnings = list_file_warnings(path, &extracted, &database);
         if let Some(manifest) = &extracted.manifest {
             file_warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
         }
-        let hash_checked = extracted.trailer.is_some() && !options.skip_hash_check;
+        let hash_checked = extracted.trailer.is_some() && !skip_hash_check;
         Ok(Self {
             path: path.to_owned(),
             database,
@@ -161,7 +160,7 @@ impl VerifiedSnapshot {
             contents,
             page_usage,
             hash_checked,
-            inode_and_txid: None,
+            write_detector: WriteDetector::default(),
             file_warnings,
         })
     }
@@ -252,17 +251,16 @@ pub fn verify(path: &Path, options: &VerifyOptions, progress: &dyn Progress) -> 
     VerifiedSnapshot::open_and_verify(path, options, progress).map(|snapshot| snapshot.report())
 }
 
-/// The values that `etcdutl snapshot status` prints for a file, and a warning about the file.
+/// The values that `etcdutl snapshot status` prints for a file, and warnings about the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StatusAndWarning {
+pub struct StatusAndWarnings {
     /// The values that `etcdutl snapshot status` prints.
     pub status: SnapshotStatus,
-    /// A warning if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-    pub warning: Option<String>,
+    /// Warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
+    pub warnings: Vec<String>,
 }
 
-/// Returns the values that `etcdutl snapshot status` prints, and a warning if the file is the database of a member. The
-/// file is not changed.
+/// Returns the values that `etcdutl snapshot status` prints, and warnings about the file. The file is not changed.
 ///
 /// All pages and entries are checked, and also the SHA-256 of a database in an archive. The SHA-256 at the end of an
 /// uncompressed database is ignored; use [`verify`] to check it.
@@ -273,27 +271,37 @@ pub fn check_database_and_get_status(
     path: &Path,
     identities: &Identities,
     progress: &dyn Progress,
-) -> Result<StatusAndWarning> {
-    run_and_fail_if_database_changes(path, || {
-        let snapshot_file = SnapshotFile::open(path, identities)?;
-        if let Some(file) = snapshot_file.local_uncompressed_database_file() {
-            let extracted = read_database_lengths_and_trailer(path, file)?;
-            let checked = DatabaseAndDefects::open_and_collect_defects(path, file, extracted.database_len, progress)?;
-            let opened = checked.into_valid_database(path, Vec::new())?;
-            let warning = warn_if_not_a_snapshot(path, extracted.trailer.is_some(), &opened.database);
-            let status = build_snapshot_status(&opened.database, &opened.contents);
-            return Ok(StatusAndWarning { status, warning });
-        }
-        let database = with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-            extract_database_and_collect_defects(&snapshot_file, temp_file, progress)
+) -> Result<StatusAndWarnings> {
+    let snapshot_file = SnapshotFile::open(path, identities)?;
+    snapshot_file
+        .write_detector()
+        .result_if_database_unchanged(check_open_file_and_get_status(&snapshot_file, progress))
+}
+
+fn check_open_file_and_get_status(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<StatusAndWarnings> {
+    let path = snapshot_file.path();
+    let (extracted, checked, hash_defect) = if let Some(file) = snapshot_file.local_uncompressed_database_file() {
+        let extracted = read_database_lengths_and_trailer(path, file)?;
+        let checked = DatabaseAndDefects::open_and_collect_defects(path, file, extracted.database_len, progress)?;
+        (extracted, checked, None)
+    } else {
+        let HashedDatabase { extracted, sha256, result } = with_temp_file_elsewhere_if_full(path, |temp_file, _| {
+            extract_database_and_collect_defects(snapshot_file, temp_file, progress)
         })?;
-        let hash_defect = find_hash_or_length_defect(&database.extracted, database.sha256, false);
-        let opened = database.result.into_valid_database(path, Vec::from_iter(hash_defect))?;
-        let status = build_snapshot_status(&opened.database, &opened.contents);
-        let warning = warn_if_not_a_snapshot(path, database.extracted.trailer.is_some(), &opened.database)
-            .or_else(|| database.extracted.warn_if_footer_is_missing().map(str::to_owned));
-        Ok(StatusAndWarning { status, warning })
-    })
+        let hash_defect = find_hash_or_length_defect(&extracted, sha256, false);
+        (extracted, result, hash_defect)
+    };
+    let SummarizedDatabase { database, contents, .. } =
+        checked.into_valid_database(path, Vec::from_iter(hash_defect))?;
+    let warnings = list_file_warnings(path, &extracted, &database);
+    Ok(StatusAndWarnings { status: build_snapshot_status(&database, &contents), warnings })
+}
+
+/// Returns warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
+fn list_file_warnings(path: &Path, extracted: &SnapshotFileInfo, database: &Database<FileSource>) -> Vec<String> {
+    let mut warnings = Vec::from_iter(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), database));
+    warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+    warnings
 }
 
 /// Extracts the database of an archive into an unnamed temporary file, which exists until the returned value is

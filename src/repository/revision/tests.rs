@@ -16,7 +16,7 @@ use crate::encryption::Recipients;
 use crate::history::SnapshotReader;
 use crate::progress::NoProgress;
 use crate::raft::fixture::create_single_member_config;
-use crate::restore::{NoMoveHooks, RestoreOptions, RestoreReport, RewriteOptions};
+use crate::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 
 /// 2026-12-14T00:00:00Z.
@@ -535,6 +535,24 @@ fn reports_the_backup_that_users_and_roles_come_from() {
         assert!(note.starts_with(&format!("{start} 20261214T000000Z-r20-")), "{note}");
         assert!(note.contains("; users and roles are those of this backup; alarms are removed"), "{note}");
     }
+}
+
+#[test]
+fn does_not_discard_the_backup_to_which_changes_are_added() {
+    let ((repository, _, _), dir) = (make_recording_up_to_revision_30(), tempfile::tempdir().unwrap());
+    let data_dir = dir.path().join("data");
+    fs::create_dir_all(data_dir.join("member/wal")).unwrap();
+    fs::rename(repository.path().join("snapshots"), data_dir.join("snapshots")).unwrap();
+    std::os::unix::fs::symlink(data_dir.join("snapshots"), repository.path().join("snapshots")).unwrap();
+    let options = RestoreOptions {
+        existing: NonEmptyDataDirPolicy::Discard,
+        rewrite: RewriteOptions { revision: Some(25), ..RewriteOptions::default() },
+        ..RestoreOptions::new(data_dir, create_single_member_config())
+    };
+
+    let error = restore_from_file_or_repository(repository.path(), None, &options, &NoProgress, &NoMoveHooks);
+
+    assert!(error.unwrap_err().to_string().contains("which --discard-old would delete"));
 }
 
 #[test]
