@@ -105,8 +105,8 @@ impl SnapshotFile {
         if let Some(url) = ObjectUrl::parse(path)? {
             return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(&url)?), identities);
         }
-        // The detector starts first, because a write can change the length of the file.
-        let write_detector = WriteDetector::start(path);
+        // The state is read before the file is opened, because a write can change the length of the file.
+        let write_detector = WriteDetector::remember_file_state(path);
         let source = open_regular_file_as_source(path)?;
         let file = source.file().try_clone().map_err(Error::io("opening", path))?;
         let opened = Self::open_source(path, Arc::new(source), identities)?;
@@ -203,13 +203,13 @@ impl SnapshotFile {
         hashable_len: &Sender<u64>,
         progress: &dyn Progress,
     ) -> Result<SnapshotFileInfo> {
-        self.source.hint_full_sequential_read();
+        let source = &*self.source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
         let SnapshotLenAndManifest { snapshot_len, manifest } = match &self.blocks {
             Some((manifest, index)) => {
-                self.extract_blocks_in_parallel(index, target, progress)?;
+                self.extract_blocks_in_parallel(source, index, target, progress)?;
                 SnapshotLenAndManifest { snapshot_len: index.snapshot_len(), manifest: Some(manifest.clone()) }
             }
-            None => self.extract_snapshot_sequentially(target, hashable_len, progress)?,
+            None => self.extract_snapshot_sequentially(source, target, hashable_len, progress)?,
         };
         let (database_len, trailer) = read_database_len_and_sha256(target, snapshot_len)
             .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
@@ -231,7 +231,13 @@ impl SnapshotFile {
     }
 
     /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot.
-    fn extract_blocks_in_parallel(&self, index: &BlockIndex, target: &File, progress: &dyn Progress) -> Result<()> {
+    fn extract_blocks_in_parallel(
+        &self,
+        source: &dyn ReadAt,
+        index: &BlockIndex,
+        target: &File,
+        progress: &dyn Progress,
+    ) -> Result<()> {
         let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
         let next_block = &AtomicUsize::new(0);
         let (sender, compressed_block_lens) = channel();
@@ -240,7 +246,7 @@ impl SnapshotFile {
                 let (sender, cancel_flag) = (sender.clone(), cancel_flag_of_this_thread());
                 let extract = move || {
                     use_cancel_flag_for_this_thread(cancel_flag);
-                    extract_next_blocks(&*self.source, &self.path, index, next_block, target, &sender);
+                    extract_next_blocks(source, &self.path, index, next_block, target, &sender);
                 };
                 let started = Builder::new().name("dcos-etcd-unpack".to_owned()).spawn_scoped(scope, extract);
                 // If the system refuses to start all threads, fewer threads extract the blocks.
@@ -270,11 +276,12 @@ impl SnapshotFile {
     /// Extracts the snapshot while the file is read from start to end.
     fn extract_snapshot_sequentially(
         &self,
+        source: &dyn ReadAt,
         target: &File,
         hashable_len: &Sender<u64>,
         progress: &dyn Progress,
     ) -> Result<SnapshotLenAndManifest> {
-        let mut reader = DecompressedReader::new(&*self.source, &self.path, progress)?;
+        let mut reader = DecompressedReader::new(source, &self.path, progress)?;
         let (mut written, mut database_len) = (0, None);
         let sink: &mut EntrySink<'_> = &mut |bytes| {
             if written == 0 {

@@ -19,11 +19,11 @@ pub(crate) struct WriteDetector {
 
 impl WriteDetector {
     /// Remembers the current state of the file at `path`.
-    pub(super) fn start(path: &Path) -> Self {
+    pub(super) fn remember_file_state(path: &Path) -> Self {
         Self { path: path.to_owned(), before: InodeAndTxid::read_if_database(path) }
     }
 
-    /// Returns `result`, or [`Error::Changed`] if another process wrote to the database since the detector was started.
+    /// Returns `result`, or [`Error::Changed`] if another process wrote to the database since its state was remembered.
     ///
     /// bbolt reuses the pages that older transactions freed. So if another process wrote to the database while it was
     /// read, neither a success nor a defect is reliable.

@@ -195,8 +195,9 @@ impl ReadAt for DecryptedSource {
         self.len
     }
 
-    fn hint_full_sequential_read(&self) {
-        self.encrypted.hint_full_sequential_read();
+    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+        let encrypted = self.encrypted.clone_with_read_ahead()?;
+        Some(Arc::new(Self { encrypted, cipher: self.cipher.clone(), ..*self }))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {

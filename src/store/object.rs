@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::mem;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bbolt::ReadAt;
@@ -30,11 +29,11 @@ const PARTS_KEPT: u64 = 4;
 
 /// An object in an object store that can be read at any offset. Several threads can read it at the same time.
 ///
-/// The start and the end of the object are kept in memory. Each read of another part is one request. If the whole
-/// object is read, its parts are requested ahead: see [`ReadAt::hint_full_sequential_read`]. If the object is
-/// replaced while it is read, later reads return an error.
+/// The start and the end of the object are kept in memory. Each read of another part is one request. To read the whole
+/// object, use [`ReadAt::clone_with_read_ahead`]. If the object is replaced while it is read, later reads return an
+/// error.
 pub struct ObjectSource {
-    client: ObjectClient,
+    client: Arc<ObjectClient>,
     url: ObjectUrl,
     len: u64,
     e_tag: Option<String>,
@@ -42,7 +41,7 @@ pub struct ObjectSource {
     start: Bytes,
     /// Last [`EDGE_LEN`] bytes of the object.
     end: Bytes,
-    will_be_fully_read: AtomicBool,
+    reads_ahead: bool,
     /// Parts that are requested ahead, or were read a short time ago, by number. They need up to 44 MiB of memory.
     parts: Mutex<BTreeMap<u64, Arc<Mutex<ReadAheadPart>>>>,
 }
@@ -61,7 +60,7 @@ impl ObjectSource {
     /// [`Error::Io`](crate::Error::Io) with advice, for example for a missing bucket or a wrong key.
     pub fn open_for_reading(url: &ObjectUrl) -> Result<Self> {
         url.fail_if_object_name_is_missing()?;
-        let client = ObjectClient::new(url)?;
+        let client = Arc::new(ObjectClient::new(url)?);
         // The end is read with a second request, because not every store can read the last bytes of an object whose
         // length is unknown.
         let answer = client.read_range_and_metadata(url, 0..EDGE_LEN);
@@ -73,7 +72,7 @@ impl ObjectSource {
             e_tag: metadata.e_tag,
             end: start.clone(),
             start,
-            will_be_fully_read: AtomicBool::new(false),
+            reads_ahead: false,
             parts: Mutex::default(),
         };
         let end_len = EDGE_LEN.min(source.len.saturating_sub(source.start.len() as u64));
@@ -134,8 +133,17 @@ impl ReadAt for ObjectSource {
         self.len
     }
 
-    fn hint_full_sequential_read(&self) {
-        self.will_be_fully_read.store(true, Ordering::Relaxed);
+    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+        Some(Arc::new(Self {
+            client: Arc::clone(&self.client),
+            url: self.url.clone(),
+            len: self.len,
+            e_tag: self.e_tag.clone(),
+            start: self.start.clone(),
+            end: self.end.clone(),
+            reads_ahead: true,
+            parts: Mutex::default(),
+        }))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
@@ -146,7 +154,7 @@ impl ReadAt for ObjectSource {
             return Ok(());
         }
         let add_advice = |error| convert_to_io_error_with_advice(&error, &self.url);
-        if self.will_be_fully_read.load(Ordering::Relaxed) {
+        if self.reads_ahead {
             return self.read_exact_and_request_next_parts(buf, offset).map_err(add_advice);
         }
         let bytes = self.start_reading(offset..end).wait_for_result().map_err(add_advice)?;

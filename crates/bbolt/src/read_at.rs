@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 use crate::Defect;
 
@@ -19,9 +20,11 @@ pub trait ReadAt: Send + Sync {
         self.len() == 0
     }
 
-    /// Announces that the whole source will be read, roughly from its start to its end. A source with slow requests can
-    /// then read ahead.
-    fn hint_full_sequential_read(&self) {}
+    /// Returns a second reader of the same bytes, for a caller that reads all of them roughly from start to end. A
+    /// source with slow requests returns one that reads ahead. Returns `None` if this source is just as fast.
+    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+        None
+    }
 
     /// Fills `buf` with the bytes that begin at `offset`.
     ///
