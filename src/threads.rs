@@ -9,9 +9,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-#[cfg(feature = "client")]
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 
 /// Flag that is true if the work of the threads that share it is cancelled.
@@ -36,7 +34,6 @@ pub(crate) fn cancel_flag_of_this_thread() -> CancelFlag {
 }
 
 /// Returns whether the work of this thread is cancelled.
-#[cfg(feature = "client")]
 pub(crate) fn is_this_thread_cancelled() -> bool {
     cancel_flag_of_this_thread().load(Ordering::Relaxed)
 }

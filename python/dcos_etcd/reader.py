@@ -68,7 +68,8 @@ def open(  # noqa: A001 - like `gzip.open`
     """Open a snapshot for reading. Use it in a `with` block, or close it.
 
     Archives of this package and uncompressed `.db` files are read in place. Other compressed files are first
-    decompressed to an unnamed temporary file, if possible in the same directory.
+    decompressed to an unnamed temporary file, if possible in the same directory. The same happens later to a large
+    archive if reading it in place is slow, for example because its database is fragmented.
 
     The snapshot is not verified, use `verify` for that. Reading a damaged part raises an exception, if the damage can
     be detected.

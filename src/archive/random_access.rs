@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bbolt::ReadAt;
@@ -14,6 +15,12 @@ use super::layout::{HASH_LEN, has_hash_trailer};
 /// Maximum size in bytes of all cached uncompressed blocks. At least one block is always cached.
 const MAX_CACHED_BYTES: usize = 32 << 20;
 
+/// Reading is slow if more than this many bytes were decompressed for each requested byte.
+const MAX_DECOMPRESSED_PER_REQUESTED: u64 = 4;
+
+/// Number of bytes that may be decompressed in addition, so that a few small reads don't count as slow.
+const DECOMPRESSED_BYTES_MARGIN: u64 = 64 << 20;
+
 /// Gives random access to the database in an archive that this program has written.
 ///
 /// The hash of each block is compared when the block is read. Recently used blocks are cached.
@@ -22,6 +29,8 @@ pub struct RandomAccessArchive {
     index: BlockIndex,
     /// Cached uncompressed blocks with their block numbers. The most recently used block is the last one.
     cache: Mutex<VecDeque<(usize, Arc<Vec<u8>>)>>,
+    requested_bytes: AtomicU64,
+    decompressed_bytes: AtomicU64,
 }
 
 impl fmt::Debug for RandomAccessArchive {
@@ -32,7 +41,14 @@ impl fmt::Debug for RandomAccessArchive {
 
 impl RandomAccessArchive {
     pub(super) fn new(source: Arc<dyn ReadAt>, index: BlockIndex) -> Self {
-        Self { source, index, cache: Mutex::default() }
+        Self { source, index, cache: Mutex::default(), requested_bytes: 0.into(), decompressed_bytes: 0.into() }
+    }
+
+    /// Returns whether the reads so far have decompressed much more data than they have used.
+    #[must_use]
+    pub fn is_reading_slow(&self) -> bool {
+        let allowed = self.requested_bytes.load(Ordering::Relaxed).saturating_mul(MAX_DECOMPRESSED_PER_REQUESTED);
+        self.decompressed_bytes.load(Ordering::Relaxed) > allowed.saturating_add(DECOMPRESSED_BYTES_MARGIN)
     }
 
     /// Returns whether the archive has a key revision table, which lists the newest revisions of each key.
@@ -88,6 +104,7 @@ impl RandomAccessArchive {
         }
         let mut block = Vec::new();
         self.index.read_and_check_block(&*self.source, block_number, &mut BlockDecompressor::default(), &mut block)?;
+        self.decompressed_bytes.fetch_add(block.len() as u64, Ordering::Relaxed);
         let block = Arc::new(block);
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         cache.push_back((block_number, Arc::clone(&block)));
@@ -119,6 +136,7 @@ impl ReadAt for RandomAccessArchive {
         if offset.checked_add(buf.len() as u64).is_none_or(|end| end > self.len()) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        self.requested_bytes.fetch_add(buf.len() as u64, Ordering::Relaxed);
         while !buf.is_empty() {
             let (block_number, block_start) = self.index.locate_snapshot_block(offset);
             let block = self.read_block_through_cache(block_number)?;

@@ -45,4 +45,4 @@ pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
 pub use staged_dir::{OldDirDeletionError, StagedDir};
 pub use sync::{WritebackWriter, run_while_repeatedly_syncing_file, sync_dir};
-pub use temp_files::create_unnamed_file;
+pub use temp_files::{create_unnamed_file, read_free_bytes};

@@ -12,10 +12,11 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, Mode, OFlags, flock, major};
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, major, statvfs};
 use rustix::io::Errno;
 
 use super::pinned_dir::{PinnedDir, open_unless_foreign_symlink};
+use crate::error::{Error, Result};
 use crate::hex::generate_random_hex;
 
 /// Maximum length of a file name on Linux file systems, in bytes.
@@ -47,6 +48,13 @@ pub fn create_unnamed_file(directory: &Path) -> io::Result<File> {
     let (path, file) = create_and_lock_temp_file(&directory.proc_fd_path(), "unnamed", OsStr::new("dcos-etcd"))?;
     fs::remove_file(path)?;
     Ok(file)
+}
+
+/// Returns the number of free bytes on the file system of `existing_path`, without the space that is reserved for root.
+/// Returns `None` for file systems that don't report their size, for example some network file systems.
+pub fn read_free_bytes(existing_path: &Path) -> Result<Option<u64>> {
+    let found = statvfs(existing_path).map_err(|errno| Error::io("accessing", existing_path)(errno.into()))?;
+    Ok((found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize)))
 }
 
 /// Creates a file without a name, with mode 0600. Returns `None` if the file system doesn't support `O_TMPFILE`.

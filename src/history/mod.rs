@@ -37,6 +37,7 @@ mod index;
 mod keys;
 mod scan;
 mod stats;
+mod storage;
 mod store;
 #[cfg(test)]
 mod tests;

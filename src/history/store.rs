@@ -1,6 +1,5 @@
 //! Opens a snapshot for reading at any stored revision.
 
-use std::io;
 use std::mem;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -9,10 +8,11 @@ use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 use std::thread;
 use std::time::Duration;
 
-use bbolt::{Bucket, Database, Defect, EntryRef, FileSource, ReadAt};
+use bbolt::{Bucket, Database, Defect, EntryRef};
 
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
-use crate::archive::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat, read_database_lengths_and_trailer};
+use super::storage::{DatabaseStorage, ExtractingProgress, OpenedStorage};
+use crate::archive::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
@@ -20,7 +20,6 @@ use crate::schema::{
     KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets,
     open_key_bucket_and_read_meta,
 };
-use crate::size::format_size;
 use crate::snapshot::{self, DatabaseSummary};
 
 /// Maximum number of entries, and of bytes, that are read between two progress reports.
@@ -54,31 +53,6 @@ pub struct SnapshotReader {
     pub(super) lookups_in_archive: AtomicU32,
 }
 
-/// Storage from which the pages of an open database are read.
-#[derive(Debug)]
-pub(super) enum DatabaseStorage {
-    /// An uncompressed database file: the opened file, or a temporary copy that was extracted from an archive.
-    File(FileSource),
-    /// An archive. Its blocks are decompressed when they are read.
-    Archive(RandomAccessArchive),
-}
-
-impl ReadAt for DatabaseStorage {
-    fn len(&self) -> u64 {
-        match self {
-            Self::File(file) => file.len(),
-            Self::Archive(archive) => archive.len(),
-        }
-    }
-
-    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        match self {
-            Self::File(file) => file.read_exact_at(buf, offset),
-            Self::Archive(archive) => archive.read_exact_at(buf, offset),
-        }
-    }
-}
-
 /// Part of the key index that was built so far. It is shared by all threads that need the index.
 #[derive(Debug, Default)]
 struct PartialKeyIndex {
@@ -98,9 +72,9 @@ impl SnapshotReader {
     /// `identities` are the private keys for an encrypted file. `extraction_progress` is called only while a file is
     /// extracted.
     ///
-    /// An uncompressed database and an archive with a block index are read in place. Any other compressed file is first
-    /// extracted into an unnamed temporary file, and [`SnapshotReader::warnings`] reports this. The SHA-256 is compared
-    /// only if the file is extracted. Use [`snapshot::verify`] to check a snapshot.
+    /// An uncompressed database and an archive with a block index are opened in place. Any other compressed file is
+    /// first extracted into an unnamed temporary file, and [`SnapshotReader::warnings`] reports this. The SHA-256 is
+    /// compared only for such a file. Use [`snapshot::verify`] to check a snapshot.
     ///
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] for damaged meta pages or a damaged root; [`Error::StorageVersion`];
@@ -109,11 +83,12 @@ impl SnapshotReader {
         let mut attempts = 1;
         loop {
             let snapshot_file = SnapshotFile::open(path, identities)?;
-            let opened = Self::from_snapshot_file(&snapshot_file, extraction_progress);
             if snapshot_file.local_uncompressed_database_file().is_none() {
-                return opened;
+                return Self::from_snapshot_file(snapshot_file, extraction_progress);
             }
-            let opened = snapshot_file.write_detector().result_if_database_unchanged(opened);
+            let write_detector = snapshot_file.write_detector().clone();
+            let opened = write_detector
+                .result_if_database_unchanged(Self::from_snapshot_file(snapshot_file, extraction_progress));
             let is_settled = match &opened {
                 Err(Error::Changed { .. }) => false,
                 // If a meta page seems damaged, etcd may be writing this page now. So the database is opened again.
@@ -128,12 +103,12 @@ impl SnapshotReader {
         }
     }
 
-    fn from_snapshot_file(snapshot_file: &SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
-        let (path, format) = (snapshot_file.path(), snapshot_file.format());
-        let OpenedDatabase { source, has_hash_trailer, mut warnings } =
-            open_or_extract_database(snapshot_file, extraction_progress)?;
+    fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
+        let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
+        let OpenedStorage { storage, has_hash_trailer, mut warnings } =
+            DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;
         let corrupt = |defects| Error::Corrupt { path: path.to_owned(), defects };
-        let database = Database::open(source).map_err(corrupt)?;
+        let database = Database::open(storage).map_err(corrupt)?;
         warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
         warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
         let read = open_key_bucket_and_read_meta(&database);
@@ -244,7 +219,8 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`] with every defect of the database; [`Error::Interrupted`].
     pub fn compute_size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
-        let (_, page_usage, defects) = DatabaseSummary::read_and_check(&self.database, progress)
+        let progress = self.database.source().wrap_progress_with_extraction(progress);
+        let (_, page_usage, defects) = DatabaseSummary::read_and_check(&self.database, &progress)
             .map_err(|error| error.replace_io_error_path(&self.path))?;
         self.fail_if_database_changed_since_open()?;
         if !defects.is_empty() {
@@ -266,6 +242,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`] for the first revision that is malformed or out of order; [`Error::Interrupted`].
     pub fn get_or_build_index(&self, progress: &dyn Progress) -> Result<Arc<KeyIndex>> {
+        let progress = self.database.source().wrap_progress_with_extraction(progress);
         let mut bytes = 0;
         loop {
             if let Some(index) = self.get_index_if_complete() {
@@ -342,15 +319,12 @@ impl SnapshotReader {
 
     /// Returns whether each read may have to decompress blocks, because the database is read from a compressed archive.
     pub fn is_decompressed_while_reading(&self) -> bool {
-        self.archive().is_some()
+        self.database.source().is_decompressed_while_reading()
     }
 
-    /// Returns the archive from which the database is read, or `None` if it is read from an uncompressed file.
+    /// Returns the archive that contains the database, or `None` if the file has no block index.
     pub(super) fn archive(&self) -> Option<&RandomAccessArchive> {
-        match self.database.source() {
-            DatabaseStorage::File(_) => None,
-            DatabaseStorage::Archive(archive) => Some(archive),
-        }
+        self.database.source().archive()
     }
 
     /// Calls `visit_entry` for the entries of `bucket` in key order until `visit_entry` returns `Break`.
@@ -467,7 +441,7 @@ impl PartialKeyIndex {
 /// Counts the entries that were read, and reports progress every [`PROGRESS_ENTRIES`] entries or [`PROGRESS_BYTES`]
 /// bytes.
 pub(super) struct EntryReadProgress<'a> {
-    progress: &'a dyn Progress,
+    progress: ExtractingProgress<'a>,
     entries: u64,
     bytes: u64,
     due: u64,
@@ -475,7 +449,8 @@ pub(super) struct EntryReadProgress<'a> {
 }
 
 impl<'a> EntryReadProgress<'a> {
-    pub(super) fn new(store: &SnapshotReader, progress: &'a dyn Progress) -> Self {
+    pub(super) fn new(store: &'a SnapshotReader, progress: &'a dyn Progress) -> Self {
+        let progress = store.database.source().wrap_progress_with_extraction(progress);
         Self { progress, entries: 0, bytes: 0, due: PROGRESS_BYTES, total: store.database_size() }
     }
 
@@ -488,39 +463,4 @@ impl<'a> EntryReadProgress<'a> {
         }
         Ok(())
     }
-}
-
-/// Result of [`open_or_extract_database`].
-struct OpenedDatabase {
-    source: DatabaseStorage,
-    /// True if etcd's SHA-256 follows the database in the file.
-    has_hash_trailer: bool,
-    warnings: Vec<String>,
-}
-
-/// Opens the database in `snapshot_file` for reading. Returns a warning if the database had to be extracted into a
-/// temporary file, and a second one if the reason is a lost footer.
-fn open_or_extract_database(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<OpenedDatabase> {
-    if let Some(file) = snapshot_file.local_uncompressed_database_file() {
-        let path = snapshot_file.path();
-        let info = read_database_lengths_and_trailer(path, file)?;
-        let file = file.try_clone().map_err(Error::io("opening", path))?;
-        let source = DatabaseStorage::File(FileSource::new(file, info.database_len));
-        return Ok(OpenedDatabase { source, has_hash_trailer: info.trailer.is_some(), warnings: Vec::new() });
-    }
-    if let Some(archive) = snapshot_file.open_for_random_access() {
-        return Ok(OpenedDatabase {
-            source: DatabaseStorage::Archive(archive),
-            has_hash_trailer: true,
-            warnings: Vec::new(),
-        });
-    }
-    let (file, extracted) = snapshot::extract_to_temp_file_checking_hash(snapshot_file, progress)?;
-    let mut warnings = vec![format!(
-        "{} can't be read in parts, so it was copied to a temporary file of {} that exists until it is closed",
-        snapshot_file.path().display(),
-        format_size(file.len())
-    )];
-    warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
-    Ok(OpenedDatabase { source: DatabaseStorage::File(file), has_hash_trailer: extracted.trailer.is_some(), warnings })
 }

@@ -5,11 +5,9 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::statvfs;
-
 use super::inputs::{CheckedRestoreInputs, WalDestination};
 use super::options::RestoreSource;
-use crate::durable::create_unnamed_file;
+use crate::durable::{create_unnamed_file, read_free_bytes};
 use crate::error::{Error, Result};
 use crate::raft::SEGMENT_SIZE;
 use crate::snapshot::temp_file_dirs;
@@ -88,13 +86,6 @@ fn check_space_for_files(paths_and_bytes: &[(&Path, u64)]) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Returns the number of free bytes on the file system of `existing_path`, without the space that is reserved for root.
-/// Returns `None` for file systems that don't report their size, for example some network file systems.
-fn read_free_bytes(existing_path: &Path) -> Result<Option<u64>> {
-    let found = statvfs(existing_path).map_err(|errno| Error::io("accessing", existing_path)(errno.into()))?;
-    Ok((found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize)))
 }
 
 #[cfg(test)]
