@@ -42,6 +42,9 @@ const MAX_GAP_ENTRIES: u64 = 256;
 /// Maximum number of keys that are searched in an archive before the index of all keys is built. The number is limited,
 /// because each search without the index decompresses several blocks.
 const MAX_LOOKUPS: u32 = 100;
+/// Maximum number of entries of one revision that are searched for a key without the index. The deletion of a prefix
+/// can write many more, and reading them would decompress many blocks.
+const MAX_SEARCHED_ENTRIES: u32 = 2000;
 
 /// Maximum size of a batch of keys. A batch with a single key can be larger.
 #[derive(Clone, Copy)]
@@ -276,32 +279,36 @@ impl SnapshotReader {
         }
         for main_revision in revisions.into_iter().rev() {
             match self.read_key_written_at(key, main_revision)? {
-                ArchiveKeyLookupResult::NeedsIndex => {}
+                None => {}
                 // An older entry of the key is needed.
-                _ if main_revision > revision => break,
-                newest => return Ok(newest),
+                Some(_) if main_revision > revision => break,
+                Some(newest) => return Ok(newest),
             }
         }
         Ok(ArchiveKeyLookupResult::NeedsIndex)
     }
 
-    /// Reads the entry of `key` that was written at `main_revision`. Returns [`ArchiveKeyLookupResult::NeedsIndex`] if
-    /// there is none.
-    fn read_key_written_at(&self, key: &[u8], main_revision: i64) -> Result<ArchiveKeyLookupResult> {
-        let mut found = ArchiveKeyLookupResult::NeedsIndex;
+    /// Reads the entry of `key` that was written at `main_revision`. Returns `None` if there is none, and
+    /// [`ArchiveKeyLookupResult::NeedsIndex`] if the revision has too many entries to search them.
+    fn read_key_written_at(&self, key: &[u8], main_revision: i64) -> Result<Option<ArchiveKeyLookupResult>> {
+        let (mut found, mut searched_entries) = (None, 0);
         let first_entry = Revision { main: main_revision, sub: 0 }.to_bytes();
         self.visit_entries_ignoring_concurrent_writes(self.key_bucket(), Some(&first_entry), &mut |element| {
             let stored = self.parse_key_entry(&element)?;
             if stored.at.revision.main != main_revision {
                 return Ok(ControlFlow::Break(()));
             }
+            searched_entries += 1;
+            if searched_entries > MAX_SEARCHED_ENTRIES {
+                found = Some(ArchiveKeyLookupResult::NeedsIndex);
+                return Ok(ControlFlow::Break(()));
+            }
             if stored.kv.key == key {
-                let is_deletion = stored.at.tombstone;
-                found = if is_deletion {
+                found = Some(if stored.at.tombstone {
                     ArchiveKeyLookupResult::Missing
                 } else {
                     ArchiveKeyLookupResult::Found((&stored).into())
-                };
+                });
             }
             Ok(ControlFlow::Continue(()))
         })?;

@@ -162,6 +162,17 @@ fn open_with_key_revisions<'a>(
 }
 
 #[test]
+fn searches_a_revision_with_many_entries_by_the_index() {
+    let written = TestKeyWriter::default().put(2, 0, b"a", b"1", 0);
+    let deleted = (0..3000_i64).fold(written, |writer, sub| writer.delete(3, sub, &sub.to_be_bytes()));
+    let buckets = deleted.delete(3, 3000, b"a").buckets();
+    let OpenTestSnapshot { store, .. } = open_with_key_revisions(&buckets, [(&b"a"[..], 2), (b"a", 3)], 2);
+
+    assert!(!store.contains_key(b"a", None, &NoProgress).unwrap());
+    assert!(store.get_index_if_complete().is_some());
+}
+
+#[test]
 fn single_keys_of_an_archive_need_no_index() {
     let deleted = TestKeyWriter::default().put(2, 0, b"a", b"1", 0).put(2, 1, b"b", b"2", 0).delete(3, 0, b"b");
     // The entry of `a` at revision 4 was written during the backup, and is not in the snapshot.
