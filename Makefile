@@ -151,8 +151,8 @@ bench-large: $(MODULE) etcd-binaries ## Measure memory and time on 8 GiB. Takes 
 	cargo build --release --quiet --no-default-features --example large_database
 	$(BIN)/python benches/bench.py --large $(ARGS)
 
-bench-reading: $(MODULE) ## Measure the reader on two million small keys. Takes 4 minutes and 2 GiB in TMPDIR
-	$(BIN)/python benches/reading.py $(ARGS)
+bench-reading: $(MODULE) ## Measure the reader on small keys and on a fragmented database. Takes 6 minutes and 2 GiB in TMPDIR
+	PYTHONPATH=tests $(BIN)/python benches/reading.py $(ARGS)
 
 bench-loop: $(MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine. Takes 3 minutes and 8 GiB in TMPDIR
 	cargo build --release --quiet --no-default-features --example large_database

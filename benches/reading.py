@@ -1,6 +1,8 @@
 """Measures how fast two million small keys are read from a database file and from archives.
 
-Run by `make bench-reading`; prints a Markdown table. There is no comparison, because no other tool reads keys without a
+A second table shows the same for a fragmented database, whose pages a real server has reused after many compactions.
+
+Run by `make bench-reading`; prints Markdown tables. There is no comparison, because no other tool reads keys without a
 server.
 """
 
@@ -16,9 +18,14 @@ from statistics import median
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
+from gateway import connect, put_op
 
 KEYS = 2_000_000
 VALUE_LEN = 40
+
+FRAGMENTED_KEYS = 60_000
+COMPACTIONS = 16
+KEYS_PER_TRANSACTION = 50
 
 TABLE = "for batch in pyarrow.RecordBatchReader.from_stream(snapshot.to_arrow({})): pass"
 WORK = {
@@ -64,20 +71,46 @@ def write_snapshot_files(directory: Path) -> list[Path]:
     return [bare, *archives]
 
 
+def write_fragmented_files(directory: Path) -> list[Path]:
+    """Back up a server that has repeatedly overwritten a tenth of its keys, and compacted the old versions."""
+    random_numbers = random.Random(1)  # noqa: S311 - the data must be the same in every run
+    keys = [b"/registry/pods/%06d" % number for number in range(FRAGMENTED_KEYS)]
+    paths = [directory / "fragmented.db", directory / "fragmented.tar.zst"]
+
+    def make_value() -> bytes:
+        return (random_numbers.randbytes(300).hex().encode() * 5)[: random_numbers.randint(600, 3000)]
+
+    with tempfile.TemporaryDirectory(dir=directory) as data, Cluster(members=1, directory=data) as cluster:
+        gateway = connect(cluster)
+        for count in [len(keys), *[len(keys) // 10] * COMPACTIONS]:
+            puts = [put_op(key, make_value()) for key in random_numbers.sample(keys, count)]
+            for first in range(0, count, KEYS_PER_TRANSACTION):
+                gateway.transact(puts[first : first + KEYS_PER_TRANSACTION])
+            gateway.compact(gateway.read_revision())
+        for path in paths:
+            dcos_etcd.backup(path, **cluster.access)
+    return paths
+
+
 def main() -> None:
-    """Run the measurements and print the table."""
+    """Run the measurements and print the tables."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--directory", type=Path, help="directory on a disk with 2 GiB of free space")
     parser.add_argument("--rounds", type=int, default=3)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=args.directory) as directory:
-        paths = write_snapshot_files(Path(directory))
-        print("| work | file | seconds | million keys per second | memory without Python and pyarrow, MiB |")
-        print("| --- | --- | ---: | ---: | ---: |")
-        for name, code in WORK.items():
-            for path in paths:
-                seconds, memory = measure_seconds_and_memory(code, path, args.rounds)
-                print(f"| `{name}` | {path.suffix} | {seconds:.2f} | {KEYS / seconds / 1e6:.2f} | {memory:.0f} |")
+        print_table(write_snapshot_files(Path(directory)), KEYS, args.rounds)
+        print_table(write_fragmented_files(Path(directory)), FRAGMENTED_KEYS, args.rounds)
+
+
+def print_table(paths: list[Path], keys: int, rounds: int) -> None:
+    """Measure each kind of work with each file, and print the results. Each file has `keys` keys."""
+    print("\n| work | file | seconds | million keys per second | memory without Python and pyarrow, MiB |")
+    print("| --- | --- | ---: | ---: | ---: |")
+    for name, code in WORK.items():
+        for path in paths:
+            seconds, memory = measure_seconds_and_memory(code, path, rounds)
+            print(f"| `{name}` | {path.suffix} | {seconds:.2f} | {keys / seconds / 1e6:.2f} | {memory:.0f} |")
 
 
 def measure_seconds_and_memory(code: str, path: Path, rounds: int) -> tuple[float, float]:
