@@ -20,6 +20,8 @@ MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
 ARGS ?=
 # Number of tests that run at the same time. Most tests wait for servers, so it can exceed the number of cores.
 WORKERS ?= 3
+# Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
+export PROPTEST_RNG_SEED ?= 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
 
