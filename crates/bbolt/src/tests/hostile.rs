@@ -57,7 +57,10 @@ fn survives_damage_in_every_field_of_tree_pages() {
 
 #[test]
 fn survives_damage_in_every_field_of_bucket_headers_and_inline_pages() {
-    let bytes = build_database(512, &sample_buckets()).unwrap();
+    // The test checks 24,000 databases, and damages only their root page. So the large bucket has few pages.
+    let mut buckets = sample_buckets();
+    buckets.insert(b"key".to_vec(), numbered_entries(20, 30));
+    let bytes = build_database(512, &buckets).unwrap();
     let root = *find_pages_with_flags(&bytes, SIZE, LEAF_PAGE_FLAG).last().unwrap();
     let fields: Vec<_> = (root * SIZE..root * SIZE + SIZE - 8).flat_map(|at| [(at, 8), (at, 2)]).collect();
     sweep(&bytes, root, &fields);
