@@ -65,6 +65,17 @@ impl Progress for NoProgress {
     }
 }
 
+/// A progress callback that cancels at its first report.
+#[cfg(test)]
+pub(crate) struct CancelAtOnce;
+
+#[cfg(test)]
+impl Progress for CancelAtOnce {
+    fn should_continue_after_report(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
+        false
+    }
+}
+
 /// Checks every page of a database, and passes all entries and defects to `visitor`.
 ///
 /// # Errors

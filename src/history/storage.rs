@@ -183,7 +183,7 @@ mod tests {
     use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
     use crate::encryption::Identities;
     use crate::history::{HashKvVariant, KeyRange, SnapshotReader};
-    use crate::progress::NoProgress;
+    use crate::progress::{CancelAtOnce, NoProgress};
 
     const PAGE_SIZE: usize = 4096;
     /// Number of keys in the test snapshot. It has 40 MiB, and doesn't fit into the cache of blocks.
@@ -266,15 +266,9 @@ mod tests {
 
     #[test]
     fn repeats_a_cancelled_extraction() {
-        struct Cancel;
-        impl Progress for Cancel {
-            fn should_continue_after_report(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
-                false
-            }
-        }
         let store = open(&SCATTERED_ARCHIVE);
 
-        assert!(matches!(store.get_or_build_index(&Cancel), Err(Error::Interrupted)));
+        assert!(matches!(store.get_or_build_index(&CancelAtOnce), Err(Error::Interrupted)));
         assert!(store.archive().unwrap().is_reading_slow() && store.is_decompressed_while_reading());
         store.get_or_build_index(&NoProgress).unwrap();
         assert!(!store.is_decompressed_while_reading());

@@ -17,7 +17,7 @@ use crate::archive::tests::{archive, archive_with_key_revisions};
 use crate::archive::{Codec, KeyRevisionCollector};
 use crate::encryption::Identities;
 use crate::error::Error;
-use crate::progress::{NoProgress, Progress, ProgressStage};
+use crate::progress::{CancelAtOnce, NoProgress, Progress, ProgressStage};
 use crate::proto::{append_bytes_field, append_uint_field};
 use crate::schema::{KeyVersion, Revision, buckets};
 use crate::snapshot::{VerifyOptions, verify};
@@ -544,15 +544,9 @@ fn opening_reads_a_single_transaction() {
 
 #[test]
 fn builds_the_index_after_an_interrupted_attempt() {
-    struct CancelIndexing;
-    impl Progress for CancelIndexing {
-        fn should_continue_after_report(&self, _stage: ProgressStage, _done: u64, _total: Option<u64>) -> bool {
-            false
-        }
-    }
     let OpenTestSnapshot { store, .. } = open(&build_many_keys(5000));
 
-    assert!(matches!(store.get_or_build_index(&CancelIndexing), Err(Error::Interrupted)));
+    assert!(matches!(store.get_or_build_index(&CancelAtOnce), Err(Error::Interrupted)));
     assert_eq!(5000, store.count_live_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
 }
 

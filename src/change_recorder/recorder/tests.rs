@@ -5,14 +5,7 @@ use tokio::runtime::Builder;
 use super::*;
 use crate::backup::BackupOptions;
 use crate::client::{ClusterAccess, ReceivedChange};
-
-struct CancelAtOnce;
-
-impl Progress for CancelAtOnce {
-    fn should_continue_after_report(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
-        false
-    }
-}
+use crate::progress::CancelAtOnce;
 
 /// Lets a recorder receive the old revision 6, and then stops it while no server answers. `prepare` is called first.
 fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport> {
