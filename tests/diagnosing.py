@@ -21,6 +21,9 @@ LONG_TIMEOUTS: dict[str, Any] = {"dial_timeout": TIMEOUT, "command_timeout": TIM
 
 LONG_TIMEOUT_FLAGS = [f"--dial-timeout={TIMEOUT}s", f"--command-timeout={TIMEOUT}s"]
 
+LONG_TIMEOUT_VARIABLES = {"ETCDCTL_DIAL_TIMEOUT": f"{TIMEOUT}s", "ETCDCTL_COMMAND_TIMEOUT": f"{TIMEOUT}s"}
+"""The same timeouts for commands that a test must run as they are written."""
+
 SLOW_READ = "slow-read"
 """Id of a finding that a busy machine can add to every diagnosis."""
 
