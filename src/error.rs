@@ -238,6 +238,17 @@ pub enum Error {
         cause: Box<Error>,
     },
 
+    /// A recorder has stopped, and the repository may lack changes that the cluster had at this moment.
+    #[error("the recording has stopped, and changes may be missing: {reason}; {}", describe_saved(path, *saved_revision))]
+    UnsavedChanges {
+        /// The repository.
+        path: PathBuf,
+        /// Last revision that the recorder has saved or continued, and that has a backup. `None` if there is none.
+        saved_revision: Option<i64>,
+        /// Reason why later changes are not saved, or are not known.
+        reason: String,
+    },
+
     /// The snapshot stream ended early, or its size or SHA-256 was wrong.
     #[error("{endpoint}: snapshot stream broken after {}: {reason}", format_size(*received))]
     SnapshotTransfer {
@@ -338,6 +349,14 @@ fn format_skipped_keys_warning(conflict_count: usize) -> String {
             "; {conflict_count} keys were skipped because other clients changed them, but the next run would overwrite \
              them"
         ),
+    }
+}
+
+/// Returns the end of the message of [`Error::UnsavedChanges`].
+fn describe_saved(repository: &Path, saved_revision: Option<i64>) -> String {
+    match saved_revision {
+        Some(revision) => format!("the data up to revision {revision} is saved in {}", repository.display()),
+        None => format!("this run has saved nothing in {} that can be restored", repository.display()),
     }
 }
 

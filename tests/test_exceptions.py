@@ -20,6 +20,7 @@ ONE_OF_EACH: list[tuple[EtcdError, type[Exception]]] = [
     (RestoreDestinationNotEmptyError("x not empty", path="x"), FileExistsError),
     (exceptions.DataDirInUseError("x is locked", path="x"), OSError),
     (exceptions.NoDiskSpaceError("x has too little space", path="x", needed=7, free=3), OSError),
+    (exceptions.UnsavedChangesError("x lacks changes", path="x", saved_revision=7, reason="no login"), OSError),
     (exceptions.SnapshotError("x is bad", path="x"), ValueError),
     (exceptions.NotASnapshotError("x is a poem", path="x", reason="a poem"), ValueError),
     (exceptions.MissingHashError("x has no hash", path="x"), ValueError),

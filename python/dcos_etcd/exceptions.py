@@ -7,6 +7,7 @@ Every exception is an `EtcdError` and also a subclass of a matching built-in exc
     ├── RestoreDestinationNotEmptyError (FileExistsError)
     ├── DataDirInUseError               (OSError)
     ├── NoDiskSpaceError                (OSError)
+    ├── UnsavedChangesError             (OSError)
     ├── SnapshotError                   (ValueError)
     │   ├── NotASnapshotError
     │   ├── MissingHashError
@@ -34,7 +35,8 @@ Other errors of the file system are raised as plain `OSError`, with `errno`, `st
 
 `SnapshotWarning` is a warning about a file that can be read but is not a normal snapshot.
 
-`KeyboardInterrupt` and exceptions from a progress callback are raised unchanged.
+`KeyboardInterrupt` and exceptions from a progress callback are raised unchanged. Only `Repository.archive` replaces
+them: by `UnsavedChangesError`, if it can't save the last changes.
 
 The Rust core imports this module to raise the exceptions.
 """
@@ -76,6 +78,7 @@ __all__ = [
     "SnapshotTransferError",
     "SnapshotWarning",
     "StalledError",
+    "UnsavedChangesError",
     "UnsupportedStorageVersionError",
 ]
 
@@ -185,6 +188,23 @@ class NoDiskSpaceError(EtcdError, OSError):
     path: str
     needed: int
     free: int
+
+
+class UnsavedChangesError(EtcdError, OSError):
+    """`Repository.archive` has stopped, and the repository may lack changes that the cluster had at this moment.
+
+    Attributes:
+        path: The repository. It is also in `filename`; `errno` is `EIO`.
+        saved_revision: The last revision that is saved and has a backup. `None` if this call has neither saved nor
+            continued such a revision.
+        reason: The reason why later changes are not saved, or are not known.
+    """
+
+    _hint = _shell_hint = "fix the cause and start 'archive' again: it adds the missing changes, or takes a new backup"
+    _errno = errno.EIO
+    path: str
+    saved_revision: int | None
+    reason: str
 
 
 class SnapshotError(EtcdError, ValueError):

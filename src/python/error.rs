@@ -74,6 +74,9 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
             let attributes = dict!(py, completed_changes: done, planned_changes: planned, conflicts: conflicts);
             ("PutBackStoppedError", attributes)
         }
+        Error::UnsavedChanges { path, saved_revision, reason } => {
+            ("UnsavedChangesError", dict!(py, path: path.as_os_str(), saved_revision: saved_revision, reason: reason))
+        }
         Error::SnapshotTransfer { endpoint, received, reason } => {
             ("SnapshotTransferError", dict!(py, endpoint: endpoint, received: received, reason: reason))
         }
