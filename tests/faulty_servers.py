@@ -254,7 +254,10 @@ class FaultyHttpProxy(ThreadingHTTPServer):
             `lose answer`: the request is forwarded, and the connection is closed.
             `truncate`: only the first half of the body is forwarded.
             `damage`: the last byte of the body is changed.
+            `cut answer`: the connection is closed after half of the answer's body.
+            `shorten answer`: the answer has only half of its body, and announces this length.
             A number: the request is not forwarded, and the answer has this status.
+            A number and a code, such as `403 AccessDenied`: the answer also has the body of this error of S3.
     """
 
     def __init__(self, server: str, choose_fault: Callable[[str], str | int | None]) -> None:
@@ -276,35 +279,47 @@ class FaultyHttpProxy(ThreadingHTTPServer):
 
 class _ProxyRequestHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     server: FaultyHttpProxy
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # a client that has failed no longer waits for its other requests
+            super().handle()
 
     def forward(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         fault = self.server.choose_fault(f"{self.command} {self.path}")
         if isinstance(fault, int):
-            self.answer(fault, [], b"")
+            fault = str(fault)
+        if fault and fault[0].isdigit():
+            status, _, code = fault.partition(" ")
+            error = f"<Error><Code>{code}</Code><Message>a fault</Message></Error>".encode() if code else b""
+            self.answer(int(status), [("Content-Length", str(len(error)))], b"" if self.command == "HEAD" else error)
             return
         if fault == "truncate":
             body = body[: len(body) // 2]
         elif fault == "damage":
             body = body[:-1] + bytes([body[-1] ^ 1])
-        self.close_connection = fault in {"lose request", "lose answer"}
+        self.close_connection = fault in {"lose request", "lose answer", "cut answer"}
         if fault == "lose request":
             return
         with closing(http.client.HTTPConnection(self.server.object_store)) as connection:
             connection.request(self.command, self.path, body, {**self.headers, "Content-Length": str(len(body))})
             received = connection.getresponse()
             content = received.read()
+        headers = received.getheaders()
+        if fault in {"cut answer", "shorten answer"}:
+            content = content[: len(content) // 2]
+        if fault == "shorten answer" and self.command != "HEAD":
+            headers = [(name, str(len(content)) if name.lower() == "content-length" else old) for name, old in headers]
         if fault != "lose answer":
-            self.answer(received.status, received.getheaders(), content)
+            self.answer(received.status, headers, content)
 
     def answer(self, status: int, headers: list[tuple[str, str]], content: bytes) -> None:
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in {"connection", "transfer-encoding"}:
                 self.send_header(name, value)
-        if not headers:
-            self.send_header("Content-Length", "0")
         self.end_headers()
         self.wfile.write(content)
 

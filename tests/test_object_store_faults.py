@@ -49,7 +49,7 @@ def back_up_and_check_list(repository: dcos_etcd.Repository, cluster: Cluster) -
     assert {backup.path for backup in repository.list().snapshots} == {*before, path}
 
 
-@pytest.mark.parametrize("fault", [500, 503, "lose answer"])
+@pytest.mark.parametrize("fault", [500, 503, "400 RequestTimeout", "409 OperationAborted", "lose answer"])
 def test_repeats_failed_requests(
     object_store: S3Server,
     repository: dcos_etcd.Repository,
@@ -62,7 +62,8 @@ def test_repeats_failed_requests(
     def fail_first_attempt(request: str) -> str | int | None:
         is_repeated = request in requests
         requests.add(request)
-        return None if is_repeated else fault
+        # The answer to HEAD has no body with a code.
+        return None if is_repeated or (request.startswith("HEAD") and str(fault).startswith("4")) else fault
 
     with FaultyHttpProxy(object_store.endpoint, fail_first_attempt) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)

@@ -100,7 +100,7 @@ def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None
         for name, value in S3Server(server.url).environment.items():
             monkeypatch.setenv(name, value)
         with pytest.raises(OSError, match="only the first part of the list"):
-            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").list()
+            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1)
 
 
 def run_and_get_error_line(*arguments: str, **variables: str) -> str:

@@ -26,7 +26,7 @@ mod key_states;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -125,8 +125,10 @@ impl ChangeLog {
     /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
         let content = self.dir.read(&name.to_string())?;
-        let path = self.path_or_url_of(name);
-        let file = CompressedChangeFile::parse_and_check(&path, decrypt_if_encrypted(content, &path, identities)?)?;
+        let (path, len) = (self.path_or_url_of(name), content.len());
+        let file = decrypt_if_encrypted(content, &path, identities)
+            .and_then(|content| CompressedChangeFile::parse_and_check(&path, content))
+            .or_else(|error| self.dir.confirm_len(&name.to_string(), len).and(Err(error)))?;
         let (first, last) = (file.header.first_revision, file.header.last_revision);
         if (first, last) != (name.first_revision, name.last_revision) {
             let message = format!("it contains the revisions {first} to {last}, so it was renamed");
@@ -168,10 +170,7 @@ impl ChangeLog {
     /// Reads the status of the recorder. Returns `None` if there is none. If the file is damaged, `saved_until` is 0
     /// (the year 1970), so that `check` reports the status as too old.
     pub fn read_status(&self) -> Result<Option<RecordingStatus>> {
-        match self.dir.read(STATUS_FILE) {
-            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
-            text => Ok(Some(serde_json::from_slice(&text?).unwrap_or_default())),
-        }
+        Ok(self.dir.read_json(STATUS_FILE)?.map(serde_json::Result::unwrap_or_default))
     }
 
     /// Returns whether two recorders have recorded the same changes. Compares only the last [`COMPARED_REVISIONS`]
@@ -285,11 +284,13 @@ impl ChangeLog {
         } else {
             Cow::Owned(encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?)
         };
-        match self.dir.create(&name.to_string(), &content) {
-            // An earlier attempt to write the file was successful, but its answer was lost.
-            Err(Error::ArchiveExists { .. }) => Ok(content.len() as u64),
-            created => created.map(|()| content.len() as u64),
+        let name = name.to_string();
+        match self.dir.create(&name, &content) {
+            // A failed attempt has left a local file, which may be incomplete or not synced.
+            Err(Error::ArchiveExists { .. }) => self.dir.create_or_replace(&name, &content)?,
+            created => created?,
         }
+        Ok(content.len() as u64)
     }
 }
 

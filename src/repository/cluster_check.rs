@@ -82,11 +82,9 @@ fn has_alternating_clusters(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMem
     matches!(ids.as_slice(), [newest, second, third, ..] if *second == new.cluster_id && third == newest)
 }
 
-/// Returns the warning for a list or a manifest that can't be read. A missing file needs no warning: the repository is
-/// new, or `prune` has just deleted the backup.
-fn format_skipped_check_warning(error: &Error) -> Option<String> {
-    let is_missing = matches!(error, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound);
-    (!is_missing).then(|| format!("can't check whether this repository contains backups of another cluster: {error}"))
+/// Returns the warning for a list or a manifest that can't be read.
+fn format_skipped_check_warning(error: &Error) -> String {
+    format!("can't check whether this repository contains backups of another cluster: {error}")
 }
 
 impl Repository {
@@ -100,7 +98,13 @@ impl Repository {
         let backups = match self.list_unchecked_backups() {
             Ok(backups) => backups,
             Err(_) if allow_other_cluster => return Ok(Vec::new()),
-            Err(error) => return Ok(format_skipped_check_warning(&error).into_iter().collect()),
+            // The directory of a new repository does not exist yet.
+            Err(Error::Io { source, .. })
+                if source.kind() == io::ErrorKind::NotFound && source.raw_os_error().is_some() =>
+            {
+                return Ok(Vec::new());
+            }
+            Err(error) => return Ok(vec![format_skipped_check_warning(&error)]),
         };
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
         let clock_warning = is_from_future(newest.created_at).then(|| {
@@ -115,9 +119,12 @@ impl Repository {
         Ok(clock_warning.into_iter().chain(cluster_warning).collect())
     }
 
-    fn read_cluster_in_manifest(&self, backup: &StoredBackup) -> Result<ClusterIdAndMembers> {
+    /// Returns `None` if `prune` has just deleted the backup.
+    fn read_cluster_in_manifest(&self, backup: &StoredBackup) -> Result<Option<ClusterIdAndMembers>> {
         let name = manifest_file_name(&backup.name);
-        serde_json::from_slice(&self.snapshots.read(&name)?)
+        self.snapshots
+            .read_json(&name)?
+            .transpose()
             .map_err(|error| Error::io("reading", &self.snapshots.path_or_url_of(&name))(error.into()))
     }
 
@@ -136,11 +143,12 @@ impl Repository {
         let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
         for backup in backups.take(MAX_COMPARED_BACKUPS) {
             match self.read_cluster_in_manifest(backup) {
-                Err(error) => warning_about_manifest = warning_about_manifest.or(format_skipped_check_warning(&error)),
-                Ok(cluster) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
+                Err(error) => drop(warning_about_manifest.get_or_insert(format_skipped_check_warning(&error))),
+                Ok(None) => {}
+                Ok(Some(cluster)) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
                 // Older manifests are needed only if the newest one is of another cluster.
-                Ok(cluster) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
-                Ok(cluster) => stored.push(cluster),
+                Ok(Some(cluster)) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
+                Ok(Some(cluster)) => stored.push(cluster),
             }
         }
         let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };

@@ -1,7 +1,6 @@
 //! Results of test restores.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 
 use serde::{Deserialize, Serialize};
 
@@ -80,12 +79,8 @@ impl Repository {
             let Some(finished_at) = finished_at.filter(|finished_at| *finished_at >= unix_seconds) else {
                 continue;
             };
-            let text = match dir.read(&file.name) {
-                // Another program has deleted the file since the directory was listed.
-                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => continue,
-                text => text?,
-            };
-            if let Ok(result) = serde_json::from_slice::<DrillResult>(&text) {
+            // Another program may have deleted the file since the directory was listed.
+            if let Some(Ok(result)) = dir.read_json::<DrillResult>(&file.name)? {
                 files.push((file.name, DrillResult { finished_at, ..result }));
             }
         }

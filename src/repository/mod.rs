@@ -168,7 +168,8 @@ impl Repository {
         let name = manifest_file_name(backup_name);
         self.snapshots.create(&name, &text)?;
         // A manifest that can't be read is accepted, because the store has confirmed the write.
-        if self.snapshots.read(&name).is_ok_and(|stored| stored != text) {
+        let differs = |stored: Vec<u8>| stored != text && self.snapshots.confirm_len(&name, stored.len()).is_ok();
+        if self.snapshots.read(&name).is_ok_and(differs) {
             // If the deletion fails, `check` reports a manifest that is not valid.
             let _ = self.snapshots.delete_if_exists(&name);
             let message =

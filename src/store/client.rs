@@ -14,13 +14,13 @@ use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{
-    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload,
-    RetryConfig,
+    BackoffConfig, GetOptions, GetRange, GetResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
+    PutPayload, RetryConfig,
 };
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
-use super::failure::{aborted_request_error, error_while};
+use super::failure::{aborted_request_error, error_while, wrong_length_error};
 use super::http::HttpsClient;
 use super::url::{ObjectService, ObjectUrl};
 use crate::error::{Error, Result, innermost_message};
@@ -44,6 +44,9 @@ const RETRIES: RetryConfig = RetryConfig {
     max_retries: 8,
     retry_timeout: Duration::from_mins(2),
 };
+
+/// Environment variable that limits how often a request to S3 is sent, as in the AWS tools.
+const MAX_ATTEMPTS: &str = "AWS_MAX_ATTEMPTS";
 
 /// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
 /// request, so a large frame would time out on a slow connection.
@@ -170,7 +173,7 @@ impl ObjectClient {
         self.run_request(async move {
             let answer = store.get_opts(&name, options).await?;
             let metadata = answer.meta.clone();
-            Ok((answer.bytes().await?, metadata))
+            Ok((receive_body(answer).await?, metadata))
         })
     }
 
@@ -183,7 +186,7 @@ impl ObjectClient {
     ) -> CancelOnDropRequest<Bytes> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
-        self.start_request(async move { store.get_opts(&name, options).await?.bytes().await })
+        self.start_request(async move { receive_body(store.get_opts(&name, options).await?).await })
     }
 
     /// Reads a whole object.
@@ -195,7 +198,7 @@ impl ObjectClient {
                 let source = format!("larger than {} MiB", max_len >> 20).into();
                 return Err(object_store::Error::Generic { store: "client", source });
             }
-            answer.bytes().await
+            receive_body(answer).await
         });
         bytes.map(Vec::from).map_err(error_while("reading", url))
     }
@@ -225,7 +228,25 @@ impl ObjectClient {
         }
     }
 
-    /// Starts to delete an object. Most stores report no error if it does not exist.
+    /// Returns whether the listing of `dir` contains the object `name`. Only the part of the listing around the name is
+    /// read.
+    pub(super) fn is_listed(&self, dir: &ObjectUrl, name: &str) -> Result<bool> {
+        let (store, prefix, wanted) = (Arc::clone(&self.store), dir.object_name(), dir.join(name).object_name());
+        // The listing begins after this name.
+        let offset = dir.join(name.get(..name.len().saturating_sub(1)).unwrap_or(name)).object_name();
+        let found = self.run_request(async move {
+            let mut objects = store.list_with_offset(Some(&prefix), &offset);
+            while let Some(object) = objects.try_next().await? {
+                if object.location >= wanted {
+                    return Ok(object.location == wanted);
+                }
+            }
+            Ok(false)
+        });
+        found.map_err(error_while("listing", dir))
+    }
+
+    /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
     pub(super) fn start_deleting_object(&self, url: &ObjectUrl) -> CancelOnDropRequest<()> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         self.start_request(async move { store.delete(&name).await })
@@ -263,6 +284,23 @@ impl ObjectClient {
     }
 }
 
+/// Receives the body of an answer. Fails unless it is as long as the range that the answer announces, because missing
+/// bytes would look like damage.
+async fn receive_body(answer: GetResult) -> object_store::Result<Bytes> {
+    let announced_len = answer.range.end - answer.range.start;
+    let body = answer.bytes().await?;
+    if body.len() as u64 == announced_len { Ok(body) } else { Err(wrong_length_error()) }
+}
+
+/// Returns [`RETRIES`] with the number of attempts in the environment.
+fn read_s3_retries() -> Result<RetryConfig> {
+    let Some(text) = env::var_os(MAX_ATTEMPTS).filter(|text| !text.is_empty()) else { return Ok(RETRIES) };
+    let max_retries = text.to_string_lossy().trim().parse::<usize>().ok().and_then(|attempts| attempts.checked_sub(1));
+    let invalid =
+        || Error::invalid_argument(format!("the value of {MAX_ATTEMPTS} must be a number from 1 on, such as 9"));
+    Ok(RetryConfig { max_retries: max_retries.ok_or_else(invalid)?, ..RETRIES })
+}
+
 /// Creates a client for the bucket of `url`. Sends no request.
 fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
     check_endpoint(url.service.endpoint_variable())?;
@@ -270,7 +308,9 @@ fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
     let bucket = url.bucket.as_str();
     let built: object_store::Result<Arc<dyn ObjectStore>> = match url.service {
         ObjectService::S3 => {
-            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(RETRIES);
+            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(read_s3_retries()?);
+            // Objects are deleted one by one, and not every S3 server has the request that deletes several.
+            let builder = builder.with_disable_bulk_delete(true);
             builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
         }
         ObjectService::GoogleCloudStorage => {

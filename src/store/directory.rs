@@ -1,13 +1,15 @@
 //! A directory for backups: local, or in an object store.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use serde::de::DeserializeOwned;
+
 use super::client::{ListedFile, ObjectClient};
-use super::failure::error_while;
+use super::failure::{error_while, wrong_length_error};
 use super::url::ObjectUrl;
 use crate::durable::{
     NewFile, PinnedDir, create_dir_and_missing_parents, create_or_replace_file,
@@ -88,6 +90,63 @@ impl LocalOrRemoteDir {
         }
     }
 
+    /// Reads a file into memory. Returns `None` if it does not exist.
+    ///
+    /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
+    fn read_if_exists(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        match (self.read(name), &self.0) {
+            (Err(Error::Io { source, .. }), location) if source.kind() == io::ErrorKind::NotFound => match location {
+                // The object may have been created since the first read.
+                Location::Remote(url, client) if client.is_listed(url, name)? => match self.read(name) {
+                    Err(Error::Io { action, path, source }) if source.kind() == io::ErrorKind::NotFound => {
+                        let message = "the store lists the object, but does not find it; try again";
+                        Err(Error::Io { action, path, source: io::Error::new(source.kind(), message) })
+                    }
+                    content => content.map(Some),
+                },
+                _ => Ok(None),
+            },
+            (content, _) => content.map(Some),
+        }
+    }
+
+    /// Checks that the `read_len` bytes from [`read`](Self::read) were the whole file. Call this before the content
+    /// counts as damaged: a proxy can cut an answer, and then announce the shorter length.
+    pub fn confirm_len(&self, name: &str, read_len: usize) -> Result<()> {
+        let Location::Remote(url, client) = &self.0 else { return Ok(()) };
+        let url = url.join(name);
+        if client.find_object(&url)?.is_some_and(|object| object.size == read_len as u64) {
+            return Ok(());
+        }
+        Err(error_while("reading", &url)(wrong_length_error()))
+    }
+
+    /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
+    pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<serde_json::Result<T>>> {
+        let Some(text) = self.read_if_exists(name)? else { return Ok(None) };
+        let parsed = serde_json::from_slice(&text);
+        if parsed.is_err() {
+            self.confirm_len(name, text.len())?;
+        }
+        Ok(Some(parsed))
+    }
+
+    /// Checks that a file, which must not be empty, can be read. Reads only its first byte.
+    pub fn check_readable(&self, name: &str) -> Result<()> {
+        match &self.0 {
+            Location::Local(path) => {
+                let path = path.join(name);
+                let file = open_regular_file_unless_untrusted_symlink(&path);
+                file.and_then(|mut file| file.read(&mut [0])).map(drop).map_err(Error::io("reading", &path))
+            }
+            Location::Remote(url, client) => {
+                let url = url.join(name);
+                let read = client.start_reading_range(&url, 0..1, None).wait_for_result();
+                read.map(drop).map_err(error_while("reading", &url))
+            }
+        }
+    }
+
     /// Creates a small file. The file appears only when it is complete.
     ///
     /// # Errors
@@ -129,9 +188,12 @@ impl LocalOrRemoteDir {
                     Ok(dir) => sync_dir(&dir.proc_fd_path()),
                 }
             }
-            Location::Remote(url, client) => {
-                let url = url.join(name);
-                client.start_deleting_object(&url).wait_for_result().map_err(error_while("deleting", &url))
+            Location::Remote(dir, client) => {
+                let url = dir.join(name);
+                match client.start_deleting_object(&url).wait_for_result() {
+                    Err(object_store::Error::NotFound { .. }) if !client.is_listed(dir, name)? => Ok(()),
+                    deleted => deleted.map_err(error_while("deleting", &url)),
+                }
             }
         }
     }

@@ -15,19 +15,22 @@ pub(super) fn error_while(
     url: &ObjectUrl,
 ) -> impl FnOnce(object_store::Error) -> Error + use<> {
     let url = url.clone();
-    move |error| match error {
-        object_store::Error::AlreadyExists { .. } => Error::ArchiveExists { path: url.to_path() },
-        error => Error::Io {
-            action: failed_action,
-            path: url.to_path(),
-            source: convert_to_io_error_with_advice(&error, &url),
-        },
+    move |error| Error::Io {
+        action: failed_action,
+        path: url.to_path(),
+        source: convert_to_io_error_with_advice(&error, &url),
     }
 }
 
 /// Creates the error for a request that failed on this machine, for example because it was cancelled.
 pub(super) fn aborted_request_error(reason: &'static str) -> object_store::Error {
     object_store::Error::Generic { store: "client", source: format!("the request was aborted: {reason}").into() }
+}
+
+/// Creates the error for an answer whose body was cut on its way.
+pub(super) fn wrong_length_error() -> object_store::Error {
+    let source = "the store sent only a part of the requested bytes; try again".into();
+    object_store::Error::Generic { store: "client", source }
 }
 
 /// Converts an error of an object store to an I/O error. Its message says what to change, and contains no secrets.
@@ -59,6 +62,10 @@ pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: 
             StoreError::Precondition { .. } => {
                 (io::ErrorKind::Other, "the object was replaced while it was read; try again".to_owned())
             }
+            // This is every answer with the status 409. No request has the condition that its object does not exist.
+            StoreError::AlreadyExists { .. } => {
+                (io::ErrorKind::Other, "the store reports a conflict with another request; try again".to_owned())
+            }
             _ => (io::ErrorKind::Other, innermost_message(error)),
         }
     };
@@ -88,6 +95,15 @@ fn explain_xml_error_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(
             io::ErrorKind::PermissionDenied,
             "the clocks of this machine and of the store differ too much; set the right time and try again".to_owned(),
         ),
+        "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => {
+            let command =
+                if code == "InvalidObjectState" { "aws s3api restore-object" } else { "az storage blob set-tier" };
+            let message = format!(
+                "the object is in a storage class for archives, in which it can't be read ({code}); bring it back with \
+                 '{command}', which can take hours, and check the lifecycle rules of the bucket {bucket}"
+            );
+            (io::ErrorKind::PermissionDenied, message)
+        }
         "InvalidRange" => (io::ErrorKind::Other, "the object is empty".to_owned()),
         "PermanentRedirect" | "AuthorizationHeaderMalformed" => {
             let region = find_xml_element_text(answer, "Region").unwrap_or("its region");
@@ -123,6 +139,8 @@ mod tests {
             ("NoSuchBucket", "the bucket bucket does not exist"),
             ("SignatureDoesNotMatch", "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
             ("RequestTimeTooSkewed", "clock"),
+            ("InvalidObjectState", "aws s3api restore-object"),
+            ("BlobArchived", "az storage blob set-tier"),
             ("EntityTooLarge", "EntityTooLarge: why"),
         ] {
             let source = format!("status 400: <Error><Code>{code}</Code><Message>why</Message></Error>").into();

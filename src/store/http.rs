@@ -17,7 +17,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
-use reqwest::{Certificate, Client, Request};
+use reqwest::{Certificate, Client, Request, StatusCode};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use crate::durable::read_key_file;
@@ -34,6 +34,9 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Environment variable with the path of a PEM file. Its certificates replace those of the system, as in the AWS tools.
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
+
+/// Errors of S3 with the status 400 or 409 that ask the client to try again.
+const TRANSIENT_ERROR_CODES: [&str; 2] = ["<Code>RequestTimeout</Code>", "<Code>OperationAborted</Code>"];
 
 /// Opens the connections for all requests to an object store, and for requests that get credentials.
 #[derive(Debug, Clone)]
@@ -99,9 +102,17 @@ impl HttpService for HttpsClient {
             // A request that fails with the kind `Unknown` is not sent again.
             _ => return Err(HttpError::new(HttpErrorKind::Unknown, NoMetadataServiceError)),
         };
-        let (parts, body) = http::Response::<reqwest::Body>::from(answer).into_parts();
+        let (mut parts, body) = http::Response::<reqwest::Body>::from(answer).into_parts();
         let body = HttpResponseBody::new(BodyWithStallTimer::new(body, convert_request_error, stall_timer));
-        Ok(HttpResponse::from_parts(parts, body))
+        if !matches!(parts.status, StatusCode::BAD_REQUEST | StatusCode::CONFLICT) {
+            return Ok(HttpResponse::from_parts(parts, body));
+        }
+        let body = body.bytes().await?;
+        if TRANSIENT_ERROR_CODES.iter().any(|code| String::from_utf8_lossy(&body).contains(code)) {
+            // The crate `object_store` decides by the status alone whether it sends a request again.
+            parts.status = StatusCode::REQUEST_TIMEOUT;
+        }
+        Ok(HttpResponse::from_parts(parts, body.into()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
-use object_store::MultipartUpload;
+use object_store::{MultipartUpload, ObjectMeta};
 
 use super::client::{CancelOnDropRequest, ObjectClient, split_into_frames};
 use super::failure::{convert_to_io_error_with_advice, error_while};
@@ -41,6 +41,13 @@ pub struct ObjectUpload {
     len: u64,
 }
 
+/// The object that a store has after an upload.
+enum StoredObject {
+    Correct,
+    OfOtherUpload,
+    Damaged { len: u64 },
+}
+
 impl ObjectUpload {
     /// Starts the upload of a new object. Returns an error if the bucket is missing, or if the user may not write to
     /// it.
@@ -66,7 +73,8 @@ impl ObjectUpload {
     ///
     /// # Errors
     /// [`Error::ArchiveExists`] if another client has created the object in the meantime; [`Error::Io`] if a part can't
-    /// be sent, or if the store returns other data than was sent. Then the object is deleted.
+    /// be sent, or if the object can't be read back. If the store returns other data than was sent, the object is also
+    /// deleted.
     pub fn finish_and_check_upload(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
         let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
         let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
@@ -85,24 +93,33 @@ impl ObjectUpload {
         let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
         let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
-        let compared = self.verify_length_and_suffix(expected_suffix, own_e_tag);
-        match completed {
-            // If the object is correct, an error of `complete` is ignored. The answer of the store can be lost after
-            // the object was completed.
-            Err(error) if compared.is_err() => {
+        let path = self.url.to_path();
+        match (self.compare_stored_object(expected_suffix, own_e_tag), completed) {
+            // An error of `complete` is ignored, because the answer can be lost after the object was completed.
+            (Ok(StoredObject::Correct), _) => Ok(self.len),
+            (_, Err(error)) => {
                 self.multipart = Some(multipart);
                 Err(error_while("writing", &self.url)(error))
             }
-            _ => {
-                let delete = |error: &Error| {
-                    // If another backup has created the object, it is not deleted, because that backup may have
-                    // reported success.
-                    if !matches!(error, Error::ArchiveExists { .. }) {
-                        self.client.start_deleting_object(&self.url).block_even_if_cancelled(CLEANUP_TIME);
-                    }
-                };
-                compared.inspect_err(delete).map(|()| self.len)
+            // The object is not deleted, because the other backup may have reported success.
+            (Ok(StoredObject::OfOtherUpload), _) => Err(Error::ArchiveExists { path }),
+            (Ok(StoredObject::Damaged { len }), _) => {
+                self.client.start_deleting_object(&self.url).block_even_if_cancelled(CLEANUP_TIME);
+                let message = format!(
+                    "the store has {len} bytes of {}, or other data than was sent, so the file was deleted; try again, \
+                     and check the server if this happens again",
+                    self.len
+                );
+                Err(Error::io("checking", &path)(io::Error::other(message)))
             }
+            (Err(Error::Io { source, .. }), _) => {
+                let message = format!(
+                    "{source}; the file was uploaded, but could not be checked: run 'dcos-etcdctl verify' on it, or \
+                     delete it"
+                );
+                Err(Error::io("checking", &path)(io::Error::new(source.kind(), message)))
+            }
+            (Err(error), _) => Err(error),
         }
     }
 
@@ -111,27 +128,23 @@ impl ObjectUpload {
         if exists { Err(Error::ArchiveExists { path: self.url.to_path() }) } else { Ok(()) }
     }
 
-    fn verify_length_and_suffix(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<()> {
-        let object = self.client.find_object(&self.url)?;
-        let (stored_len, e_tag) = object.map_or((0, None), |object| (object.size, object.e_tag));
-        if stored_len == self.len && !expected_suffix.is_empty() {
+    /// Compares the length and the end of the stored object with the sent data. An error says nothing about the object.
+    fn compare_stored_object(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<StoredObject> {
+        let not_found = || Error::io("checking", &self.url.to_path())(io::Error::other("the store does not find it"));
+        let ObjectMeta { size, e_tag, .. } = self.client.find_object(&self.url)?.ok_or_else(not_found)?;
+        if size == self.len && !expected_suffix.is_empty() {
             let range = self.len - expected_suffix.len() as u64..self.len;
             let stored_suffix = self.client.start_reading_range(&self.url, range, e_tag.clone()).wait_for_result();
             if stored_suffix.map_err(error_while("checking", &self.url))? == expected_suffix {
-                return Ok(());
+                return Ok(StoredObject::Correct);
             }
         }
-        if let (Some(own), Some(stored)) = (own_e_tag, &e_tag)
-            && own.trim_matches('"') != stored.trim_matches('"')
-        {
-            return Err(Error::ArchiveExists { path: self.url.to_path() });
-        }
-        let message = format!(
-            "the store has {stored_len} bytes of {}, or other data than was sent, so the file was deleted; try again, \
-             and check the server if this happens again",
-            self.len
-        );
-        Err(Error::io("checking", &self.url.to_path())(io::Error::other(message)))
+        Ok(match (own_e_tag, e_tag) {
+            (Some(own), Some(stored)) if own.trim_matches('"') != stored.trim_matches('"') => {
+                StoredObject::OfOtherUpload
+            }
+            _ => StoredObject::Damaged { len: size },
+        })
     }
 
     /// Starts to send the bytes in `next_part`, even if the part is not full. Waits first if too many parts are being
