@@ -34,7 +34,7 @@ impl<'a> DecompressedReader<'a> {
         let known = first_bytes.len().min(usize::try_from(source.len()).unwrap_or(usize::MAX));
         source
             .read_exact_at(first_bytes.get_mut(..known).unwrap_or_default(), 0)
-            .map_err(Error::io("reading", path))?;
+            .map_err(|error| convert_read_error(error, path))?;
         let codec = Codec::detect_codec(&first_bytes);
         let reader = BufReader::with_capacity(BUFFER_LEN, SequentialSourceReader { source, offset: 0 });
         let decompressor = match codec {
@@ -45,12 +45,18 @@ impl<'a> DecompressedReader<'a> {
         Ok(Self { codec, path, decompressor, decompressed_position: 0, file_len: source.len(), progress })
     }
 
-    /// Returns the first `max_len` decompressed bytes. If the start of the file can't be read, returns the bytes before
-    /// the damage, and the error.
-    pub(super) fn read_head(mut self, max_len: usize) -> (Vec<u8>, Option<Error>) {
+    /// Returns the first `max_len` decompressed bytes. If the start of the file is damaged, returns the bytes before
+    /// the damage, and the error that describes it.
+    ///
+    /// # Errors
+    /// [`Error::Io`], because the bytes before a failed read could be mistaken for a short file.
+    pub(super) fn read_head(mut self, max_len: usize) -> Result<(Vec<u8>, Option<Error>)> {
         let mut head = Vec::new();
         let copied = io::copy(&mut self.decompressor.by_ref().take(max_len as u64), &mut head);
-        (head, copied.err().map(|error| self.convert_decompressor_error(error)))
+        match copied.err().map(|error| self.convert_decompressor_error(error)) {
+            Some(error @ Error::Io { .. }) => Err(error),
+            damage => Ok((head, damage)),
+        }
     }
 
     /// Returns the position in the decompressed content, which is the number of decompressed bytes that were read.

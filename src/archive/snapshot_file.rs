@@ -123,9 +123,9 @@ impl SnapshotFile {
         };
         let reader = DecompressedReader::new(&*source, path, &NoProgress)?;
         let codec = reader.codec;
-        let (head, read_error) = reader.read_head(HEAD_LEN);
+        let (head, damage) = reader.read_head(HEAD_LEN)?;
         let format = SnapshotFileFormat::detect_format(codec, &head)
-            .map_err(|reason| read_error.unwrap_or(Error::NotASnapshot { path: path.to_owned(), reason }))?;
+            .map_err(|reason| damage.unwrap_or(Error::NotASnapshot { path: path.to_owned(), reason }))?;
         let blocks = if format.is_tar {
             find_manifest_and_index_by_footer(&*source, format.codec)
                 .map_err(|error| convert_read_error(error, path))?
