@@ -25,7 +25,7 @@ from dcos_etcd.drilling import (
     drill_backup_and_store_result,
 )
 from dcos_etcd.models import BackupList, RecordedRevisionRange, StoredBackup
-from dcos_etcd.testing import Cluster, CommandFailedError, Member, make_snapshot
+from dcos_etcd.testing import Cluster, CommandFailedError, Member, ServerExitedError, make_snapshot
 from gateway import connect
 from oracle import bbolt
 from waiting import wait_for_next_second, wait_until
@@ -110,6 +110,7 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
 
     monkeypatch.setattr(Cluster, "start", damage_and_start)
     monkeypatch.setattr(drilling, "_fail_unless_empty_cluster_starts", skip_start_of_empty_cluster)
+    monkeypatch.setattr(drilling, "_SERVER_ATTEMPTS", 1)
 
     def find_failure(damage: Damage) -> str | None:
         current.damage = damage
@@ -137,6 +138,36 @@ def test_compares_the_hash_after_the_revision_has_changed(tmp_path: Path, monkey
     monkeypatch.setattr(Cluster, "start", damage_start_and_write)
 
     assert "has the hash" in str(drill_backup_and_store_result(snapshot, members=1).failure)
+
+
+def test_a_single_failure_of_the_servers_is_no_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    snapshot, start, damages = tmp_path / "snapshot.db", Cluster.start, [DAMAGES["alarm NOSPACE"]]
+    make_snapshot(snapshot, {"/a": "1"})
+
+    def damage_once_and_start(cluster: Cluster) -> None:
+        if damages:
+            damages.pop()(cluster.members[0])
+        start(cluster)
+
+    monkeypatch.setattr(Cluster, "start", damage_once_and_start)
+    result = drill_backup_and_store_result(snapshot, members=1)
+
+    assert result.failure is None
+    assert "the test was repeated" in result.warnings[0]
+
+
+def test_a_lack_of_memory_is_no_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    snapshot = tmp_path / "snapshot.db"
+    make_snapshot(snapshot, {"/a": "1"})
+
+    def exit_like_go(cluster: Cluster) -> None:
+        cluster.members[0].log.write_text("fatal error: runtime: out of memory\n" + "goroutine 1 [running]:\n" * 500)
+        raise ServerExitedError("m1 exited with status 2")
+
+    monkeypatch.setattr(Cluster, "start", exit_like_go)
+
+    with pytest.raises(dcos_etcd.EtcdError, match=r"no result was stored: .* out of memory"):
+        drill_backup_and_store_result(snapshot, members=1)
 
 
 def test_warns_if_the_hash_is_not_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

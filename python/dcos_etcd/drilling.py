@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import random
@@ -10,8 +11,8 @@ import secrets
 import shutil
 import tempfile
 import time
-from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, field
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -45,7 +46,7 @@ from dcos_etcd.models._restorable import find_restorable_part
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Callable, Coroutine, Generator
     from typing import Any, Literal, TypeAlias
 
     from dcos_etcd._arguments import ProgressArgument, StrPath
@@ -63,11 +64,28 @@ _MAX_TEST_SECONDS = 24 * 3600
 _HASH_TIMEOUT = 60
 """Seconds in which a member must compute the hash of its key space."""
 
+_SERVER_ATTEMPTS = 2
+"""How often the servers must fail before the data counts as bad. A single failure can come from the machine."""
+
+_MACHINE_FAILURE = re.compile(
+    "no space left on device|disk quota exceeded|file too large|input/output error|read-only file system|"
+    "too many open files|cannot allocate memory|out of memory|failed to create new OS thread|pthread_create failed"
+)
+"""Errors of the operating system and of Go's runtime in the log of etcd, which the data does not cause."""
+
 _RESULT_NOT_STORED = "the result was not stored in the repository, so 'list' and 'check' do not show it: {}"
 
 
 class _RestoredClusterError(EtcdError):
     """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
+
+
+def shows_damage(error: Exception) -> bool:
+    """Return whether an error of reading a snapshot proves that it is damaged."""
+    if isinstance(error, CorruptSnapshotError):
+        # A newer release of this program may have written the manifest, and the backup may be good.
+        return all(defect.code != "manifest-version" for defect in error.defects)
+    return isinstance(error, (MissingHashError, NotASnapshotError))
 
 
 @dataclass
@@ -153,8 +171,9 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
         progress: See `dcos_etcd.api`.
 
     Raises:
-        EtcdError: There is no etcd program, the servers were not ready in time, or etcd does not even start without
-            data.
+        EtcdError: There is no etcd program, the servers were not ready in time, etcd does not even start without data,
+            or the machine lacks memory or a working disk.
+        OSError: The repository can't be read.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
     return _run_blocking_coroutine(run_drill(Drill(path, members, at, revision, identity, progress)))
@@ -173,6 +192,8 @@ def mark_backup_as_bad(archive: StrPath, failure: str) -> None:
     # `prune` deletes a marked backup, but protects an incomplete one.
     if backup.problem == "incomplete":
         raise InvalidArgumentError("it is incomplete, and another program may still be copying it")
+    if backup.read_error:
+        raise InvalidArgumentError(f"it may only be incomplete: {backup.read_error}")
     core_task = _core.add_drill_result(
         repository, backup=backup.name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
     )
@@ -223,16 +244,17 @@ async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tupl
     from dcos_etcd.testing import BinariesNotFoundError, NotReadyError, ServerExitedError  # noqa: PLC0415
 
     try:
-        return await _restore_and_test_cluster(drill, source), None
+        return await _test_until_certain(drill, source), None
     except (
         CorruptSnapshotError,
         MissingHashError,
         NotASnapshotError,
-        RestoredDataError,
         ServerExitedError,
         _RestoredClusterError,
     ) as error:
         if source == _DrillSource(drill.path):  # the repository is empty
+            raise
+        if not isinstance(error, (ServerExitedError, _RestoredClusterError)) and not shows_damage(error):
             raise
         if isinstance(error, ServerExitedError):
             await _fail_unless_empty_cluster_starts(drill, source.name)
@@ -244,6 +266,10 @@ async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tupl
         if not source.is_recorded:
             raise
         return source.revision, _summarize_error_with_log(error)
+    except RestoredDataError as error:
+        # The data was verified before it was written.
+        message = f"{source.name} was not tested, and no result was stored: {error}; check the disk of this machine"
+        raise EtcdError(message) from error
     except (BinariesNotFoundError, NotReadyError) as error:
         [reason, *_] = str(error).splitlines()
         outcome = (
@@ -252,6 +278,20 @@ async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tupl
             else "was not tested with etcd"
         )
         raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
+
+
+async def _test_until_certain(drill: Drill, source: _DrillSource) -> int:
+    """Call `_restore_and_test_cluster`, and repeat it if only the servers fail. `prune` deletes what fails the test."""
+    from dcos_etcd.testing import ServerExitedError  # noqa: PLC0415
+
+    for _ in range(_SERVER_ATTEMPTS - 1):
+        earlier_warnings = drill.warnings.copy()
+        try:
+            return await _restore_and_test_cluster(drill, source)
+        except (ServerExitedError, _RestoredClusterError) as error:
+            repeated = f"the test was repeated, because the first attempt failed: {_summarize_error_with_log(error)}"
+            drill.warnings[:] = [*earlier_warnings, repeated]
+    return await _restore_and_test_cluster(drill, source)
 
 
 async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _DrillSource]:
@@ -266,7 +306,9 @@ async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _
     try:
         if revision is None and (found := await _find_repository_and_backup(drill)):
             repository, backup = found
-            return repository, _DrillSource(path, backup.name, at)
+            if not backup.read_error:
+                return repository, _DrillSource(path, backup.name, at)
+            drill.warnings.append(_RESULT_NOT_STORED.format(backup.read_error))
     except OSError as error:  # for example, the user may only read this archive
         drill.warnings.append(_RESULT_NOT_STORED.format(error))
     return None, _DrillSource(path, Path(path).name, at, revision)
@@ -303,6 +345,8 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
         return _DrillSource(path, at=fixed_time, revision=revision, is_recorded=is_recorded)
     for backup in reversed(listed.snapshots):
         if backup.problem not in ("from-future", "incomplete") and (at is None or backup.created_at <= at):
+            if backup.read_error:
+                raise OSError(errno.EIO, f"{backup.name} was not tested, and no result was stored: {backup.read_error}")
             return _DrillSource(backup.path, backup.name)
     # The restore raises an exception that explains why there is no backup.
     return _DrillSource(path, at=at)
@@ -310,7 +354,9 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
 
 def _is_revision_recorded(listed: BackupList, revision: int) -> bool:
     """True if a range contains the revision. Revisions before the oldest backup of a range are not counted."""
-    ranges = (find_restorable_part(listed, changes) or changes for changes in listed.spans)
+    # A backup that can't be read now still shows where its range begins.
+    backups = tuple(replace(backup, problem=None) if backup.read_error else backup for backup in listed.snapshots)
+    ranges = (find_restorable_part(replace(listed, snapshots=backups), changes) or changes for changes in listed.spans)
     return any(changes.first_revision <= revision <= changes.last_revision for changes in ranges)
 
 
@@ -396,6 +442,7 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
             await drill.run_task(restore(data_dir=Path(directory, "m1")))
             raise
+        stack.enter_context(_detect_machine_failure(cluster))
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             await drill.run_task(restore(**arguments))
@@ -413,6 +460,21 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
                     raise _RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
                 raise
             return snapshot.revision
+
+
+@contextmanager
+def _detect_machine_failure(cluster: Cluster) -> Generator[None]:
+    """Turn a failure of the servers into `NotReadyError` if a log shows that the machine has caused it."""
+    from dcos_etcd.testing import NotReadyError, ServerExitedError  # noqa: PLC0415
+
+    try:
+        yield
+    except (ServerExitedError, _RestoredClusterError) as error:
+        for member in cluster.members:
+            # The whole log is searched, because long stack traces follow the reason.
+            if member.log.exists() and (found := _MACHINE_FAILURE.search(member.log.read_text(errors="replace"))):
+                raise NotReadyError(f"{member.name} has failed because of this machine: {found[0]}") from error
+        raise
 
 
 async def _check_members_have_snapshot_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:

@@ -9,7 +9,7 @@ from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, print_error_and_get_exit_status, print_to_stderr
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json
 from dcos_etcd.display import format_status_cells
-from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, MissingHashError, NotASnapshotError, SnapshotError
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
 
 
 def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +45,7 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
         return FAILED
     except (EtcdError, OSError) as error:
         status = print_error_and_get_exit_status(error)
-        if isinstance(error, (MissingHashError, NotASnapshotError)):
+        if isinstance(error, SnapshotError):
             _mark_backup_as_bad_if_requested(error, flags)
         return status
     print_report_or_json(report, flags.write_out, {"valid": True, **to_json_value(report)})
@@ -53,14 +53,12 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
 
 
 def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
-    # A newer release of this program may have written the manifest, and the backup may be good.
-    is_newer_format = isinstance(error, CorruptSnapshotError) and any(
-        defect.code == "manifest-version" for defect in error.defects
-    )
-    if not flags.mark_bad or is_newer_format:
+    if not flags.mark_bad:
         return
-    from dcos_etcd.drilling import mark_backup_as_bad  # noqa: PLC0415 - rarely needed, and `verify` starts faster
+    from dcos_etcd.drilling import mark_backup_as_bad, shows_damage  # noqa: PLC0415 - `verify` starts faster
 
+    if not shows_damage(error):
+        return
     try:
         mark_backup_as_bad(error.path, error.message)
     except (EtcdError, OSError) as reason:

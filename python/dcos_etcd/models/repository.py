@@ -18,8 +18,10 @@ class StoredBackup:
         revision: The revision of the cluster when the backup started. The backup has this revision or a later one.
         size: The size of the archive in bytes.
         encrypted: True if the archive is encrypted.
-        problem: The reason why the backup is not good: `from-future`, `not-restorable` or `incomplete`. `None` if no
-            problem is known. `Repository.list` checks only the newest archives, until it finds a good backup.
+        problem: The reason why the backup is not good: `from-future`, `not-restorable`, `incomplete` or `unreadable`.
+            `None` if no problem is known. `Repository.list` checks only the newest archives, until it finds a good
+            backup.
+        read_error: The message of the failed read, if the problem is `unreadable`.
     """
 
     name: str
@@ -29,6 +31,7 @@ class StoredBackup:
     size: int
     encrypted: bool
     problem: str | None
+    read_error: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -125,7 +128,7 @@ class RepositoryCheck(ReportDisplay):
         backups: The number of complete backups.
         total_size: The size of all archives in bytes.
         newest: The newest good backup, or `None`. A backup is bad if its time is in the future, if its archive is
-            incomplete, or if its last test restore has failed.
+            incomplete, or if its last test restore has failed. A backup that can't be read does not count either.
         last_drill: The last successful test restore, or `None` if there is none.
         changes_saved_until: As in `BackupList`.
     """
