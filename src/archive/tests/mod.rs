@@ -1,6 +1,7 @@
 //! Tests that write and read complete archives.
 
 mod damage;
+mod failed_reads;
 mod foreign;
 mod hostile;
 mod random;
