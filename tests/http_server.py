@@ -19,6 +19,8 @@ class FixedAnswerServer(HTTPServer):
         self.answer = answer
         self.raw: bytes | None = None
         """Bytes that are sent instead of an HTTP answer, before the connection is closed."""
+        self.first_answers: list[bytes] = []
+        """Bytes that are sent like `raw`, one item for each of the next requests."""
         self.requests: list[tuple[str, str, str]] = []
         """The method, the path and the body of each request."""
 
@@ -37,8 +39,9 @@ class _RequestHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"] or 0)).decode()
         self.server.requests.append((self.command, self.path, body))
-        if self.server.raw is not None:
-            self.wfile.write(self.server.raw)
+        raw = self.server.first_answers.pop(0) if self.server.first_answers else self.server.raw
+        if raw is not None:
+            self.wfile.write(raw)
             return
         answer = self.server.answer.encode()
         self.send_response_only(200)

@@ -1,10 +1,17 @@
 from __future__ import annotations
 
+import signal
+import socket
+import subprocess
+import sys
 from pathlib import Path
 
-from command_line import call_main, run
-from dcos_etcd.testing import make_snapshot
+import pytest
+
+from command_line import call_main, cluster_flags, environment, run
+from dcos_etcd.testing import Cluster, make_snapshot
 from http_server import FixedAnswerServer
+from waiting import TIMEOUT
 
 TOKEN = "s3cret-token"
 
@@ -42,3 +49,54 @@ def test_warns_if_the_service_does_not_answer(tmp_path: Path) -> None:
     assert TOKEN not in checked.stderr
     wrong = call_main("check", tmp_path, "--ping-url", f"localhost/{TOKEN}")
     assert (wrong.returncode, TOKEN in wrong.stderr) == (2, False)
+
+
+@pytest.mark.parametrize(("answer", "attempts"), [("OK (not found)", 1), ("OK (rate limited)", 3)])
+def test_warns_about_an_ignored_ping_even_if_quiet(tmp_path: Path, answer: str, attempts: int) -> None:
+    with FixedAnswerServer(answer) as service:
+        checked = call_main("check", tmp_path, "-q", "--ping-url", f"{service.url}/{TOKEN}")
+
+    assert f"warning: the service at --ping-url did not get the result: it answered '{answer}'" in checked.stderr
+    assert len(service.requests) == attempts
+
+
+def test_tries_again_after_an_outage(tmp_path: Path) -> None:
+    with FixedAnswerServer("OK") as service:
+        service.first_answers = [b"HTTP/1.0 503 Unavailable\r\n\r\n"]
+        checked = call_main("check", tmp_path, "--ping-url", f"{service.url}/{TOKEN}")
+
+    assert (checked.stderr, len(service.requests)) == ("", 2)
+
+
+@pytest.mark.parametrize(("location", "is_followed"), [(f"/moved/{TOKEN}/fail", True), (f"/{TOKEN}", False)])
+def test_a_redirect_never_turns_a_failure_into_a_success(tmp_path: Path, location: str, is_followed: bool) -> None:
+    with FixedAnswerServer("OK") as service:
+        service.first_answers = [f"HTTP/1.0 302 Found\r\nLocation: {location}\r\n\r\n".encode()]
+        checked = call_main("check", tmp_path, "--ping-url", f"{service.url}/{TOKEN}")
+
+    (_, _, message), *later = service.requests
+    assert later == ([("POST", location, message)] if is_followed else [])
+    assert ("it redirects to another page" in checked.stderr) != is_followed
+
+
+def test_reports_a_signal(tmp_path: Path) -> None:
+    with FixedAnswerServer() as service, socket.create_server(("127.0.0.1", 0)) as silent:
+        flags = [f"--endpoints=http://127.0.0.1:{silent.getsockname()[1]}", f"--ping-url={service.url}/{TOKEN}"]
+        timeouts = ["--dial-timeout=10m", "--command-timeout=10m"]
+        silent.settimeout(TIMEOUT)
+        command = [sys.executable, "-m", "dcos_etcd", "backup", tmp_path / "x.tar", *flags, *timeouts]
+        with subprocess.Popen(command) as backup, silent.accept()[0]:
+            backup.send_signal(signal.SIGTERM)
+            assert backup.wait(TIMEOUT) == 143
+
+    assert service.requests == [("POST", f"/{TOKEN}/fail", "stopped by a signal")]
+
+
+def test_reports_output_that_cannot_be_written(tmp_path: Path, etcd_state: Cluster) -> None:
+    with FixedAnswerServer() as service, Path("/dev/full").open("w") as full:
+        flags = [*cluster_flags(etcd_state.access), f"--ping-url={service.url}/{TOKEN}"]
+        command = [sys.executable, "-m", "dcos_etcd", "backup", tmp_path / "x.tar", *flags]
+        buffered = environment(PYTHONUNBUFFERED="")
+        assert subprocess.run(command, stdout=full, env=buffered, check=False).returncode == 1
+
+    assert service.requests == [("POST", f"/{TOKEN}/fail", "No space left on device")]

@@ -1,12 +1,17 @@
 """The flag `--ping-url`, which reports the result of a command to a monitoring service such as healthchecks.io."""
 
 import argparse
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Sequence
 from functools import wraps
+from itertools import pairwise
 
 from dcos_etcd import _core
+from dcos_etcd._notes import get_notes
 from dcos_etcd._tasks import run_core_task_without_progress
-from dcos_etcd.cli._output import DONE, FAILED, get_error_message_and_hint, print_to_stderr
+from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, get_error_message_and_hint, print_to_stderr
+
+_SCHEMES = ("https://", "http://")
 
 
 def add_ping_url_flag(parser: argparse.ArgumentParser) -> None:
@@ -20,7 +25,7 @@ def add_ping_url_flag(parser: argparse.ArgumentParser) -> None:
 
 def _check_scheme(url: str) -> str:
     # The URL is a secret, so no message contains it.
-    if not url.startswith(("https://", "http://")):
+    if not url.startswith(_SCHEMES):
         raise argparse.ArgumentTypeError("the URL must begin with https:// or http://")
     return url
 
@@ -35,6 +40,12 @@ def report_result_to_ping_url(run: Callable[[argparse.Namespace], str | None]) -
     def run_and_report_result(flags: argparse.Namespace) -> int:
         try:
             failure = run(flags)
+            # A report that can't be written is a failure of the command.
+            if sys.stdout is not None:
+                sys.stdout.flush()
+        except (KeyboardInterrupt, SystemExit) as stop:
+            _call_ping_url_if_given(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
+            raise
         except Exception as error:
             message, _ = get_error_message_and_hint(error) or (type(error).__name__, None)
             _call_ping_url_if_given(flags.ping_url, message)
@@ -43,6 +54,18 @@ def report_result_to_ping_url(run: Callable[[argparse.Namespace], str | None]) -
         return DONE if failure is None else FAILED
 
     return run_and_report_result
+
+
+def report_invalid_command_line(arguments: Sequence[str]) -> None:
+    """Report a failure to each `--ping-url` in arguments that can't be parsed.
+
+    The usage error is not sent, because it can quote a misplaced password.
+    """
+    urls = [value for flag, value in pairwise(arguments) if flag == "--ping-url"]
+    urls += [one.removeprefix("--ping-url=") for one in arguments if one.startswith("--ping-url=")]
+    for url in dict.fromkeys(urls):
+        if url.startswith(_SCHEMES):
+            _call_ping_url_if_given(url, "the command line is invalid: the log of the job has the error")
 
 
 def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
@@ -60,4 +83,7 @@ def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
         # Only the type of the exception is printed, because its message could contain the secret URL.
         reason = type(error).__name__
     if reason:
+        # `--quiet` does not hide this warning, because nothing else shows that alarms get lost.
+        token = IS_QUIET.set(False)
         print_to_stderr("warning", f"the service at --ping-url did not get the result: {reason}")
+        IS_QUIET.reset(token)
