@@ -10,7 +10,7 @@ their handlers.
 import sys
 import warnings
 from collections.abc import Callable, Generator, Iterable, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
@@ -19,7 +19,7 @@ from dcos_etcd import _core
 from dcos_etcd._arguments import ProgressArgument
 from dcos_etcd._notes import add_note
 from dcos_etcd._progress import open_progress_callback
-from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
 
 P = ParamSpec("P")
@@ -38,6 +38,8 @@ class StartableTask(Generic[R]):
         handlers: The handler for each event other than `progress`, by event name. `None` ignores the event.
         completion_note: Says what the task has created. It is added to an exception that is raised after the task is
             complete, for example by a signal.
+        ends_by_cancellation: True if a cancellation is the normal end of the task, which then saves its work. If this
+            fails, the error of the task replaces the exception that has cancelled it.
     """
 
     core_task: _core.StartableTask
@@ -45,6 +47,7 @@ class StartableTask(Generic[R]):
     progress: ProgressArgument = None
     handlers: Mapping[str, Callable[..., object] | None] = field(default_factory=dict[str, Any])
     completion_note: str | None = None
+    ends_by_cancellation: bool = False
 
     @contextmanager
     def open_core_event_handler(self) -> Generator[EventHandler]:
@@ -61,8 +64,24 @@ class StartableTask(Generic[R]):
 
     def cancel_after_error(self, error: BaseException) -> None:
         """Cancel the task and wait for its end. If it was already complete, add `completion_note` to the error."""
+        if self.ends_by_cancellation:
+            self._raise_failure_after_cancellation(error)
         if self.core_task.cancel_wait_and_check_success() and self.completion_note is not None:
             add_note(error, self.completion_note)
+
+    def _raise_failure_after_cancellation(self, cause: BaseException) -> None:
+        self.core_task.cancel()
+        while self.core_task.is_running():
+            # A second signal can't shorten the wait, and its exception would hide the result.
+            with suppress(KeyboardInterrupt, SystemExit):
+                while self.core_task.is_running():
+                    self.core_task.next_event(wait_briefly=True)
+        try:
+            self.core_task.wait_for_result()
+        except (EtcdError, OSError) as failure:
+            raise failure from cause
+        except RuntimeError:
+            pass  # the task has no result: it was never started, or `cause` is its error
 
 
 def run_task(task: StartableTask[R]) -> R:

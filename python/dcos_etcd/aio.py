@@ -12,6 +12,8 @@ Each coroutine has the same arguments, results and exceptions as the function wi
 * To stop the work, cancel the task or use `asyncio.timeout` or `asyncio.wait_for`. `CancelledError` is raised when the
   work is cleaned up, which takes a fraction of a second. A cancelled backup or restore leaves either nothing or, if it
   was already complete, the whole result. A cancelled `put_back` keeps the changes that etcd has confirmed.
+* A cancelled `Repository.archive` first saves the last changes, for at most a minute. If it can't, it raises
+  `UnsavedChangesError` instead of `CancelledError`.
 * `progress` is called on the thread of the event loop, in the context of the awaiting task. If it raises an exception,
   the work is cancelled and cleaned up, and the exception is raised from the `await`.
 * After a `fork`, the parent and the child can both use this module, each with its own event loop. Work that was running
@@ -110,10 +112,12 @@ async def _await_task(task: StartableTask[R]) -> R:
             raise
         except BaseException as error:
             core_task.cancel()
+            interval = _FIRST_INTERVAL
             while core_task.is_running():
                 # A second cancellation does not end the wait: the task first deletes its temporary files.
                 with suppress(asyncio.CancelledError):
-                    await asyncio.sleep(_FIRST_INTERVAL)
+                    await asyncio.sleep(interval)
+                interval = min(1.25 * interval, _MAX_INTERVAL)
             task.cancel_after_error(error)
             raise
 

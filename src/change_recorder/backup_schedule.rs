@@ -88,11 +88,12 @@ impl BackupSchedule {
     }
 
     /// Waits a short time until the running backup is complete, or is cancelled and has deleted its incomplete files.
-    /// Returns true if it is complete, and the history needs no other backup.
-    pub(super) async fn wait_for_last_backup(self) -> bool {
-        let Some(backup) = self.running else { return false };
-        let outcome = timeout(MAX_CLEANUP_TIME, backup).await;
-        matches!(outcome, Ok(Ok(ScheduledBackupOutcome::Complete(_)))) && !self.is_required
+    /// Returns its revision if it is complete, and the history needs no other backup.
+    pub(super) async fn wait_for_last_backup(&mut self) -> Option<i64> {
+        match timeout(MAX_CLEANUP_TIME, self.running.take()?).await {
+            Ok(Ok(ScheduledBackupOutcome::Complete(report))) if !self.is_required => Some(report.manifest.revision),
+            _ => None,
+        }
     }
 
     /// Schedules the next backup after a successful backup or check.

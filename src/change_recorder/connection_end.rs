@@ -24,6 +24,18 @@ pub(super) enum ConnectionEndReason {
     Failed(Error),
 }
 
+impl ConnectionEndReason {
+    /// Returns the description of a failure after which the recorder connects again.
+    pub(super) fn describe_failure(&self) -> Option<String> {
+        match self {
+            Self::Cancelled | Self::Failed(_) => None,
+            Self::Disconnected(failure) => Some(failure.to_string()),
+            Self::Reconnect(reason) => Some(reason.clone()),
+            Self::OtherCluster(error) => Some(error.to_string()),
+        }
+    }
+}
+
 impl From<Cancelled> for ConnectionEndReason {
     fn from(Cancelled: Cancelled) -> Self {
         Self::Cancelled

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::time::interval;
+use tokio::time::{interval, sleep};
 
 use super::StartFunction;
 use crate::progress::{Progress, ProgressStage};
+use crate::threads::is_this_thread_cancelled;
 
 /// Maximum time between two checks whether the recorder was cancelled, or has to write a file.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -23,18 +24,25 @@ pub(super) struct Cancelled;
 pub(super) struct DelayedCancellation {
     progress: Arc<dyn Progress>,
     on_start: StartFunction,
-    /// True if changes are recorded. Until then, the recorder is cancelled at once.
+    /// True if `on_start` was called.
     has_started: AtomicBool,
+    /// True if received changes can be restored. Until then, the recorder is cancelled at once.
+    is_delayed: AtomicBool,
     requested_at: OnceLock<Instant>,
 }
 
 impl DelayedCancellation {
     pub(super) fn new(progress: Arc<dyn Progress>, on_start: StartFunction) -> Self {
-        Self { progress, on_start, has_started: AtomicBool::new(false), requested_at: OnceLock::new() }
+        let [has_started, is_delayed] = [false; 2].map(AtomicBool::new);
+        Self { progress, on_start, has_started, is_delayed, requested_at: OnceLock::new() }
     }
 
-    /// Marks the recording as started, so that a cancellation is delayed from now on. The first call also runs
-    /// `on_start`.
+    /// Delays a cancellation from now on.
+    pub(super) fn delay_cancellation(&self) {
+        self.is_delayed.store(true, Ordering::Relaxed);
+    }
+
+    /// Marks the recording as started. The first call runs `on_start`.
     pub(super) fn mark_recording_started(&self) {
         if !self.has_started.swap(true, Ordering::Relaxed) {
             (self.on_start)();
@@ -44,6 +52,17 @@ impl DelayedCancellation {
     /// Returns whether the caller has requested the cancellation.
     pub(super) fn is_requested(&self) -> bool {
         self.requested_at.get().is_some()
+    }
+
+    /// Waits until the cancellation was requested `delay` ago. Reports no progress.
+    pub(super) async fn wait_after_request(&self, delay: Duration) {
+        while self.requested_at.get().is_none_or(|at| at.elapsed() < delay) {
+            // The progress callback is not called while the recorder waits for a request that hangs.
+            if is_this_thread_cancelled() {
+                self.requested_at.get_or_init(Instant::now);
+            }
+            sleep(TICK).await;
+        }
     }
 
     /// Runs `work` until it is complete, or until the recorder is cancelled.
@@ -70,6 +89,6 @@ impl Progress for DelayedCancellation {
             return true;
         }
         let requested_at = self.requested_at.get_or_init(Instant::now);
-        self.has_started.load(Ordering::Relaxed) && requested_at.elapsed() < MAX_DELAY
+        self.is_delayed.load(Ordering::Relaxed) && requested_at.elapsed() < MAX_DELAY
     }
 }

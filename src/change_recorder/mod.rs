@@ -62,15 +62,15 @@ pub struct RecordingReport {
 }
 
 /// Records all changes of a cluster in the repository `path`, and backs it up regularly, until `progress` returns
-/// false. Then saves all changes that were made until this moment, which takes a few seconds at most. If no server
-/// answers, only the changes that were already received are saved.
+/// false. Then saves all changes that were made until this moment. This takes a few seconds, and at most a minute if
+/// the repository fails.
 ///
 /// # Errors
 /// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.
 /// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
 /// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running.
-/// `Io` if the last received changes can't be restored after the recorder has stopped: there is no backup after the
-/// last gap, or the changes were discarded because an etcd before 3.4.36 or 3.5.18 may have left out deletions.
+/// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
+/// server answers.
 pub async fn record_changes_and_back_up(
     path: &Path,
     options: &RecordingOptions,

@@ -1,7 +1,8 @@
 //! Watches a cluster, and passes the changes to the thread that writes them.
 
-use std::collections::BTreeSet;
-use std::io;
+mod stop;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::history_position::{GapReasonAndMessage, HistoryPosition};
 use super::member_hash::HashSchedule;
 use super::writer::{ChangeFileWriter, UnwrittenFile};
-use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions, RecordingReport};
+use super::{NOTICE_INTERVAL, NoticeFunction, RecordingOptions};
 use crate::change_log::{
     ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, LateRevisions,
     RecordedChange, encode_revision,
@@ -48,9 +49,6 @@ const STATUS_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Maximum wait for room in the queue of files. After it, the watch is ended until the queue has room again.
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(5);
-
-/// Time in which the last changes can be written after an error that ends the recorder.
-const MAX_WRITE_TIME_AFTER_ERROR: Duration = Duration::from_secs(10);
 
 /// The change file to which the received changes are added.
 struct UnfinishedFile {
@@ -100,6 +98,17 @@ pub(super) struct Recorder {
     hashes: HashSchedule,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision_to_record: Option<i64>,
+    /// Number of the current history. It counts the histories that this recorder has begun.
+    history: u64,
+    /// The last history with a backup, and a revision of it that is saved.
+    restorable: Option<(u64, i64)>,
+    /// History and last revision of the last file that was completed for the writer.
+    last_completed: Option<(u64, i64)>,
+    /// Why the connection to each endpoint has ended, since the last connection that worked.
+    endpoint_failures: BTreeMap<String, String>,
+    /// Error of the last backup, if it has failed.
+    backup_failure: Option<String>,
+    max_stop_time: Duration,
 }
 
 impl Recorder {
@@ -126,6 +135,8 @@ impl Recorder {
                 backups.require_backup();
             }
         }
+        let continued = position.as_ref().filter(|position| position.has_backup);
+        let restorable = continued.map(|position| (0, position.last_revision));
         Ok(Self {
             path: path.to_owned(),
             options: options.clone(),
@@ -146,39 +157,22 @@ impl Recorder {
             failure_notice_at: None,
             hashes: HashSchedule::new(),
             final_revision_to_record: None,
+            history: 0,
+            restorable,
+            last_completed: None,
+            endpoint_failures: BTreeMap::new(),
+            backup_failure: None,
+            max_stop_time: stop::MAX_STOP_TIME,
         })
-    }
-
-    /// Records changes until the progress callback cancels the recorder. Then writes the last changes.
-    pub(super) async fn record_until_cancelled(mut self) -> Result<RecordingReport> {
-        let result = Box::pin(self.receive_until_cancelled()).await;
-        if let Err(error) = result {
-            // Without a backup, the last changes could not be restored.
-            if self.position.as_ref().is_some_and(|position| position.has_backup) {
-                let _ = timeout(MAX_WRITE_TIME_AFTER_ERROR, self.writer.finish(self.unqueued_file)).await;
-            }
-            return Err(error);
-        }
-        let report = self.writer.finish(self.unqueued_file).await?;
-        let has_new_backup = self.backups.wait_for_last_backup().await;
-        let problem = match self.position.filter(|_| self.has_started) {
-            Some(position) if position.lacks_discarded_changes() => {
-                "were not saved, because this etcd release may have left out deletions"
-            }
-            Some(position) if !position.has_backup && !has_new_backup => {
-                "can't be restored, because there is no backup after the last gap"
-            }
-            _ => return Ok(report),
-        };
-        let message = format!("the last received changes {problem}: start the recording again, or take a backup");
-        Err(Error::io("recording changes in", &self.path)(io::Error::other(message)))
     }
 
     /// Receives changes from one endpoint after the other, until the progress callback cancels the recorder.
     async fn receive_until_cancelled(&mut self) -> Result<()> {
         let endpoints = self.connector.endpoints().to_vec();
         let mut failures = Vec::new();
+        let mut attempts_after_stop = 0;
         for endpoint in endpoints.iter().cycle() {
+            attempts_after_stop += usize::from(self.progress.is_requested());
             let end_reason = match Box::pin(self.record_from_endpoint(endpoint)).await {
                 Ok(()) => ConnectionEndReason::Cancelled,
                 Err(end_reason) => end_reason,
@@ -187,6 +181,9 @@ impl Recorder {
             let queued = Box::pin(self.complete_and_queue_unfinished_file(None)).await;
             if let Err(ConnectionEndReason::Failed(error)) = queued {
                 return Err(error);
+            }
+            if let Some(failure) = end_reason.describe_failure() {
+                self.endpoint_failures.insert(endpoint.to_string(), failure);
             }
             match end_reason {
                 ConnectionEndReason::Cancelled => break,
@@ -212,7 +209,7 @@ impl Recorder {
             }
             let reconnect_pause = choose_reconnect_pause(self.failed_connections, endpoints.len());
             self.failed_connections += 1;
-            if self.progress.is_requested() && self.failed_connections >= endpoints.len() {
+            if attempts_after_stop >= endpoints.len() {
                 break;
             }
             let pause = async {
@@ -318,6 +315,7 @@ impl Recorder {
         let read_at = current_unix_millis();
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         self.failed_connections = 0;
+        self.endpoint_failures.clear();
         if self.failure_notice_at.take().is_some() {
             (self.notify)(format!("{endpoint}: connected; recording continues"));
         }
@@ -383,6 +381,8 @@ impl Recorder {
             let last_revision = (newest - COMPARED_REVISIONS).max(compact_revision).max(1);
             self.position =
                 Some(HistoryPosition::start_new_history(cluster_id, last_revision, compact_revision, reason));
+            self.history += 1;
+            self.final_revision_to_record = None;
             self.lease_ids_without_ttl.clear();
             self.hashes.discard_hashes();
             self.backups.require_backup();
@@ -391,6 +391,9 @@ impl Recorder {
                 (self.notify)(format!("recording continues after revision {}", position.last_revision));
             }
             self.has_started |= position.has_backup;
+            if self.has_started {
+                self.progress.delay_cancellation();
+            }
             if position.set_compaction_if_newer(compact_revision) {
                 self.hashes.require_hash();
             }
@@ -515,7 +518,8 @@ impl Recorder {
             is_encrypted: !self.options.backup.recipients.is_empty(),
         };
         position.last_file_id = name.id;
-        self.unqueued_file = Some(UnwrittenFile { name, file });
+        self.last_completed = Some((self.history, name.last_revision));
+        self.unqueued_file = Some(UnwrittenFile { name, file, history: self.history });
         match timeout(MAX_QUEUE_WAIT, self.writer.queue_file(&mut self.unqueued_file)).await {
             Ok(queued) => Ok(queued?),
             Err(_) => {
@@ -543,9 +547,14 @@ impl Recorder {
         match result {
             Ok(ScheduledBackupOutcome::NotDue(remaining)) => self.backups.schedule_after_success(remaining),
             Ok(ScheduledBackupOutcome::Complete(report)) => {
+                self.progress.delay_cancellation();
                 (self.notify)(format!("backup: {}", report.path.display()));
                 report.warnings.iter().for_each(|warning| (self.notify)(format!("warning: {warning}")));
                 self.has_started = true;
+                self.backup_failure = None;
+                if !self.backups.is_backup_required() {
+                    self.mark_backed_up(report.manifest.revision);
+                }
                 self.backups.schedule_after_success(self.options.backup_interval);
             }
             Err(Error::Interrupted) => return Err(ConnectionEndReason::Cancelled),
@@ -554,12 +563,21 @@ impl Recorder {
                 let has_backup = self.position.as_ref().is_none_or(|position| position.has_backup);
                 let pause = self.backups.schedule_after_failure(has_backup);
                 (self.notify)(format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
+                self.backup_failure = Some(error.to_string());
             }
         }
         if let Some(position) = self.position.as_mut().filter(|_| !self.backups.is_backup_required()) {
             position.has_backup = true;
         }
         Ok(())
+    }
+
+    /// Notes that the current history has a backup with this revision.
+    fn mark_backed_up(&mut self, revision: i64) {
+        self.restorable = Some((self.history, revision));
+        if let Some(position) = &mut self.position {
+            position.has_backup = true;
+        }
     }
 }
 

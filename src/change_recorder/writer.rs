@@ -1,8 +1,9 @@
 //! Writes change files to the repository on a separate thread, so that a slow store does not delay the watch.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -38,12 +39,35 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct UnwrittenFile {
     pub(super) name: ChangeFileName,
     pub(super) file: ChangeFile,
+    /// Number of the history that the changes belong to. Revisions of different histories can't be compared.
+    pub(super) history: u64,
+}
+
+/// What the writer thread has done so far.
+#[derive(Clone, Default)]
+pub(super) struct WrittenFiles {
+    pub(super) report: RecordingReport,
+    last_revision_by_history: BTreeMap<u64, i64>,
+    /// Error of the last attempt to write a change file, if it has failed.
+    pub(super) failure: Option<String>,
+}
+
+impl WrittenFiles {
+    /// Returns the last written revision of a history, or 0.
+    pub(super) fn last_revision(&self, history: u64) -> i64 {
+        self.last_revision_by_history.get(&history).copied().unwrap_or_default()
+    }
+}
+
+fn lock(written: &Mutex<WrittenFiles>) -> MutexGuard<'_, WrittenFiles> {
+    written.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Task of the writer thread.
 enum WriterTask {
     WriteFile(Box<UnwrittenFile>),
     WriteStatus(RecordingStatus),
+    Finish,
 }
 
 /// Merges small files.
@@ -85,7 +109,7 @@ struct WriterThread {
     change_log: ChangeLog,
     recipients: Recipients,
     notify: NoticeFunction,
-    report: Arc<Mutex<RecordingReport>>,
+    written: Arc<Mutex<WrittenFiles>>,
 }
 
 impl WriterThread {
@@ -96,6 +120,7 @@ impl WriterThread {
         while let Some(task) = tasks.blocking_recv() {
             let queued = match task {
                 WriterTask::WriteFile(queued) => queued,
+                WriterTask::Finish => break,
                 WriterTask::WriteStatus(status) => {
                     let failure = self.change_log.write_status(status).err();
                     if let Some(error) = failure.as_ref().filter(|_| !has_status_failed) {
@@ -106,6 +131,7 @@ impl WriterThread {
                 }
             };
             self.write_until_successful(&queued.name, &queued.file.compress()?)?;
+            lock(&self.written).last_revision_by_history.insert(queued.history, queued.name.last_revision);
             if let Some((name, compressed)) = merger.merge_next_file(&queued)? {
                 self.write_until_successful(&name, &compressed)?;
             }
@@ -122,18 +148,21 @@ impl WriterThread {
             match self.change_log.write_file(name, compressed, &self.recipients) {
                 Ok(size) => break size,
                 Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
-                Err(error) if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) => {
-                    notice_at = Some(Instant::now());
-                    (self.notify)(format!("{error}; trying again until it succeeds"));
+                Err(error) => {
+                    lock(&self.written).failure = Some(error.to_string());
+                    if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+                        notice_at = Some(Instant::now());
+                        (self.notify)(format!("{error}; trying again until it succeeds"));
+                    }
                 }
-                Err(_) => {}
             }
             thread::sleep(RETRY_PAUSE);
         };
         if notice_at.is_some() {
             (self.notify)("the repository can be written again".to_owned());
         }
-        let mut report = self.report.lock().unwrap_or_else(PoisonError::into_inner);
+        let WrittenFiles { report, failure, .. } = &mut *lock(&self.written);
+        *failure = None;
         report.last_revision = name.last_revision;
         report.files += 1;
         report.size += size;
@@ -144,19 +173,20 @@ impl WriterThread {
 /// Sends change files and the recording status to the thread that writes them in their order. Dropping it cancels the
 /// writes.
 pub(super) struct ChangeFileWriter {
-    thread: CancellableThread<io::Result<()>>,
+    /// `None` after `finish`.
+    thread: Option<CancellableThread<io::Result<()>>>,
     queue: mpsc::Sender<WriterTask>,
-    report: Arc<Mutex<RecordingReport>>,
+    written: Arc<Mutex<WrittenFiles>>,
 }
 
 impl ChangeFileWriter {
     pub(super) fn start(path: &Path, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
         let change_log = ChangeLog::at_path_or_url(path)?;
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
-        let report = Arc::default();
-        let writer = WriterThread { change_log, recipients, notify, report: Arc::clone(&report) };
+        let written = Arc::default();
+        let writer = WriterThread { change_log, recipients, notify, written: Arc::clone(&written) };
         let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
-        Ok(Self { thread: thread.map_err(Error::io("writing", path))?, queue, report })
+        Ok(Self { thread: Some(thread.map_err(Error::io("writing", path))?), queue, written })
     }
 
     /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
@@ -182,16 +212,20 @@ impl ChangeFileWriter {
 
     /// Returns the size of the files that were written so far, in bytes.
     pub(super) fn written_size(&self) -> u64 {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).size
+        lock(&self.written).report.size
     }
 
-    /// Waits until all queued files and `last_file` are written.
-    pub(super) async fn finish(self, mut last_file: Option<UnwrittenFile>) -> Result<RecordingReport> {
-        self.queue_file(&mut last_file).await?;
-        drop(self.queue);
-        let result = self.thread.wait_for_result().await.ok_or_else(thread_ended_error)?;
-        result.map_err(Error::io("writing", Path::new("changes")))?;
-        Ok(self.report.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    pub(super) fn written_files(&self) -> WrittenFiles {
+        lock(&self.written).clone()
+    }
+
+    /// Waits until all queued files and `last_file` are written, and ends the thread.
+    pub(super) async fn finish(&mut self, last_file: &mut Option<UnwrittenFile>) -> Result<()> {
+        self.queue_file(last_file).await?;
+        self.queue.send(WriterTask::Finish).await.map_err(|_| thread_ended_error())?;
+        let thread = self.thread.take().ok_or_else(thread_ended_error)?;
+        let result = thread.wait_for_result().await.ok_or_else(thread_ended_error)?;
+        result.map_err(Error::io("writing", Path::new("changes")))
     }
 }
 
@@ -219,7 +253,7 @@ mod tests {
         let mut file = ChangeFile::new(String::new(), revision);
         let change = RecordedChange { is_deletion: false, stored_value };
         file.append_encoded_revision(&encode_revision([change]));
-        UnwrittenFile { name, file }
+        UnwrittenFile { name, file, history: 0 }
     }
 
     fn make_random_bytes(len: usize) -> Vec<u8> {
@@ -232,12 +266,13 @@ mod tests {
     fn writes_all_files_before_it_ends() {
         let repository = tempfile::tempdir().unwrap();
         let notify: NoticeFunction = Arc::new(|_| ());
-        let writer = ChangeFileWriter::start(repository.path(), Recipients::default(), notify).unwrap();
+        let mut writer = ChangeFileWriter::start(repository.path(), Recipients::default(), notify).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let [mut first, last] = [2, 3].map(|revision| Some(make_file(revision, ChangeFileId::NONE, b"")));
+        let [mut first, mut last] = [2, 3].map(|revision| Some(make_file(revision, ChangeFileId::NONE, b"")));
         let report = runtime.block_on(async {
             writer.queue_file(&mut first).await.unwrap();
-            writer.finish(last).await.unwrap()
+            writer.finish(&mut last).await.unwrap();
+            writer.written_files().report
         });
         assert_eq!((report.last_revision, report.files), (3, 2));
     }

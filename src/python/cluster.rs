@@ -14,12 +14,9 @@ use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
 use crate::diagnose::DiagnoseOptions;
 use crate::error::Result;
 
-/// Time that the task waits for a cancelled backup to clean up. It is unlimited, because the backup has its own time
-/// limit. A task that gave up earlier could report an interruption although the archive is complete.
-const BACKUP_CLEANUP_TIME: Duration = Duration::MAX;
-
-/// Maximum time that a cancelled recorder gets to write the changes that it has received.
-const RECORDER_CLEANUP_TIME: Duration = Duration::from_mins(1);
+/// Time that the task waits for a cancelled backup or recorder. It is unlimited, because both have their own time
+/// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
+const CLEANUP_TIME: Duration = Duration::MAX;
 
 /// Creates a task that saves a snapshot of a running cluster to a file.
 #[pyfunction]
@@ -37,7 +34,7 @@ pub(super) fn back_up_cluster(
     let access = access.into_cluster_access()?;
     let options = BackupOptions { access, stall_timeout, max_rate, as_database, recipients, allow_other_cluster };
     let work = |reporter: Arc<TaskReporter>| async move { crate::backup::backup(&path, &options, reporter).await };
-    Ok(PyStartableTask::from_async_function(BACKUP_CLEANUP_TIME, work))
+    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
 
 /// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
@@ -70,7 +67,7 @@ pub(super) fn record_changes_and_back_up(
         let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
         crate::change_recorder::record_changes_and_back_up(&path, &options, reporter, notify, on_start).await
     };
-    Ok(PyStartableTask::from_async_function(RECORDER_CLEANUP_TIME, work))
+    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
 
 #[pyfunction]

@@ -61,9 +61,9 @@ def run_archive(flags: argparse.Namespace) -> int:
             on_notice=_print_notice_unless_quiet,
         )
     except (KeyboardInterrupt, SystemExit) as stop:
-        # A signal is the normal end of this command.
+        # A signal is the normal end of this command. The note is missing if the signal came before the recorder began.
         if CHANGES_SAVED_NOTE not in get_notes(stop):
-            add_note(stop, "the last changes may not be restorable: start 'archive' again, or take a backup")
+            add_note(stop, "the last changes may not be saved: start 'archive' again, or take a backup")
             raise
         _print_notice_unless_quiet(f"stopped: {CHANGES_SAVED_NOTE}")
     return DONE

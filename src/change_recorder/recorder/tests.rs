@@ -4,10 +4,11 @@ use tokio::runtime::Builder;
 
 use super::*;
 use crate::backup::BackupOptions;
+use crate::change_recorder::RecordingReport;
 use crate::client::{ClusterAccess, ReceivedChange};
 use crate::progress::CancelAtOnce;
 
-/// Lets a recorder receive the old revision 6, and then stops it while no server answers. `prepare` is called first.
+/// Lets a recorder receive the old revision 6, which is the newest one, and stops it. `prepare` is called first.
 fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport> {
     let repository = tempfile::tempdir().unwrap();
     let backup = BackupOptions {
@@ -23,7 +24,9 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
     let mut recorder = Recorder::start(repository.path(), &options, progress, Arc::new(|_| ())).unwrap();
     recorder.has_started = true;
     let position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
-    recorder.position.insert(position).has_backup = true;
+    recorder.position = Some(position);
+    recorder.mark_backed_up(5);
+    recorder.final_revision_to_record = Some(6);
     let late = LateRevisions { first: 6, last: 6, written_after: 0 };
     recorder.before_watch = RevisionsToCatchUp { late, can_lack_deletions: false };
     prepare(&mut recorder);
@@ -37,16 +40,46 @@ fn saves_old_revisions_when_it_stops() {
     assert_eq!(stop_after_old_revision(|_| ()).unwrap().last_revision, 6);
 }
 
+/// Checks that the stop fails, with the given saved revision and a reason that contains `expected`.
+fn assert_unsaved(prepare: fn(&mut Recorder), saved: i64, expected: &str) {
+    let error = stop_after_old_revision(prepare).unwrap_err();
+    let Error::UnsavedChanges { saved_revision, reason, .. } = error else { panic!("{error}") };
+    assert!(reason.contains(expected), "{reason}");
+    assert_eq!(saved_revision, Some(saved), "{reason}");
+}
+
 #[test]
 fn fails_if_it_discards_unchecked_revisions_when_it_stops() {
-    let error =
-        stop_after_old_revision(|recorder| recorder.before_watch.can_lack_deletions = true).unwrap_err().to_string();
-    assert!(error.contains("the last received changes were not saved"), "{error}");
+    assert_unsaved(|recorder| recorder.before_watch.can_lack_deletions = true, 5, "were discarded");
 }
 
 #[test]
 fn fails_if_it_stops_before_a_new_history_has_a_backup() {
-    let stopped = stop_after_old_revision(|recorder| recorder.position.as_mut().unwrap().has_backup = false);
-    let error = stopped.unwrap_err().to_string();
-    assert!(error.contains("there is no backup after the last gap"), "{error}");
+    let begin_history = |recorder: &mut Recorder| {
+        recorder.history += 1;
+        recorder.position.as_mut().unwrap().has_backup = false;
+        recorder.backup_failure = Some("disk full".to_owned());
+    };
+    assert_unsaved(begin_history, 5, "there is no backup after the last gap (disk full)");
+}
+
+#[test]
+fn fails_if_it_stops_after_it_has_found_a_gap() {
+    let find_gap = |recorder: &mut Recorder| recorder.restart_reason = Some((GapReason::Compacted, "why".to_owned()));
+    assert_unsaved(find_gap, 6, "there is no backup after the last gap (why)");
+}
+
+#[test]
+fn fails_if_it_stops_behind_the_cluster() {
+    let expected = "the cluster is at revision 9, but only the revisions up to 6 were received";
+    assert_unsaved(|recorder| recorder.final_revision_to_record = Some(9), 6, expected);
+}
+
+#[test]
+fn fails_if_the_repository_refuses_the_last_file() {
+    let refuse_writes = |recorder: &mut Recorder| {
+        std::fs::write(recorder.path.join("changes"), "").unwrap();
+        recorder.max_stop_time = TICK;
+    };
+    assert_unsaved(refuse_writes, 5, "the changes up to revision 6 were received, but not written");
 }
