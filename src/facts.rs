@@ -60,6 +60,27 @@ pub struct MemberList {
     pub members: Vec<Member>,
 }
 
+impl Alarm {
+    /// Parses an error in the status of a member, such as `memberID:5 alarm:NOSPACE`. Returns `None` for other errors.
+    pub fn from_status_error(error: &str) -> Option<Self> {
+        let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
+        let member_id = field("memberID:").map_or(Some(0), |id| id.parse().ok())?;
+        Some(Self { member_id, name: field("alarm:")?.to_owned() })
+    }
+}
+
+impl MemberList {
+    /// Returns true if `etcd grpc-proxy` made this list. It lists itself, with the id 0, instead of the members.
+    pub fn is_from_proxy(&self) -> bool {
+        self.members.iter().any(|member| member.id == 0)
+    }
+
+    /// Returns the members of the cluster. The result is empty if a proxy hides them.
+    pub fn into_real_members(self) -> Vec<Member> {
+        if self.is_from_proxy() { Vec::new() } else { self.members }
+    }
+}
+
 /// Answer of an etcd member to a `Status` request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberStatus {

@@ -6,10 +6,10 @@ Afterwards the cluster must be healthy and contain all its keys.
 
 from __future__ import annotations
 
-import itertools
 import json
 import re
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -22,8 +22,9 @@ from conftest import find_etcd
 from dcos_etcd.testing import CommandFailedError
 from diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands
 from etcd_flags import QUICK_START
-from faulty_servers import put_proxies_between_members
-from gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
+from faulty_servers import InterceptingProxy, put_proxies_between_members
+from gateway import connect, open_connection, put_op, wait_until_writes_are_applied
+from grpc_proxy import run_grpc_proxy
 from waiting import repeat_until, wait_until
 
 if TYPE_CHECKING:
@@ -37,6 +38,9 @@ SCENARIOS = Scenarios[AdviceTester]()
 follows_advice_of = SCENARIOS.follows_advice_of
 
 UNUSED_URL = "http://127.0.0.1:1"
+
+SLOW_READ_SECONDS = 0.5
+"""The delay from which the diagnosis calls a read slow."""
 
 SECOND_BACKUP = "-2.tar.gz --endpoints"
 """A part of the advice that saves the keys of two servers."""
@@ -56,10 +60,11 @@ def start_the_stopped_members(tester: AdviceTester) -> None:
     first, *others = cluster.members
     for member in others:
         member.kill()
-    advice = tester.diagnose_until(lambda advice: [*advice] == ["quorum-lost"])["quorum-lost"]
+    advice = tester.diagnose_until(lambda advice: {*advice} - tester.harmless == {"quorum-lost"})["quorum-lost"]
 
     assert "etcdctl member" not in advice
     assert "Do not run 'member remove'" in advice
+    assert "Never start a member whose data directory is empty" in advice
     assert all(member.peer_url in advice for member in others)
 
     # After a start, a member does not answer until a majority runs.
@@ -79,7 +84,11 @@ def restore_after_the_other_member_lost_its_data(tester: AdviceTester) -> None:
         cluster.members[1].kill()
         shutil.rmtree(cluster.members[1].data_dir)
 
+        revision = connect(cluster).call("maintenance/status")["header"]["revision"]
+
         tester.back_up_and_restore(tester.wait_for_advice("quorum-lost", "dcos-etcdctl backup"))
+
+        assert connect(cluster).read_revision() == int(revision) + 1_000_000_000
 
 
 # Access and network
@@ -96,15 +105,27 @@ def diagnose_as_root(tester: AdviceTester) -> None:
     tester.options = {"user": cluster.user}
 
 
-@follows_advice_of("facts-incomplete")
+@follows_advice_of("facts-incomplete", "quorum-unknown")
 def diagnose_all_members_instead_of_a_learner(tester: AdviceTester) -> None:
     learner = tester.start_cluster(1).add_member(learner=True)
     tester.harmless.add("even-voter-count")
 
     tester.options = {"endpoints": [learner.client_url]}
-    tester.wait_for_advice("facts-incomplete", "Give the endpoints of all members")
+    for name in ("facts-incomplete", "quorum-unknown"):
+        tester.wait_for_advice(name, "Give the endpoints of all members")
     tester.options = {}
     tester.follow_advice("member-is-learner", "etcdctl member promote")
+
+
+@follows_advice_of("key-space-not-compared", "members-unknown")
+def diagnose_the_members_instead_of_a_proxy(tester: AdviceTester) -> None:
+    proxy = tester.resources.enter_context(run_grpc_proxy(tester.start_single_member(), tester.directory))
+
+    tester.options = {"endpoints": [proxy]}
+    tester.wait_for_advice("key-space-not-compared", "Give the address of a member")
+    tester.expected_members = ["m1"]
+    tester.wait_for_advice("members-unknown", "Give the endpoints of all members")
+    tester.options = {}
 
 
 @follows_advice_of("endpoint-unreachable")
@@ -157,34 +178,40 @@ def repair_the_network_between_members(tester: AdviceTester) -> None:
 # Load
 
 
-@follows_advice_of("applied-index-lagging", "slow-read")
+@follows_advice_of("applied-index-lagging")
 def stop_expensive_requests(tester: AdviceTester) -> None:
-    cluster = tester.start_single_member(keys={f"/many/{number}": "" for number in range(30_000)})
+    """etcd 3.4 hashes a new password while it applies the request. With the highest cost, this takes days."""
+    cluster = tester.start_single_member("--bcrypt-cost=31", binaries=find_etcd("3.4"))
     client = connect(cluster)
-    small = [put_op(b"/new", b"")]
-    search = {"key": encode_base64(b"/many/"), "range_end": encode_base64(b"/many0"), "limit": "1"}
-    expensive = [{"request_range": {**search, "sort_order": "DESCEND", "sort_target": "VALUE"}}] * 32 + small
 
-    def send_requests(operations: list[dict[str, Any]], number: int) -> None:
+    def send_requests(path: str, body: dict[str, Any], number: int) -> None:
         """Sends requests until they are in the raft log, and does not wait until they are applied."""
         index = int(client.call("maintenance/status")["raftIndex"])
         with ExitStack() as connections:
             for _ in range(number):
                 connection = connections.enter_context(closing(open_connection(cluster.endpoints[0])))
-                connection.request("POST", "/v3/kv/txn", json.dumps({"success": operations}))
+                connection.request("POST", f"/v3/{path}", json.dumps(body))
             wait_until(lambda: int(client.call("maintenance/status")["raftIndex"]) >= index + number)
 
-    numbers = itertools.count(1)
+    send_requests("auth/user/add", {"name": "expensive", "password": "password"}, 1)
+    for _ in range(11):
+        send_requests("kv/txn", {"success": [put_op(b"/new", b"")]}, 100)
+    tester.wait_for_advice("applied-index-lagging", "expensive requests")
 
-    def find_load() -> bool:
-        send_requests(expensive, next(numbers))
-        for _ in range(3):
-            send_requests(small, 400)
-        advice = tester.read_advice()
-        return "expensive requests" in advice.get("applied-index-lagging", "") and "load" in advice.get(SLOW_READ, "")
+    [member] = cluster.members
+    member.kill()
+    member.extra_args = ["--bcrypt-cost=4"]
+    member.start()
 
-    tester.options = LONG_TIMEOUTS
-    wait_until(find_load)
+
+@follows_advice_of(SLOW_READ)
+def use_a_faster_network(tester: AdviceTester) -> None:
+    member = tester.start_single_member().members[0]
+    slow_network = InterceptingProxy(member.client_url, b"health", lambda _: time.sleep(SLOW_READ_SECONDS))
+    tester.options = {"endpoints": [tester.resources.enter_context(slow_network).url], **LONG_TIMEOUTS}
+
+    tester.wait_for_advice(SLOW_READ, "network delay")
+    tester.options = {}
 
 
 # Members
@@ -332,7 +359,7 @@ def free_space_in_a_full_database(tester: AdviceTester) -> None:
             cluster.etcdctl("put", "/large", stdin=LARGE)
 
     tester.follow_advice("alarm-nospace", f"etcdctl compact --physical {connect(cluster).read_revision()}")
-    cluster.etcdctl("put", "/large", "small")
+    cluster.etcdctl("put", "/large", stdin=LARGE)
 
 
 @follows_advice_of("alarm-nospace")
@@ -410,19 +437,15 @@ def upgrade_members_from_3_5_to_3_6(tester: AdviceTester) -> None:
         member.restart()
 
 
-@follows_advice_of("mixed-versions", "key-space-not-compared")
+@follows_advice_of("mixed-versions")
 def upgrade_members_to_one_version(tester: AdviceTester) -> None:
     cluster = tester.start_cluster(binaries=find_etcd("3.4"))
-    # This version refuses to hash the keys at the compacted revision.
+    # This version refuses to hash the keys at the compacted revision, so they are read.
     connect(cluster).compact(connect(cluster).read_revision())
     cluster.binaries = find_etcd("3.5")
     cluster.members[0].restart()
-    advice = tester.diagnose_until(lambda advice: {*advice} == {"mixed-versions", "key-space-not-compared"})
-    assert all("version" in text for text in advice.values())
+    tester.diagnose_until(lambda advice: {*advice} - tester.harmless == {"mixed-versions"})
 
-    # Now both versions can hash the keys, and there is no mismatch.
-    connect(cluster).put(b"/new", b"")
-    tester.diagnose_until(lambda advice: {*advice} == {"mixed-versions"})
     for member in cluster.members[1:]:
         member.restart()
 

@@ -265,12 +265,13 @@ def _build_printable_data_dir(inspection: models.DataDirInspection) -> Printable
 @build_printable_report.register
 def build_printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
     """Show a diagnosis: the verdict with the most important problem, the other findings, and the members."""
-    findings = list(diagnosis.findings)
+    findings, gap = list(diagnosis.findings), _describe_missing_checks(diagnosis)
     if diagnosis.healthy:
-        verdict = FieldList((), "healthy", "good")
+        verdict = FieldList((), f"healthy, but {gap}", "warning") if gap else FieldList((), "healthy", "good")
     else:
         cause = findings.pop(0)
-        verdict = _build_finding_field_list(cause, f"unhealthy: {cause.message} [{cause.id}]")
+        heading = f"unhealthy: {cause.message} [{cause.id}]"
+        verdict = _build_finding_field_list(cause, f"{heading}; {gap}" if gap else heading)
     members = sorted(diagnosis.members, key=lambda member: member.name)
     rows = ((one.name, one.id, ",".join(one.peer_urls), ",".join(one.client_urls)) for one in members)
     member_table = ReportTable("members", ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS"), rows, has_borders=True)
@@ -283,6 +284,15 @@ def build_printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: Report
         *extra_blocks,
     )
     return PrintableReport(f"Diagnosis of {', '.join(one.endpoint for one in diagnosis.endpoints)}", blocks)
+
+
+def _describe_missing_checks(diagnosis: models.Diagnosis) -> str | None:
+    """Return what the verdict does not cover. If no endpoint answers, the verdict says that already."""
+    if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
+        return "the keys of the members were not compared"
+    if any(one.id == "facts-incomplete" for one in diagnosis.findings):
+        return "some checks are missing"
+    return None
 
 
 def _build_finding_field_list(finding: models.Finding, heading: str) -> FieldList:
@@ -341,8 +351,8 @@ def _describe_endpoint_state(endpoint: models.EndpointFacts) -> str:
         return "access denied"
     if not endpoint.reachable:
         return "unreachable"
-    if endpoint.is_learner:
-        return "learner"
+    if endpoint.is_proxy or endpoint.is_learner:
+        return "proxy" if endpoint.is_proxy else "learner"
     if endpoint.leader is None:
         return "unknown"
     if endpoint.leader == "0":

@@ -133,8 +133,13 @@ impl RequestFailure {
     }
 
     /// Returns whether the requested revision was removed by a compaction.
-    pub(super) fn is_revision_compacted(&self) -> bool {
+    pub fn is_revision_compacted(&self) -> bool {
         self.message.contains("required revision has been compacted")
+    }
+
+    /// Returns whether the member does not have the requested revision yet.
+    pub(super) fn is_future_revision(&self) -> bool {
+        self.message.contains("required revision is a future revision")
     }
 
     /// Returns whether the answer was larger than the client accepts.

@@ -22,6 +22,9 @@ const MAX_PAGE_KEYS: i64 = 16384;
 ///
 /// The first read is linearizable and needs a leader. After that, pages are serializable reads from the same member,
 /// which need no leader. This member already has the requested revision.
+///
+/// Behind a proxy, the pages are linearizable reads too. A proxy can send a serializable read to a member that lags
+/// behind, or answer it from a cache that is older than a restore of the cluster.
 #[derive(Clone)]
 pub struct ClusterKeyReader {
     connection: Connection,
@@ -32,6 +35,7 @@ pub struct ClusterKeyReader {
     next: Option<Vec<u8>>,
     end: Vec<u8>,
     limit: i64,
+    is_behind_proxy: bool,
 }
 
 impl ClusterKeyReader {
@@ -55,9 +59,31 @@ impl ClusterKeyReader {
         }
         // etcd treats a range end of one NUL byte as "no end".
         let end = end.map_or_else(|| SMALLEST_KEY.to_vec(), <[u8]>::to_vec);
-        let (start, limit) = (start.to_vec(), FIRST_PAGE_KEYS);
-        let next = Some(start.clone());
-        Ok(Self { connection, revision, newest_revision_at_open, is_revision_given, start, next, end, limit })
+        let is_behind_proxy = connection.local_member_list().await.is_ok_and(|list| list.is_from_proxy());
+        Ok(Self {
+            newest_revision_at_open,
+            is_revision_given,
+            start: start.to_vec(),
+            next: Some(start.to_vec()),
+            end,
+            is_behind_proxy,
+            ..Self::of_member(connection, revision)
+        })
+    }
+
+    /// Starts to read all keys that one member has at `revision`. This needs no leader, and works on a learner.
+    pub fn of_member(connection: Connection, revision: i64) -> Self {
+        Self {
+            connection,
+            revision,
+            newest_revision_at_open: revision,
+            is_revision_given: true,
+            start: SMALLEST_KEY.to_vec(),
+            next: Some(SMALLEST_KEY.to_vec()),
+            end: SMALLEST_KEY.to_vec(),
+            limit: FIRST_PAGE_KEYS,
+            is_behind_proxy: false,
+        }
     }
 
     /// Returns the revision at which this reader reads the keys.
@@ -113,12 +139,17 @@ impl ClusterKeyReader {
             let options = GetOptions::new()
                 .with_range(page_end_hint.unwrap_or(&self.end))
                 .with_revision(self.revision)
-                .with_limit(self.limit)
-                .with_serializable();
+                .with_limit(self.limit);
+            let options = if self.is_behind_proxy { options } else { options.with_serializable() };
             let page = match self.connection.send_range_request("Range", &start, options).await {
                 Ok(page) => page.0,
                 Err(failure) if failure.is_answer_too_large() && self.limit > 1 => {
                     self.limit /= 2;
+                    continue;
+                }
+                // The member that answered the first read has the revision, so another member has answered now.
+                Err(failure) if failure.is_future_revision() && !self.is_behind_proxy => {
+                    self.is_behind_proxy = true;
                     continue;
                 }
                 Err(failure) => return Err(self.explain_key_page_failure(failure).await),

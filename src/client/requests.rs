@@ -33,7 +33,7 @@ pub(super) const SMALLEST_KEY: &[u8] = b"\0";
 /// Members, alarms, leases, users, roles and versions of a running cluster or of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMetadata {
-    /// Members of the cluster.
+    /// Members of the cluster. Empty if a proxy hides them.
     pub members: Vec<Member>,
     /// Active alarms.
     pub alarms: Vec<Alarm>,
@@ -205,6 +205,8 @@ impl Connection {
     }
 
     /// Sends `Cluster.MemberList`. The member answers from its own data, so the request needs no leader.
+    ///
+    /// A proxy answers by itself, see [`MemberList::is_from_proxy`].
     pub async fn local_member_list(&self) -> RequestResult<MemberList> {
         let list = self.send_request("MemberList", self.client.cluster_client().member_list()).await?.0;
         let header = list.header.unwrap_or_default();
@@ -266,7 +268,7 @@ impl Connection {
     /// Reads the members, alarms, leases, users, roles and storage version of the cluster.
     pub(super) async fn read_cluster_metadata(&self) -> RequestResult<ClusterMetadata> {
         Ok(ClusterMetadata {
-            members: self.local_member_list().await?.members,
+            members: self.local_member_list().await?.into_real_members(),
             alarms: self.alarms().await?,
             leases: self.fetch_lease_ids_and_granted_ttls().await?,
             users: self.fetch_users_with_roles().await?,

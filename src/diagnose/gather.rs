@@ -4,16 +4,17 @@
 //! asked too. The first requests to one endpoint run in parallel, so an endpoint that does not answer costs only one
 //! timeout. Later requests, for example for key hashes, are sent only to endpoints that have answered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
+use super::key_probe::probe_keys;
 use super::rules::{MIN_INDEX_LAG, count_samples_lower_than_previous, is_from_different_servers};
 use super::{EndpointFacts, EndpointStatusSample, TestReadResult};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
-use crate::facts::{Member, MemberStatus};
+use crate::facts::{Alarm, Member, MemberList, MemberStatus};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
 /// protects against a member list with a huge number of URLs.
@@ -29,12 +30,17 @@ const MAX_COMPARISONS: usize = 3;
 
 /// Collects the answers of all members of a cluster. The result has one entry for each server, and one for each
 /// endpoint in the options that does not answer. Failed requests are recorded in the result.
-pub(super) async fn gather_facts_of_all_members(connector: &EndpointConnector) -> Vec<EndpointFacts> {
+pub(super) async fn gather_facts_of_all_members(
+    connector: &EndpointConnector,
+    command_timeout: Duration,
+) -> Vec<EndpointFacts> {
     let mut answers = send_requests_to_all_members(connector).await;
     compare_servers_with_equal_member_ids(&mut answers).await;
+    prefer_advertised_connections(&mut answers);
     let mut answers = keep_one_answer_per_server(answers);
     recheck_raft_index_of_lagging_members(&mut answers).await;
-    request_key_hashes(&mut answers).await;
+    let members = answers.iter_mut().filter_map(|answer| Some((answer.connection.as_ref()?, &mut answer.facts)));
+    probe_keys(members.collect(), command_timeout).await;
     answers.into_iter().map(|answer| answer.facts).collect()
 }
 
@@ -151,7 +157,8 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
         facts.linearizable = Some(linearizable).filter(|_| is_meaningful(&read_failure));
         facts.serializable = Some(serializable).filter(|_| is_meaningful(&own_failure));
     }
-    if let Ok(list) = list {
+    facts.is_proxy = list.as_ref().is_ok_and(MemberList::is_from_proxy);
+    if let Some(list) = list.ok().filter(|_| !facts.is_proxy) {
         facts.member_id = Some(list.header.member_id);
         facts.cluster_id = Some(list.header.cluster_id);
         facts.raft_term = Some(list.header.raft_term);
@@ -160,7 +167,12 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
     if let Ok(status) = status {
         copy_status_to_facts(facts, status);
     }
-    facts.cluster_alarms = alarms.unwrap_or_default();
+    if facts.is_proxy {
+        // A proxy is no member, and can answer a serializable read from its cache.
+        (facts.member_id, facts.serializable) = (None, None);
+    }
+    facts.cluster_alarms =
+        alarms.unwrap_or_else(|_| facts.errors.iter().filter_map(|error| Alarm::from_status_error(error)).collect());
     let own_alarms = facts.cluster_alarms.iter().filter(|alarm| Some(alarm.member_id) == facts.member_id);
     facts.alarms = own_alarms.map(|alarm| alarm.name.clone()).collect();
 }
@@ -281,6 +293,24 @@ async fn request_status(endpoint: &EndpointAnswers) -> Option<MemberStatus> {
     endpoint.connection.as_ref()?.status().await.ok()
 }
 
+/// Sends later requests for a member to the URL that it advertises, if it also answered at a given endpoint. The given
+/// endpoint may be a load balancer, which sends the next request to another member.
+fn prefer_advertised_connections(answers: &mut [EndpointAnswers]) {
+    let (duplicates, mut servers): (Vec<_>, Vec<_>) =
+        answers.iter_mut().partition(|answer| answer.is_duplicate_endpoint);
+    let ids = |facts: &EndpointFacts| (facts.cluster_id, facts.member_id);
+    for duplicate in duplicates.into_iter().filter(|answer| !answer.facts.denied) {
+        let mut same_id = servers.iter_mut().filter(|server| ids(&server.facts) == ids(&duplicate.facts));
+        let members = duplicate.facts.member_list.iter().flat_map(|list| &list.members);
+        let is_advertised = members
+            .filter(|member| Some(member.id) == duplicate.facts.member_id)
+            .any(|member| member.client_urls.iter().any(|url| is_same_url(url, &duplicate.facts.endpoint)));
+        if let (true, Some(server), None) = (is_advertised, same_id.next(), same_id.next()) {
+            server.connection = duplicate.connection.take();
+        }
+    }
+}
+
 /// Adds the member id and name to each answer, and keeps only one answer of each server. If an endpoint did not answer,
 /// the member lists show to which member the endpoint belongs.
 fn keep_one_answer_per_server(mut answers: Vec<EndpointAnswers>) -> Vec<EndpointAnswers> {
@@ -334,58 +364,9 @@ async fn recheck_raft_index_of_lagging_members(answers: &mut [EndpointAnswers]) 
     }
 }
 
-/// Requests the hash of all keys from each member. All members of a cluster hash their keys at one common revision. A
-/// server that uses the member id of another server may have other data, so its keys are hashed at its own revision.
-async fn request_key_hashes(answers: &mut [EndpointAnswers]) {
-    let mut groups: BTreeMap<(Option<u64>, Option<String>), Vec<&mut EndpointAnswers>> = BTreeMap::new();
-    for answer in answers.iter_mut().filter(|answer| answer.facts.reachable) {
-        let EndpointFacts { cluster_id, duplicate_id_proof, endpoint, .. } = &answer.facts;
-        let duplicate = (!duplicate_id_proof.is_empty()).then(|| endpoint.clone());
-        groups.entry((*cluster_id, duplicate)).or_default().push(answer);
-    }
-    join_all(groups.into_values().map(request_key_hashes_at_common_revision)).await;
-}
-
-async fn request_key_hashes_at_common_revision(mut members: Vec<&mut EndpointAnswers>) {
-    let mut revisions: Vec<i64> = members.iter().filter_map(|answer| answer.facts.revision).collect();
-    // If a member was compacted between two hash requests, the hashes can't be compared. They are requested once more.
-    for _ in 0..2 {
-        let common_revision = revisions.iter().copied().filter(|revision| *revision > 0).min();
-        let common_revision = common_revision.ok_or("no revision is known");
-        join_all(members.iter_mut().map(|answer| request_and_store_key_hash(answer, common_revision))).await;
-        if !should_request_hashes_again(&members) {
-            return;
-        }
-        let statuses = join_all(members.iter().map(|answer| request_status(answer))).await;
-        revisions = statuses.into_iter().flatten().map(|status| status.revision).collect();
-    }
-}
-
-/// Requests the hash of all keys at a revision from one member, and stores the hash or the error. If
-/// `revision_or_error` is an error, no request is sent, and this error is stored.
-async fn request_and_store_key_hash(answer: &mut EndpointAnswers, revision_or_error: Result<i64, &'static str>) {
-    let hash = match (&answer.connection, revision_or_error) {
-        (Some(connection), Ok(revision)) => connection.hash_kv(revision).await.map_err(|failure| failure.message),
-        (_, Err(error)) => Err(error.to_owned()),
-        (None, _) => Err("no connection".to_owned()),
-    };
-    answer.facts.hash_kv_error = hash.as_ref().err().cloned();
-    answer.facts.hash_kv = hash.ok();
-}
-
-/// Returns whether the key hashes can't be compared because a member was compacted, or did not have the requested
-/// revision yet.
-fn should_request_hashes_again(members: &[&mut EndpointAnswers]) -> bool {
-    let mut errors = members.iter().filter_map(|answer| answer.facts.hash_kv_error.as_ref());
-    let hashes = members.iter().filter_map(|answer| answer.facts.hash_kv.as_ref());
-    let compactions: BTreeSet<i64> = hashes.map(|hash| hash.compact_revision).collect();
-    compactions.len() > 1 || errors.any(|error| error.contains("compacted") || error.contains("future"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::MemberList;
 
     /// Creates the answers of an endpoint. An endpoint without `member_id` did not answer.
     fn answer(endpoint: &str, expected_member_id: Option<u64>, member_id: Option<u64>) -> EndpointAnswers {

@@ -4,6 +4,7 @@
 //! answers. The rules need no connection, so each rule can be tested without a server.
 
 mod gather;
+mod key_probe;
 mod rules;
 
 use serde::{Serialize, Serializer};
@@ -37,6 +38,7 @@ pub struct TestReadResult {
 
 /// Answers of one etcd endpoint to all requests of the diagnosis, or the reason why answers are missing.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields are the keys of the JSON report")]
 pub struct EndpointFacts {
     /// Address of the endpoint. It was given by the caller, or it is a client URL from the member list.
     pub endpoint: String,
@@ -97,6 +99,15 @@ pub struct EndpointFacts {
     /// Member list that this endpoint returned. The JSON form contains only the hexadecimal ids of the members.
     #[serde(rename = "members", serialize_with = "serialize_member_ids")]
     pub member_list: Option<MemberList>,
+    /// True if the endpoint is `etcd grpc-proxy`. The status then comes from any member behind it.
+    pub is_proxy: bool,
+    /// Digest of the member's keys, or the reason why they could not be read. The keys are read only if the hashes of
+    /// the members prove nothing.
+    #[serde(skip)]
+    pub key_digest: Option<std::result::Result<KeyDigest, String>>,
+    /// Position of the member in the raft log and in the key space, shortly before the keys were compared.
+    #[serde(skip)]
+    pub position: Option<MemberPosition>,
     /// Alarms of all members, as this endpoint returned them.
     #[serde(skip)]
     pub cluster_alarms: Vec<Alarm>,
@@ -114,6 +125,38 @@ impl EndpointFacts {
             Some(name) if !name.is_empty() => format!("{name} ({})", self.endpoint),
             _ => self.endpoint.clone(),
         }
+    }
+}
+
+/// Digest of all keys of a member at one revision, with their values, revisions, versions and leases.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyDigest {
+    /// Revision at which the keys were read.
+    pub revision: i64,
+    /// Number of keys.
+    pub key_count: usize,
+    /// The digest in hexadecimal.
+    pub digest: String,
+}
+
+/// Revision of a member, and the range of raft indexes to which this revision belongs.
+///
+/// The values of one status answer are not from one moment. So the three values come from three answers in a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberPosition {
+    /// The revision includes all raft entries up to this index.
+    pub applied_before: u64,
+    /// Revision of the key space.
+    pub revision: i64,
+    /// The revision includes no raft entry after this index.
+    pub committed_after: u64,
+}
+
+impl MemberPosition {
+    /// Returns true if this member has a lower revision than `other`, although it has applied all entries that `other`
+    /// has. A slow member can't cause this, only different data can.
+    fn contradicts(self, other: Self) -> bool {
+        self.revision < other.revision && self.applied_before >= other.committed_after
     }
 }
 
@@ -209,6 +252,8 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// True if the cluster is healthy, which means that it has no critical finding.
     pub healthy: bool,
+    /// True if the keys of all members were compared, or if the cluster has only one member.
+    pub keys_compared: bool,
 }
 
 /// Sends requests to all members of a cluster, and checks the answers.
@@ -220,11 +265,12 @@ pub struct Diagnosis {
 /// `expect`.
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
-    let endpoints = gather::gather_facts_of_all_members(&connector).await;
+    let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
     rules::fail_if_no_expected_member_exists(&endpoints, &options.expect)?;
     let findings = rules::check_endpoint_facts(&endpoints, &options.expect);
     let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));
     let healthy = findings.iter().all(|finding| finding.severity != Severity::Critical);
-    Ok(Diagnosis { header, members, endpoints, findings, healthy })
+    let keys_compared = rules::are_all_keys_compared(&endpoints);
+    Ok(Diagnosis { header, members, endpoints, findings, healthy, keys_compared })
 }

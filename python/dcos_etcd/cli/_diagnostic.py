@@ -86,6 +86,7 @@ def build_diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "endpoints": [_build_endpoint_json(endpoint) for endpoint in diagnosis.endpoints],
         "findings": diagnosis.findings,
         "healthy": diagnosis.healthy,
+        "keys_compared": diagnosis.keys_compared,
     }
 
 

@@ -23,7 +23,8 @@ Run this diagnosis as root:
   dcos-etcdctl diagnostic"""
 
 _START_STEPS = f"""\
-Start etcd on every master that does not answer. If it stops again, its log says why (journalctl -u {UNIT}):
+Start etcd on every master that does not answer. Start a master without data only while most masters run with theirs. \
+If etcd stops again, its log says why (journalctl -u {UNIT}):
   {START_COMMAND}"""
 
 RESTORE_ONE_MASTER_STEPS = f"""\
@@ -63,7 +64,7 @@ def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Fin
             f"others:\n{build_commands_to_replace_data_dir(master)}"
         )
     elif finding.id == "key-space-mismatch" and "  dcos-etcdctl restore " in finding.advice:
-        advice = f"No majority agrees. {build_steps_to_restore_chosen_data(master, diagnosis.endpoints)}"
+        advice = f"The correct data is unknown. {build_steps_to_restore_chosen_data(master, diagnosis.endpoints)}"
     elif finding.id == "duplicate-member-id":
         advice = (
             "One of these masters uses a copy of the other one's data. Stop etcd on the master with the copy, and move "
@@ -111,7 +112,8 @@ def _build_steps_to_regain_quorum(master: LocalMaster, diagnosis: Diagnosis) -> 
 {_START_STEPS}
 The cluster works again, with all its data, as soon as most masters run it. Do not remove or add a member now: the \
 command times out, but etcd carries it out later and then removes a healthy member for good.
-Only if the data of most masters is lost for good, save what is left:
+Only if the data of most masters is lost for good, save what is left. It lacks the last writes if the remaining masters \
+lagged behind. Do not stop or restart their etcd before this backup, because it would not answer again:
   {certificates}dcos-etcdctl backup {archive} --endpoints {endpoints}
 Copy the archive to every master, and run on each of them:
 {_build_steps_to_restore_all_masters(archive)}"""

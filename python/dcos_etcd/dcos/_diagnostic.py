@@ -66,6 +66,11 @@ class Diagnostic(ReportDisplay):
         return self.diagnosis.healthy
 
     @property
+    def keys_compared(self) -> bool:
+        """True if the keys of all members were compared, as in `Diagnosis`."""
+        return self.diagnosis.keys_compared
+
+    @property
     def findings(self) -> tuple[Finding, ...]:
         """All findings, critical ones first."""
         return self.diagnosis.findings
@@ -114,7 +119,7 @@ def diagnostic(
             findings = [finding for finding in findings if finding.id != "masters-unclear"]
     except OSError as error:
         findings.append(_make_unreadable_certificate_finding(error))
-        diagnosis = Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False)
+        diagnosis = Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False, keys_compared=False)
     own = master.build_client_url(master.address)
     local = None
     remote_findings = diagnosis.findings
@@ -363,8 +368,9 @@ def _find_data_dir_problem(
             severity="critical",
             message="this master has no etcd data",
             evidence=f"{inspection.data_dir}: no such directory",
-            advice="Start etcd. DC/OS then adds this master to the cluster, and it gets the data of the other "
-            f"masters. If no master has data, restore a backup on all masters instead.\n  {_advice.START_COMMAND}",
+            advice="Repair the other masters first, until most masters run etcd with their data. If most masters have "
+            "lost their data, restore a backup on all masters instead. Otherwise start etcd here. DC/OS then adds this "
+            f"master to the cluster, and it gets the data of the other masters:\n  {_advice.START_COMMAND}",
         )
     if is_running or inspection.in_use:
         return None

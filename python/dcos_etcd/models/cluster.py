@@ -61,6 +61,8 @@ class MemberListHeader:
 class MemberList(ReportDisplay):
     """The members of a cluster, with the same data as `etcdctl member list`.
 
+    `etcd grpc-proxy` lists itself, with the id `0`, instead of the members.
+
     Attributes:
         header: The response header, which names the member that answered.
         members: The members, in the order in which etcd lists them.
@@ -132,6 +134,7 @@ class EndpointFacts:
         hash_kv: The hash of the member's key space.
         hash_kv_error: The reason why `hash_kv` is missing.
         members: The ids of the members that this member lists, in hexadecimal.
+        is_proxy: True if the endpoint is `etcd grpc-proxy`. The status then comes from any member behind it.
     """
 
     endpoint: str
@@ -161,3 +164,4 @@ class EndpointFacts:
     hash_kv: HashKv | None
     hash_kv_error: str | None
     members: tuple[str, ...] | None
+    is_proxy: bool = False

@@ -43,6 +43,8 @@ class Diagnosis(ReportDisplay):
         endpoints: The status of each endpoint.
         findings: The findings, most severe first.
         healthy: True if there is no critical finding.
+        keys_compared: True if the keys of all members were compared, or if the cluster has only one member. Otherwise
+            the members may have different keys, even if `healthy` is true.
     """
 
     header: MemberListHeader | None
@@ -50,6 +52,7 @@ class Diagnosis(ReportDisplay):
     endpoints: tuple[EndpointFacts, ...]
     findings: tuple[Finding, ...]
     healthy: bool
+    keys_compared: bool = True
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw a bar for each member with the size of its database, split into used and free space.

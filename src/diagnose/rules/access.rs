@@ -1,7 +1,7 @@
 //! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader and answers
 //! reads.
 
-use super::steps::{self, VoterReachability};
+use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
 use super::{has_no_leader, is_member_reachable, known_members, reachable_endpoints_by_cluster};
 use crate::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
 
@@ -27,6 +27,26 @@ pub(super) fn check_for_lost_quorum(endpoints: &[EndpointFacts], findings: &mut 
             steps::steps_to_regain_quorum(&votes.voters, &votes.answering, needed),
         ));
     }
+}
+
+/// Reports that no answer shows a working cluster, unless a critical finding explains this already.
+///
+/// Only a linearizable read shows a quorum. A learner answers none, and keeps naming a leader that is gone.
+pub(super) fn check_for_unproven_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let has_read = endpoints.iter().any(|entry| entry.linearizable.as_ref().is_some_and(|read| read.healthy));
+    if has_read || findings.iter().any(|finding| finding.severity == Severity::Critical) {
+        return;
+    }
+    let describe = |entry: &EndpointFacts| {
+        let reason = entry.error.as_deref().unwrap_or("a learner can't show whether the voting members run");
+        format!("{}: {reason}", entry.name_and_endpoint())
+    };
+    findings.push(Severity::Critical.create_cluster_finding(
+        "quorum-unknown",
+        "no voting member answered a read, so the cluster may be down",
+        endpoints.iter().map(describe).collect::<Vec<_>>().join("; "),
+        "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
+    ));
 }
 
 pub(super) fn check_for_members_without_leader(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
@@ -60,8 +80,11 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
             "cluster-unreachable",
             "no endpoint answered",
             endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
-            "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
-             start etcd on all members: after a start, etcd answers only when a majority of the members runs.",
+            format!(
+                "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
+                 start etcd on all members that have their data: after a start, etcd answers only when a majority of \
+                 the members runs. {NEVER_START_WITHOUT_DATA} If most members have lost their data, restore all members."
+            ),
         ));
         return;
     }
@@ -79,7 +102,7 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
             ));
         } else if !entry.reachable {
             findings.push(unreachable_endpoint_finding(endpoints, entry, &error));
-        } else if (!error.is_empty() || !has_member_list)
+        } else if (!error.is_empty() || !(has_member_list || entry.is_proxy))
             && describe_read_if_failed(linearizable_read_unless_learner(entry)).is_none()
         {
             // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
@@ -128,7 +151,7 @@ fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFac
                 format!("member {name} can't be reached"),
                 format!("{}: {error}", entry.endpoint),
                 format!(
-                    "Start etcd there again; if it does not start, its log says why. {}",
+                    "Start etcd there again if it has its data; if it does not start, its log says why. {}",
                     steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,")
                 ),
             );
@@ -164,9 +187,17 @@ pub(super) fn check_for_failed_or_slow_reads(endpoints: &[EndpointFacts], findin
                 entry,
                 format!("{label} does not answer a linearizable read"),
                 evidence,
-                "This read needs a leader and a majority of the members. Start etcd on all members. If they all run, \
-                 check the network between the members, and the log of this member. Do not remove or add a member \
-                 before this read works again.",
+                if entry.is_proxy {
+                    "This endpoint is etcd grpc-proxy. The cluster behind it is down, or the proxy can't reach it. Run \
+                     this diagnosis with the addresses of the members (--endpoints)."
+                        .to_owned()
+                } else {
+                    format!(
+                        "This read needs a leader and a majority of the members. Start etcd on all members that have \
+                         their data. {NEVER_START_WITHOUT_DATA} If they all run, check the network between the members, \
+                         and the log of this member. Do not remove or add a member before this read works again."
+                    )
+                },
             ));
         }
         let reads = [("linearizable", linearizable), ("serializable", entry.serializable.as_ref())];

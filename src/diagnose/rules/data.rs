@@ -1,12 +1,10 @@
-//! Checks the data of each member: keys, raft log, alarms, database size and etcd version.
+//! Checks the data of each member: raft log, alarms, database size and etcd version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
 use crate::diagnose::{EndpointFacts, Finding, Severity};
-use crate::facts::{Alarm, HashKv};
-use crate::hex::hex_id;
-use crate::history::HashKvVariant;
+use crate::facts::Alarm;
 use crate::schema::DEFAULT_QUOTA;
 use crate::size::format_size;
 use crate::version::EtcdVersion;
@@ -34,111 +32,25 @@ const MAX_FREE_PERCENT: i64 = 50;
 /// etcd grows its database file in steps of 16 MiB.
 const MIN_WARNED_FREE_BYTES: i64 = 100 * 1024 * 1024;
 
-/// Compares the key hashes of all members, to check that the members have equal keys.
-///
-/// Equal hashes always mean equal keys. Different hashes only mean different keys if the members calculated them for
-/// the same revision, after the same compaction and with the same method. If hashes can't be compared, the rule reports
-/// a warning.
-pub(super) fn compare_key_hashes(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    let reachable: Vec<&EndpointFacts> = reachable_endpoints_by_cluster(endpoints).into_values().flatten().collect();
-    let started = known_members(endpoints).values().filter(|member| !member.has_never_started()).count();
-    if reachable.is_empty() || reachable.len().max(started) < 2 {
-        return;
-    }
-    let mut members_by_method: BTreeMap<String, BTreeMap<u32, Vec<&EndpointFacts>>> = BTreeMap::new();
-    for entry in &reachable {
-        if let Some(hash) = &entry.hash_kv {
-            let members_by_hash = members_by_method.entry(describe_how_keys_were_hashed(entry, hash)).or_default();
-            members_by_hash.entry(hash.hash).or_default().push(entry);
-        }
-    }
-    for (method, members_by_hash) in members_by_method.iter().filter(|(_, members_by_hash)| members_by_hash.len() > 1) {
-        let evidence =
-            members_by_hash.iter().map(|(hash, members)| format!("{hash}: {}", join_names_and_endpoints(members)));
-        findings.push(Severity::Critical.create_cluster_finding(
-            "key-space-mismatch",
-            "the members have different keys at the same revision",
-            format!("hashes at {method}: {}", evidence.collect::<Vec<_>>().join("; ")),
-            advice_for_different_keys(endpoints, members_by_hash),
-        ));
-    }
-    let mut reasons: Vec<String> = Vec::new();
-    // A missing hash is not reported for a member at which other requests failed too, because that member already has a
-    // finding.
-    for entry in endpoints.iter().filter(|entry| entry.hash_kv.is_none() && entry.reachable && entry.error.is_none()) {
-        let reason = entry.hash_kv_error.as_deref().unwrap_or("no hash was requested");
-        reasons.push(format!("{}: {reason}", entry.name_and_endpoint()));
-    }
-    let different_hashes: BTreeSet<u32> = members_by_method.values().flat_map(BTreeMap::keys).copied().collect();
-    if members_by_method.len() > 1 && different_hashes.len() > 1 {
-        reasons.extend(members_by_method.iter().map(|(method, members_by_hash)| {
-            let members: Vec<&EndpointFacts> = members_by_hash.values().flatten().copied().collect();
-            format!("{}: {method}", join_names_and_endpoints(&members))
-        }));
-    }
-    if !reasons.is_empty() {
-        findings.push(Severity::Warning.create_cluster_finding(
-            "key-space-not-compared",
-            "the keys of some members could not be compared with the other members",
-            reasons.join("; "),
-            "Run this again when all members have the same version, and when no compaction is running. If \
-             authentication is enabled, use a user with the role root (--user). For a large database, increase \
-             --command-timeout.",
-        ));
-    }
-}
-
-/// Describes the revision, the compaction, the cluster and the method of a key hash. Two hashes can only be compared if
-/// their descriptions are equal.
-fn describe_how_keys_were_hashed(entry: &EndpointFacts, hash: &HashKv) -> String {
-    let rule = entry.version.as_deref().and_then(EtcdVersion::parse_version).map(HashKvVariant::select_hash_kv_variant);
-    let method = match rule {
-        Some(HashKvVariant::SkipsTombstone) => "hashed with the method of 3.4.34, 3.5.16 and later",
-        Some(_) => "hashed with the method before 3.4.34 and 3.5.16",
-        None => "of unknown version",
-    };
-    let cluster = entry.cluster_id.map_or_else(|| "unknown".to_owned(), hex_id);
-    format!("revision {}, compacted at {}, cluster {cluster}, {method}", hash.revision, hash.compact_revision)
-}
-
-/// Returns steps to repair a cluster whose members have different keys. If a majority of all members has equal keys,
-/// the steps replace a member with different keys. Without a majority, the operator must choose the correct data.
-fn advice_for_different_keys(
-    endpoints: &[EndpointFacts],
-    members_by_hash: &BTreeMap<u32, Vec<&EndpointFacts>>,
-) -> String {
-    let members = known_members(endpoints);
-    let member_count = members.len().max(members_by_hash.values().map(Vec::len).sum());
-    let (right, wrong): (Vec<_>, Vec<_>) =
-        members_by_hash.values().partition(|members| members.len() * 2 > member_count);
-    let wrong: Vec<&EndpointFacts> = wrong.into_iter().flatten().copied().collect();
-    if let (false, Some(id)) = (right.is_empty(), wrong.first().and_then(|entry| entry.member_id)) {
-        return format!(
-            "Most members agree, so {} is wrong. {}",
-            join_names_and_endpoints(&wrong),
-            steps::advice_for_replacing_member(endpoints, id, "To repair it,")
-        );
-    }
-    let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable).collect();
-    let steps = steps::steps_to_choose_and_restore_data(&servers, &steps::initial_cluster_value_of_voters(&members));
-    format!("No majority agrees, so the correct data is unknown. {steps}")
-}
-
 /// Reports active alarms of a cluster. While an alarm is active, etcd rejects writes or all requests.
 pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
     let alarms: BTreeSet<&Alarm> = endpoints.iter().flat_map(|entry| &entry.cluster_alarms).collect();
     for Alarm { member_id, name: alarm } in alarms {
         let member = members.get(member_id);
-        let name = member
-            .map_or_else(|| format!("{member_id:x}, which is not a member any more"), |member| member.name_and_id());
+        let name = match member {
+            Some(member) => member.name_and_id(),
+            None if members.is_empty() => format!("{member_id:x}"),
+            None => format!("{member_id:x}, which is not a member any more"),
+        };
         let (finding_id, message, mut advice) = match alarm.as_str() {
             "NOSPACE" => (
                 "alarm-nospace",
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
                 format!(
-                    "{}\n  etcdctl alarm disarm\nIf the alarm comes back, the current values need the space: delete \
-                     keys, or start every member with a larger --quota-backend-bytes.",
+                    "{}\nThen clear the alarm:\n  etcdctl alarm disarm\nIf the alarm comes back at once, the current \
+                     values need the space: delete keys, or start every member with a larger --quota-backend-bytes. \
+                     Old versions fill the database again unless the members run with --auto-compaction-retention.",
                     steps::steps_to_compact_and_defragment(endpoints)
                 ),
             ),
@@ -178,7 +90,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
 pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for members in reachable_endpoints_by_cluster(endpoints).values() {
         let newest = members.iter().filter_map(|entry| entry.raft_index).max().unwrap_or_default();
-        for entry in members.iter().filter(|entry| !has_no_leader(entry)) {
+        for entry in members.iter().filter(|entry| !has_no_leader(entry) && !entry.is_proxy) {
             let Some(index) = entry.raft_index else { continue };
             let lag = newest.saturating_sub(index);
             let (is_lagging, later) = match entry.raft_index_later {

@@ -104,7 +104,7 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
         evidence.collect::<Vec<_>>().join("; "),
         format!(
             "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member \
-             was restored or started with another --initial-cluster-token or --initial-cluster: stop that member \
+             was restored or started with another backup, other flags or another list of members: stop that member \
              before clients write to both. Check each cluster separately:\n{}",
             commands.collect::<Vec<_>>().join("\n")
         ),
@@ -154,20 +154,29 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
         let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
         // A new member can answer before the member list contains its client URLs.
         if member.has_never_started() && !is_member_reachable(endpoints, member.id) {
-            let vote = if member.is_learner { "" } else { "It already counts for the majority. " };
+            let (severity, warning) = if member.is_learner {
+                (Severity::Warning, "")
+            } else {
+                (
+                    Severity::Critical,
+                    "It already counts for the majority. If it did run before, and the other members were started \
+                     without their data, they have formed a new, empty cluster. Then do not start or remove it, because \
+                     it has the only data: stop all members, and restore them from its data or from a backup.\n",
+                )
+            };
             let remove = if can_remove_member(endpoints, member.id) {
                 let command = steps::command_to_remove_member(endpoints, member.id);
                 format!(" If it was added by mistake, remove it:\n  {command}")
             } else {
                 String::new()
             };
-            findings.push(Severity::Warning.create_cluster_finding(
+            findings.push(severity.create_cluster_finding(
                 "member-unstarted",
                 format!("member {name} is in the member list but has never started"),
                 format!("it has no client URL, which a member publishes when it starts; peer URLs {peer_urls}"),
                 format!(
-                    "{vote}If it was added, start etcd there with --initial-cluster-state existing. If the cluster was \
-                     restored, restore the same snapshot there too, and start it.{remove}"
+                    "{warning}If it was added, start etcd there with --initial-cluster-state existing. If the cluster was \
+                     restored, restore the same backup with the same flags there too, and start it.{remove}"
                 ),
             ));
         }
@@ -227,8 +236,18 @@ pub(super) fn compare_members_with_expected(
     findings: &mut Vec<Finding>,
 ) {
     let (expected, members) = (trim_and_skip_empty_items(expected_members), known_members(endpoints));
-    // Without a member list, nothing can be compared. The finding `facts-incomplete` reports the missing list.
-    if expected.is_empty() || members.is_empty() {
+    if expected.is_empty() {
+        return;
+    }
+    if members.is_empty() {
+        if !findings.iter().any(|finding| finding.severity == Severity::Critical) {
+            findings.push(Severity::Critical.create_cluster_finding(
+                "members-unknown",
+                "the members can't be compared with --expect",
+                "no endpoint returned the member list; a proxy and a learner never do",
+                "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
+            ));
+        }
         return;
     }
     let is_missing = |item: &&str| !members.values().any(|member| matches_expected_member(member, item));

@@ -2,6 +2,7 @@
 
 mod access;
 mod data;
+mod keys;
 mod membership;
 mod steps;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use super::{EndpointFacts, Finding};
 use crate::facts::Member;
 
 pub(super) use data::MIN_INDEX_LAG;
+pub(super) use keys::{are_all_keys_compared, can_compare_hashes};
 pub(super) use membership::{
     count_samples_lower_than_previous, fail_if_no_expected_member_exists, is_from_different_servers,
 };
@@ -35,7 +37,8 @@ pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected_members
     membership::check_unstarted_members_and_learners(endpoints, &mut findings);
     membership::check_even_voter_count(endpoints, &mut findings);
     membership::compare_members_with_expected(endpoints, expected_members, &mut findings);
-    data::compare_key_hashes(endpoints, &mut findings);
+    access::check_for_unproven_quorum(endpoints, &mut findings);
+    keys::compare_keys(endpoints, &mut findings);
     data::check_alarms(endpoints, &mut findings);
     data::check_for_lagging_members(endpoints, &mut findings);
     data::check_quota_and_fragmentation(endpoints, &mut findings);

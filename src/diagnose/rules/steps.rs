@@ -16,6 +16,10 @@ use crate::diagnose::EndpointFacts;
 use crate::facts::Member;
 use crate::hex::hex_id;
 
+/// Warning for each advice that starts members of a cluster without a quorum.
+pub(super) const NEVER_START_WITHOUT_DATA: &str = "Never start a member whose data directory is empty or missing: such \
+    members can form a new, empty cluster with the old id, which then replaces the remaining data.";
+
 /// Returns steps that repair a cluster without a quorum.
 pub(super) fn steps_to_regain_quorum(
     voters: &BTreeMap<u64, &Member>,
@@ -24,8 +28,8 @@ pub(super) fn steps_to_regain_quorum(
 ) -> String {
     let is_silent = |member: &&&Member| !answering_voters.iter().any(|entry| entry.member_id == Some(member.id));
     let start = format!(
-        "Start etcd again on the members that do not answer: {}. The cluster works again, with all its data, as soon \
-         as {needed_votes} voting members run.\nDo not run 'member remove' or 'member add' now: the command times out, \
+        "Start etcd again on the members that do not answer, if they have their data: {}. The cluster works again, with \
+         all its data, as soon as {needed_votes} voting members run. {NEVER_START_WITHOUT_DATA}\nDo not run 'member remove' or 'member add' now: the command times out, \
          but etcd executes it later and removes a healthy member permanently.",
         join_names_and_peer_urls(voters.values().filter(is_silent))
     );
@@ -35,15 +39,15 @@ pub(super) fn steps_to_regain_quorum(
     let name = name_with_current_time("rescue");
     let endpoints: Vec<&str> = answering_voters.iter().map(|entry| entry.endpoint.as_str()).collect();
     format!(
-        "{start}\nOnly if their data is permanently lost, create a new cluster from the remaining data. Back it up \
-         first:\n  dcos-etcdctl backup {name}.tar.gz --endpoints {}\n{}",
+        "{start}\nOnly if their data is permanently lost, create a new cluster from the remaining data. It lacks \
+         the last writes if the remaining members lagged behind. Do not stop or restart them before this backup, \
+         because they would not answer again:\n  dcos-etcdctl backup {name}.tar.gz --endpoints {}\n{}",
         endpoints.join(","),
         steps_to_restore_on_all_machines(&name, &initial_cluster_value_of_voters(voters))
     )
 }
 
-/// Returns `prefix` and the current time, for example `rescue-20261122T230000Z`. It is a name for backup files and for
-/// cluster tokens.
+/// Returns `prefix` and the current time, for example `rescue-20261122T230000Z`. It is a name for backup files.
 fn name_with_current_time(prefix: &str) -> String {
     format!("{prefix}-{}", format_file_name_timestamp(current_unix_seconds()))
 }
@@ -60,14 +64,16 @@ pub(super) fn initial_cluster_value_of_voters(members: &BTreeMap<u64, &Member>) 
     names_and_urls.join(",")
 }
 
-/// Returns steps that restore the file `BACKUP_NAME.tar.gz` on all machines, as a new cluster. The backup name is also
-/// the token of this cluster.
+/// Returns steps that restore the file `BACKUP_NAME.tar.gz` on all machines, as a new cluster.
+///
+/// The steps give no cluster token. The restore then derives it from the data, so a member that got another file can't
+/// join.
 fn steps_to_restore_on_all_machines(backup_name: &str, initial_cluster: &str) -> String {
     format!(
         "Stop etcd on all machines, and copy {backup_name}.tar.gz to each. Restore it there with the NAME and data \
-         directory DIR of the member:\n  dcos-etcdctl restore {backup_name}.tar.gz --name NAME --data-dir DIR \
-         --replace --initial-cluster {initial_cluster} --initial-cluster-token {backup_name}\nThen start etcd on \
-         all of them."
+         directory DIR of the member:\n  dcos-etcdctl restore {backup_name}.tar.gz --data-dir DIR --replace \
+         --name NAME --initial-cluster {initial_cluster} --bump-revision 1000000000 --mark-compacted\nWhen all members \
+         are restored, start etcd on all of them."
     )
 }
 
@@ -151,10 +157,16 @@ pub(super) fn advice_for_learner(endpoints: &[EndpointFacts], learner_id: u64) -
 pub(super) fn steps_to_compact_and_defragment(endpoints: &[EndpointFacts]) -> String {
     let revision = endpoints.iter().filter_map(|entry| entry.revision).max();
     let revision = revision.map_or_else(|| "REVISION".to_owned(), |revision| revision.to_string());
+    if known_members(endpoints).is_empty() && endpoints.iter().any(|entry| entry.is_proxy) {
+        return "A proxy can't defragment all members. Run this diagnosis with the address of a member (--endpoints), \
+                and free space as it advises."
+            .to_owned();
+    }
+    // With the default timeout, etcdctl gives up on a long compaction, and the defragmentation keeps the old versions.
     format!(
         "Delete old versions of the keys, and free their space. Each member stops answering while it is defragmented, \
-         one after the other:\n  etcdctl compact --physical {revision}\n  etcdctl defrag --cluster \
-         --command-timeout=10m"
+         one after the other:\n  etcdctl compact --physical {revision} --command-timeout=10m\n  etcdctl defrag \
+         --cluster --command-timeout=10m"
     )
 }
 

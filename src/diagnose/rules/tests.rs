@@ -1,9 +1,9 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
-use super::check_endpoint_facts;
 use super::membership::{fail_if_no_expected_member_exists, is_from_different_servers};
 use super::steps::{self, can_change_members, can_remove_member};
-use crate::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Severity, TestReadResult};
+use super::{are_all_keys_compared, check_endpoint_facts};
+use crate::diagnose::{EndpointFacts, EndpointStatusSample, Finding, MemberPosition, Severity, TestReadResult};
 use crate::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
 
 const MIB: i64 = 1024 * 1024;
@@ -140,7 +140,10 @@ fn each_problem_has_its_finding() {
         (|all| change_member(&mut all[1..2], 2, |member| member.name = "late".to_owned()), &[]),
         (|all| all[1].member_list.as_mut().unwrap().members.reverse(), &[]),
         (|all| drop(all[1].member_list.as_mut().unwrap().members.pop()), &["member-list-mismatch"]),
-        (|all| all.iter_mut().for_each(|entry| entry.member_list = None), &["facts-incomplete"; 3]),
+        (
+            |all| all.iter_mut().for_each(|entry| entry.member_list = None),
+            &["facts-incomplete", "facts-incomplete", "facts-incomplete", "key-space-not-compared"],
+        ),
         (|all| change_member(all, 2, |member| member.client_urls.clear()), &[]),
         (|all| all[1].hash_kv = None, &["key-space-not-compared"]),
         (|all| all[1].hash_kv.as_mut().unwrap().hash = 1, &["key-space-mismatch"]),
@@ -237,14 +240,12 @@ fn asks_for_more_endpoints_if_only_a_learner_answers() {
     let found = findings_after(1, |all| {
         (all[0].is_learner, all[0].member_list, all[0].linearizable) = (Some(true), None, Some(failed_read()));
     });
-    assert_eq!(
-        (ids(&found), found[0].advice.as_str()),
-        (vec!["facts-incomplete"], "Give the endpoints of all members.")
-    );
+    assert_eq!(ids(&found), ["quorum-unknown", "facts-incomplete"]);
+    assert_eq!(found[0].severity, Severity::Critical);
 }
 
 #[test]
-fn warns_about_a_member_that_never_started() {
+fn a_voter_that_never_started_is_critical() {
     for name in ["", "m3"] {
         let found = findings_after(3, |all| {
             all.pop();
@@ -254,8 +255,34 @@ fn warns_about_a_member_that_never_started() {
             });
         });
 
-        assert_eq!(ids(&found), ["member-unstarted"]);
+        assert_eq!((ids(&found), found[0].severity), (vec!["member-unstarted"], Severity::Critical));
     }
+}
+
+#[test]
+fn a_lower_revision_is_a_mismatch_only_after_the_same_raft_entries() {
+    for (applied, revision, advice) in
+        [(99, 49, None), (100, 50, None), (100, 49, Some("so m3 ")), (100, 51, Some("the correct data is unknown"))]
+    {
+        let found = findings_after(3, |all| {
+            let position = |index, revision| MemberPosition { applied_before: index, revision, committed_after: index };
+            all.iter_mut().for_each(|entry| entry.position = Some(position(100, 50)));
+            all[2].position = Some(position(applied, revision));
+        });
+
+        assert_eq!(ids(&found), advice.map(|_| "key-space-mismatch").as_slice(), "{applied} {revision}");
+        assert!(advice.is_none_or(|advice| found[0].advice.contains(advice)), "{found:?}");
+    }
+}
+
+#[test]
+fn equal_hashes_at_a_compacted_revision_prove_nothing() {
+    let mut endpoints = healthy_cluster(3);
+    assert!(are_all_keys_compared(&endpoints));
+    endpoints.iter_mut().for_each(|entry| entry.hash_kv.as_mut().unwrap().compact_revision = 50);
+
+    assert!(!are_all_keys_compared(&endpoints));
+    assert_eq!(ids(&check_endpoint_facts(&endpoints, &[])), ["key-space-not-compared"]);
 }
 
 #[test]
