@@ -8,7 +8,7 @@ use super::background_work::{BackgroundWork, DoublingPause, wait_for_background_
 use super::history_position::HistoryPosition;
 use crate::change_log::MemberHash;
 use crate::client::{ClusterAccess, EndpointConnector};
-use crate::facts::HashKv;
+use crate::facts::{HashKv, MemberList};
 use crate::hex::hex_id;
 
 /// Time limit for the hash of all keys. Large databases need several seconds.
@@ -103,7 +103,7 @@ struct HashRequestResult {
 }
 
 /// Requests the hash of all keys at `revision` from a follower, because the request delays writes. The leader is used
-/// only if it is the only member.
+/// only if it is the only voting member, because a learner computes no hash.
 async fn request_hash(
     access: ClusterAccess,
     cluster_id: String,
@@ -116,9 +116,12 @@ async fn request_hash(
     for endpoint in connector.endpoints() {
         let Ok(connection) = Box::pin(connector.connect(endpoint)).await else { continue };
         let Ok(status) = connection.status().await else { continue };
-        let is_follower = status.leader != status.member_id
-            || connection.local_member_list().await.is_ok_and(|list| list.members.len() == 1);
-        if !is_follower || status.is_learner || status.revision < revision || hex_id(status.cluster_id) != cluster_id {
+        let has_one_voter = |list: MemberList| {
+            list.is_from_proxy() || list.members.iter().filter(|member| !member.is_learner).count() == 1
+        };
+        let may_hash =
+            status.leader != status.member_id || connection.local_member_list().await.is_ok_and(has_one_voter);
+        if !may_hash || status.is_learner || status.revision < revision || hex_id(status.cluster_id) != cluster_id {
             continue;
         }
         let started_at = Instant::now();

@@ -1,6 +1,6 @@
 //! Watches all keys of a cluster, and finds the last compaction.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use etcd_client::proto::PbEvent;
 use etcd_client::{GetOptions, WatchOptions, WatchStream};
@@ -90,7 +90,7 @@ impl KeySpaceWatch {
                 }
                 Err(error) => return Err(self.connection.convert_client_error(&error)),
             };
-            if answer.canceled && answer.compact_revision > 0 {
+            if answer.compact_revision > 0 {
                 return Ok(WatchMessage::Compacted { compact_revision: answer.compact_revision });
             }
             if answer.canceled {
@@ -98,7 +98,8 @@ impl KeySpaceWatch {
                 return Err(failure_from_server_error(Code::Unknown, &answer.cancel_reason, connection_state));
             }
             let cluster_id = answer.header.unwrap_or_default().cluster_id;
-            if self.connection.expected_cluster_id.is_some_and(|expected| expected != cluster_id) {
+            // A proxy confirms a watch without a cluster id, if it shares the watch of another client.
+            if cluster_id != 0 && self.connection.expected_cluster_id.is_some_and(|expected| expected != cluster_id) {
                 let message = "another cluster answers at this endpoint";
                 return Err(RequestFailure::new(FailureKind::ServerError, message));
             }
@@ -154,7 +155,11 @@ impl Connection {
     /// returned unchanged if there was no newer compaction.
     pub async fn find_last_compaction(&self, known_compaction: i64) -> RequestResult<i64> {
         let revision = known_compaction.max(1);
-        let options = GetOptions::new().with_count_only().with_serializable().with_revision(revision);
+        // `etcd grpc-proxy` answers a repeated serializable read from its cache. So each request has another limit,
+        // which has no effect on a count. A linearizable read would delay the recorder while the quorum is lost.
+        let limit = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
+        let limit = i64::try_from(limit).unwrap_or_default();
+        let options = GetOptions::new().with_count_only().with_serializable().with_revision(revision).with_limit(limit);
         match self.send_range_request("a serializable read", SMALLEST_KEY, options).await {
             Ok(_) => Ok(known_compaction),
             Err(failure) if failure.is_revision_compacted() => {
@@ -178,7 +183,7 @@ impl Connection {
         let asked = async {
             let mut stream = client.watch(readable_key, Some(options)).await?;
             while let Some(answer) = stream.message().await? {
-                if answer.canceled() {
+                if answer.canceled() || answer.compact_revision() > 0 {
                     return Ok(Some(answer.compact_revision()).filter(|compacted| *compacted > 0));
                 }
             }
