@@ -35,13 +35,28 @@ pub struct KeySpaceComparer {
     finder: KeyDifferenceFinder,
     /// Differences that were found but not returned yet.
     unreturned: VecDeque<KeyDifference>,
+    /// Ranges that are compared after the current one.
+    later_ranges: VecDeque<KeyRange>,
 }
 
 impl KeySpaceComparer {
     /// Creates a comparer for two key spaces. With `with_values`, each difference is returned with its values.
     #[must_use]
     pub fn new(a: KeySource, b: KeySource, with_values: bool) -> Self {
-        Self { a, b, with_values, finder: KeyDifferenceFinder::default(), unreturned: VecDeque::new() }
+        Self {
+            a,
+            b,
+            with_values,
+            finder: KeyDifferenceFinder::default(),
+            unreturned: VecDeque::new(),
+            later_ranges: VecDeque::new(),
+        }
+    }
+
+    /// Adds ranges that are compared after the range of the two sources, at the same revisions.
+    #[must_use]
+    pub fn followed_by(self, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
+        Self { later_ranges: ranges.into_iter().collect(), ..self }
     }
 
     /// Returns the two revisions at which the key spaces A and B are compared.
@@ -90,6 +105,10 @@ impl KeySpaceComparer {
             a.store_next_batch(self.a.next_key_digests(b, self.with_values, progress).await?);
         } else if b.needs_more_keys() {
             b.store_next_batch(self.b.next_key_digests(a, self.with_values, progress).await?);
+        } else if let Some(range) = self.later_ranges.pop_front() {
+            self.a.switch_range(&range, progress)?;
+            self.b.switch_range(&range, progress)?;
+            (*a, *b) = Default::default();
         } else {
             return Ok(false);
         }
@@ -169,6 +188,19 @@ impl KeySource {
     #[must_use]
     pub fn from_cluster(reader: ClusterKeyReader) -> Self {
         Self::Cluster { keys: Box::new(reader), page: Vec::new(), received: 0 }
+    }
+
+    /// Continues with the keys of another range, at the same revision.
+    fn switch_range(&mut self, range: &KeyRange, progress: &dyn Progress) -> Result<()> {
+        match self {
+            Self::Snapshot { store, revision, cursor } => {
+                *cursor = KeyCursor::new(Arc::clone(store), range, Some(*revision), None, false, progress)?;
+            }
+            Self::Cluster { .. } => {
+                return Err(crate::Error::invalid_argument("a cluster is read with only one prefix"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the revision at which the keys are read.

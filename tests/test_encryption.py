@@ -184,3 +184,18 @@ def test_warns_if_every_user_can_read_the_identity(tmp_path: Path) -> None:
     pair.path.chmod(0o644)
 
     assert f"run: chmod o-r {pair.path}\n" in call_main("status", snapshot, "--identity", pair.path).stderr
+
+
+def test_key_files_add_up(cluster: Cluster, tmp_path: Path) -> None:
+    first, second, other = (KeyPair(tmp_path / name) for name in ("first", "second", "other"))
+    for pair in (first, second):
+        pair.path.with_suffix(".pub").write_text(pair.public_key)
+    path, files = tmp_path / "a.db.age", [f"--recipients-file={pair.path}.pub" for pair in (first, second)]
+
+    assert call_main("backup", path, *files, *cluster_flags(cluster.access)).returncode == 0
+
+    assert first.decrypt(path) == second.decrypt(path)
+    for pairs in ((first, other), (other, second)):
+        result = call_main("get", path, "key", "--print-value-only", *(f"--identity={pair.path}" for pair in pairs))
+        assert result.stdout == "value"
+        assert dcos_etcd.verify(path, identity=[pair.path for pair in pairs]).path == path

@@ -85,7 +85,7 @@ CRATE_USERS = {
     "arrow_array": ("python/arrow.rs",),
     "arrow_schema": ("python/arrow.rs",),
     "tonic": ("client", "backup", "diagnose"),
-    "tokio": ("client", "backup", "change_recorder", "diagnose", "store", "python/work.rs"),
+    "tokio": ("client", "backup", "change_recorder", "diagnose", "ping.rs", "store", "python/work.rs"),
     "age": ("encryption",),
     "object_store": ("store",),
 }
@@ -160,11 +160,11 @@ def test_find_used_modules_reads_all_forms_of_paths() -> None:
 PYTHON_LAYERS = (
     {"_notes"},
     {"exceptions", "_core"},
-    {"_formats", "_printable"},
+    {"_formats", "_paths", "_printable"},
     {"_text", "_html"},
     {"models"},
     {"_arguments"},
-    {"_progress", "display"},
+    {"_moments", "_progress", "display"},
     {"_tasks"},
     {"_background", "plots"},
     {"api", "reader"},

@@ -61,7 +61,7 @@ fn compare_readers_and_count_keys(path: &Path, is_verified: bool) -> Result<u64>
             store.compute_hash_kv(Some(revision), rule, &NoProgress)?;
         }
         let stats =
-            store.compute_key_and_version_stats(&KeyRange::with_prefix(b""), Some(revision), 2, 5, 4, &NoProgress)?;
+            store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], Some(revision), 2, 5, 4, &NoProgress)?;
         assert!(!is_verified || stats.total.keys == rows.len() as u64);
         let mut live = 0;
         let mut scan = RevisionScan::create_scan_of_live_keys(

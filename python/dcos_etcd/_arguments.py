@@ -4,15 +4,18 @@ import math
 import operator
 import os
 from collections.abc import Callable, Iterable
-from datetime import datetime, timedelta
+from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import TypeAlias, TypeGuard
 
 from dcos_etcd import _core
+from dcos_etcd._paths import clean_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
 
 StrPath: TypeAlias = str | os.PathLike[str]
+IdentityFiles: TypeAlias = StrPath | Iterable[StrPath] | None
 ProgressArgument: TypeAlias = bool | Callable[[Progress], object] | None
 
 DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
@@ -37,20 +40,29 @@ class ClusterAccess:
         command_timeout: float | timedelta,
     ) -> None:
         self.endpoints = convert_to_string_list(endpoints)
-        self.tls = tls
+        self.tls = _expand_tls_paths(tls)
         self.user = user
         self.dial_timeout = convert_timeout_to_seconds("dial_timeout", dial_timeout)
         self.command_timeout = convert_timeout_to_seconds("command_timeout", command_timeout)
 
 
+def _expand_tls_paths(tls: Tls | None) -> Tls | None:
+    if tls is None:
+        return None
+    if not isinstance(tls, Tls):
+        raise InvalidArgumentError(f"tls: {type(tls).__name__} is not a dcos_etcd.Tls; write Tls(cacert=...)")
+    cacert, cert, key = (path and os.path.expanduser(path) for path in (tls.cacert, tls.cert, tls.key))  # noqa: PTH111
+    return replace(tls, cacert=cacert, cert=cert, key=key)
+
+
 def convert_snapshot_path(path_or_url: StrPath) -> str:
     """Convert the path or URL of a snapshot to text. A URL with `file://` becomes the path of the local file."""
-    text = os.fspath(path_or_url)
-    if not text.startswith("file:/"):
+    text = clean_path(path_or_url)
+    if not text.lower().startswith("file:/"):
         return text
     from urllib.parse import unquote  # noqa: PLC0415 - rarely needed, and the command line starts faster
 
-    path = text.removeprefix("file:")
+    path = text.partition(":")[2]
     if path.startswith("//"):
         host, slash, rest = path[2:].partition("/")
         if host.lower() not in ("", "localhost"):
@@ -61,25 +73,27 @@ def convert_snapshot_path(path_or_url: StrPath) -> str:
     return unquote(path)
 
 
-def read_identities(identity: StrPath | _core.Identities | None) -> _core.Identities:
-    """Read the private keys in a file. Keys that were already read are returned unchanged.
+def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identities:
+    """Read the private keys in one or several files. Keys that were already read are returned unchanged.
 
     A pipe can be read only once. So a function that needs the keys several times passes the result on as `identity`.
     """
     if isinstance(identity, _core.Identities):
         return identity
-    return _core.read_identities(None if identity is None else os.fspath(identity))
+    paths = [identity] if isinstance(identity, (str, bytes, os.PathLike)) else identity or []
+    return _core.read_identities([os.path.expanduser(path) for path in paths])  # noqa: PTH111 - keeps the spelling
 
 
 def get_local_path(path_or_url: StrPath) -> Path | None:
     """Return the path of a local snapshot, or None if the snapshot is in an object store."""
     text = convert_snapshot_path(path_or_url)
-    return None if text.partition(":/")[0] in ("s3", "gs", "az") else Path(text)
+    return None if _core.is_object_url(text) else Path(text)
 
 
 def is_directory_path(path: StrPath) -> bool:
     """Return whether a path or URL can be a repository: it ends with a slash, or it is a local directory."""
-    return os.fspath(path).endswith("/") or Path(convert_snapshot_path(path)).is_dir()
+    text = convert_snapshot_path(path)
+    return text.endswith("/") or Path(text).is_dir()
 
 
 def convert_to_string_list(comma_separated_text_or_items: str | Iterable[str]) -> list[str]:
@@ -97,15 +111,6 @@ def convert_timeout_to_seconds(argument_name: str, timeout: float | timedelta) -
     if not (math.isfinite(seconds) and seconds > 0):
         raise InvalidArgumentError(f"{argument_name}: {seconds} s is not a valid timeout; it must be greater than 0")
     return float(seconds)
-
-
-def convert_to_unix_seconds(argument_name: str, time: datetime | None) -> int | None:
-    """Convert a time to full seconds since 1970. As usual in Python, a time without a time zone is a local time."""
-    if time is None:
-        return None
-    if not isinstance(time, datetime):
-        raise InvalidArgumentError(f"{argument_name}: {time!r} is not a datetime")
-    return max(0, int(time.timestamp()))
 
 
 def has_key_type(value: object) -> TypeGuard[Key]:
@@ -139,6 +144,17 @@ def encode_keys(argument_name: str, keys: Key | Iterable[Key]) -> list[bytes]:
             f"{argument_name}: {type(keys).__name__} is neither bytes nor str, nor a list of them"
         )
     return [encode_key(argument_name, value) for value in keys]
+
+
+def encode_prefixes(prefix: Key | Iterable[Key]) -> list[bytes]:
+    """Convert one or several prefixes to a sorted list, without those that begin with another one."""
+    disjoint: list[bytes] = []
+    for one in sorted(encode_keys("prefix", prefix)):
+        if not disjoint or not one.startswith(disjoint[-1]):
+            disjoint.append(one)
+    if not disjoint:
+        raise InvalidArgumentError('prefix: the list is empty; pass "" for all keys')
+    return disjoint
 
 
 def check_revision(revision: int, argument_name: str = "revision") -> int:

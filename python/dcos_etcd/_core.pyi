@@ -8,6 +8,7 @@ from typing import Any, TypeAlias, final
 from dcos_etcd._arguments import ClusterAccess
 
 __all__ = [
+    "LATEST",
     "Identities",
     "KeyCursor",
     "PutBackPlan",
@@ -23,6 +24,7 @@ __all__ = [
     "find_approximate_revision_at",
     "find_lock_holder",
     "inspect_member_dir",
+    "is_object_url",
     "list_backups_drills_and_changes",
     "make_snapshot",
     "open_snapshot",
@@ -39,6 +41,7 @@ __all__ = [
 ]
 
 __version__: str
+LATEST: int
 
 _EntryFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 _KeyRange: TypeAlias = dict[str, bytes | None]
@@ -97,7 +100,13 @@ class SnapshotReader:
     def check_revision_is_readable(self, revision: int) -> None: ...
     def compute_size_in_use(self) -> StartableTask: ...
     def compute_key_and_version_stats(
-        self, key_range: _KeyRange, *, revision: int | None, prefix_depth: int, top_count: int, max_revision_spans: int
+        self,
+        key_ranges: list[_KeyRange],
+        *,
+        revision: int | None,
+        prefix_depth: int,
+        top_count: int,
+        max_revision_spans: int,
     ) -> StartableTask: ...
 
 def add_drill_result(
@@ -125,7 +134,7 @@ def compare_key_spaces(
     a: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
     b: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
     *,
-    prefix: bytes,
+    prefixes: list[bytes],
     revision_a: int | None,
     revision_b: int | None,
     with_values: bool,
@@ -137,7 +146,7 @@ def plan_and_optionally_put_back(
     snapshot: SnapshotReader | _PathTimeAndIdentities,
     *,
     access: ClusterAccess,
-    prefix: bytes,
+    prefixes: list[bytes],
     revision: int | None,
     delete_extra: bool,
     skip_hash_check: bool,
@@ -147,15 +156,16 @@ def diagnose_cluster(*, access: ClusterAccess, expected_members: list[str]) -> S
 def find_approximate_revision_at(path: str, *, unix_seconds: int, identities: Identities) -> StartableTask: ...
 def find_lock_holder(data_dir: str, *, wal_dir: str | None) -> str | None: ...
 def inspect_member_dir(data_dir: str, *, wal_dir: str | None, check_pages: bool) -> StartableTask: ...
+def is_object_url(text: str) -> bool: ...
 def list_backups_drills_and_changes(path: str) -> StartableTask: ...
 def make_snapshot(path: str, changes: list[tuple[bytes, bytes | None]]) -> int: ...
 def report_result(url: str, *, failure: str | None) -> StartableTask: ...
 def request_member_list(*, access: ClusterAccess) -> StartableTask: ...
 def open_snapshot(
-    path: str, *, at_unix_seconds: int | None, revision: int | None, identities: Identities
+    path: str, *, at_unix_seconds: int | None, revision: int | None, keep_history: bool, identities: Identities
 ) -> StartableTask: ...
 def prune_backups(path: str, rules: dict[str, int], *, dry_run: bool) -> StartableTask: ...
-def read_identities(path: str | None) -> Identities: ...
+def read_identities(paths: list[str]) -> Identities: ...
 def read_small_file(path: str) -> tuple[bytes, int, tuple[int, int]]: ...
 def record_changes_and_back_up(
     path: str,

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
     from typing import ParamSpec
 
-    from dcos_etcd._arguments import ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._moments import Revision
     from dcos_etcd._tasks import StartableTask
     from dcos_etcd.drilling import TimeOrRandom
     from dcos_etcd.models import DrillResult
@@ -153,8 +154,8 @@ async def _drill(
     *,
     members: int = 3,
     at: TimeOrRandom = None,
-    revision: int | None = None,
-    identity: StrPath | None = None,
+    revision: Revision = None,
+    identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> DrillResult:
     return await drilling.run_drill(_AwaitingDrill(path, members, at, revision, identity, progress))

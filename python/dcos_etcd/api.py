@@ -11,7 +11,8 @@ Functions that connect to a cluster share these arguments:
 * `dial_timeout`, `command_timeout`: the time limits for a connection and for a request, in seconds or as `timedelta`.
 
 Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
-backup. A repository is an existing directory, or a path that ends with `/`. See `dcos_etcd.Repository`.
+backup. A repository is an existing directory, or a path that ends with `/`. See `dcos_etcd.Repository`. `~` at the
+start of a path is the home directory.
 
 Slow functions have the argument `progress`. `True` draws a progress bar if stderr is a terminal. A function is called
 with a `Progress` object at most every 50 ms. If it raises an exception, the work is cancelled and cleaned up, and the
@@ -29,7 +30,7 @@ that needs the arguments, files or servers:
 
 from __future__ import annotations
 
-import os
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -41,14 +42,14 @@ from dcos_etcd._arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     check_integer,
-    check_revision,
     convert_snapshot_path,
     convert_timeout_to_seconds,
     convert_to_string_list,
-    convert_to_unix_seconds,
     encode_keys,
     read_identities,
 )
+from dcos_etcd._moments import choose_moment
+from dcos_etcd._paths import clean_local_path
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
@@ -56,9 +57,10 @@ from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
-    from datetime import datetime, timedelta
+    from datetime import timedelta
 
-    from dcos_etcd._arguments import Key, ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._moments import Revision, Time
     from dcos_etcd.models import DataDirMoveHooks, Tls
 
     InitialCluster = str | Mapping[str, str | Iterable[str]]
@@ -131,7 +133,7 @@ def verify(
     path: StrPath,
     *,
     skip_hash_check: bool = False,
-    identity: StrPath | None = None,
+    identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[VerifyReport]:
     """Check a snapshot for damage. The file is not changed.
@@ -140,7 +142,8 @@ def verify(
         path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
             zstd.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a `db` file that was copied from a data directory.
-        identity: The file with the private key, if the snapshot is encrypted. `age-keygen` creates such a file.
+        identity: The file with the private key, if the snapshot is encrypted, or a list of such files. `age-keygen`
+            creates them.
         progress: See `dcos_etcd.api`.
 
     Raises:
@@ -155,7 +158,7 @@ def verify(
 
 @make_blocking
 def status(
-    path: StrPath, *, identity: StrPath | None = None, progress: ProgressArgument = None
+    path: StrPath, *, identity: IdentityFiles = None, progress: ProgressArgument = None
 ) -> StartableTask[SnapshotStatus]:
     """Compute the values that `etcdutl snapshot status` prints. The file is not changed.
 
@@ -180,7 +183,7 @@ def status(
 def restore(
     path: StrPath,
     *,
-    at: datetime | None = None,
+    at: Time = None,
     data_dir: StrPath,
     name: str = "default",
     initial_cluster: InitialCluster = "default=http://localhost:2380",
@@ -193,14 +196,14 @@ def restore(
     move_hooks: DataDirMoveHooks | None = None,
     bump_revision: int | None = None,
     mark_compacted: bool = False,
-    revision: int | None = None,
+    revision: Revision = None,
     prefixes: Key | Iterable[Key] = (),
     exclude_prefixes: Key | Iterable[Key] = (),
     compact: bool = False,
     disable_auth: bool = False,
     drop_leases: bool = False,
     skip_hash_check: bool = False,
-    identity: StrPath | None = None,
+    identity: IdentityFiles = None,
     dry_run: bool = False,
     progress: ProgressArgument = None,
 ) -> StartableTask[RestoreReport]:
@@ -213,7 +216,8 @@ def restore(
     Args:
         path: A snapshot in any format that `verify` accepts.
         at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
-            (`Repository.archive`), use the newest backup that started at this time or earlier.
+            (`Repository.archive`), use the newest backup that started at this time or earlier. `"now"` chooses the
+            newest recorded data. A time without a zone is a local time, and a warning in the report says so.
         data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
         name: The name of this member.
         initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.
@@ -235,7 +239,7 @@ def restore(
         bump_revision: Increase the revision by this number, so that clients notice that their cached data is outdated.
         mark_compacted: Mark all revisions of the snapshot as compacted. Requires `bump_revision`.
         revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
-            have no revisions, so they are restored as they are in the snapshot.
+            have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
         prefixes: Restore only keys that begin with one of these prefixes, with their history. If the snapshot has live
             keys, but none of them matches, an error is raised.
         exclude_prefixes: Do not restore keys that begin with one of these prefixes.
@@ -262,10 +266,11 @@ def restore(
         advertised = _find_peer_urls_or_default(name, cluster)
     else:
         advertised = ",".join(convert_to_string_list(initial_advertise_peer_urls))
+    moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
     options: dict[str, object] = {
-        "at": convert_to_unix_seconds("at", at),
-        "data_dir": os.fspath(data_dir),
-        "wal_dir": os.fspath(wal_dir) if wal_dir else None,
+        "at": moment.at,
+        "data_dir": data_dir,
+        "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
         "existing": existing,
         "copy_entries": convert_to_string_list(copy_entries),
         "owner": owner,
@@ -276,7 +281,7 @@ def restore(
         "derive_token": initial_cluster_token is None,
         "bump_revision": None if bump_revision is None else check_integer("bump_revision", bump_revision, bits=64),
         "mark_compacted": mark_compacted,
-        "revision": None if revision is None else check_revision(revision),
+        "revision": moment.revision,
         "prefixes": encode_keys("prefixes", prefixes),
         "exclude_prefixes": encode_keys("exclude_prefixes", exclude_prefixes),
         "compact": compact,
@@ -290,8 +295,13 @@ def restore(
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
     core_task = _core.restore_snapshot(convert_snapshot_path(path), options, calls_hooks_around_move=bool(hooks))
-    note = None if dry_run else f"the restore is complete: the new data directory is {os.fspath(data_dir)}"
-    return StartableTask(core_task, partial(build_model, RestoreReport), progress, handlers=hooks, completion_note=note)
+    note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
+
+    def build_report(core_report: object) -> RestoreReport:
+        report = build_model(RestoreReport, core_report)
+        return replace(report, warnings=(*moment.warnings, *report.warnings))
+
+    return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
 
 
 @make_blocking

@@ -20,22 +20,24 @@ from dcos_etcd._arguments import (
     DIAL_TIMEOUT,
     ClusterAccess,
     check_integer,
-    encode_key,
+    encode_prefixes,
     read_identities,
 )
+from dcos_etcd._moments import Moment, choose_moment
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
-from dcos_etcd.reader import SnapshotAtRevision, convert_snapshot_for_core, resolve_revision_argument
+from dcos_etcd.reader import SnapshotAtRevision, convert_snapshot_for_core
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import datetime, timedelta
+    from collections.abc import Callable, Iterable
+    from datetime import timedelta
     from typing import TypeAlias
 
-    from dcos_etcd._arguments import Key, ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._moments import Revision, Time
     from dcos_etcd.models import Tls
 
     Side: TypeAlias = StrPath | SnapshotAtRevision | list[str] | tuple[str, ...]
@@ -48,17 +50,17 @@ def compare(
     a: Side,
     b: Side,
     *,
-    prefix: Key = b"",
-    revision_a: int | None = None,
-    revision_b: int | None = None,
-    at_a: datetime | None = None,
-    at_b: datetime | None = None,
+    prefix: Key | Iterable[Key] = b"",
+    revision_a: Revision = None,
+    revision_b: Revision = None,
+    at_a: Time = None,
+    at_b: Time = None,
     values: bool = False,
     only_keys: bool = False,
     ignore_rewritten: bool = False,
     limit: int | None = 10_000,
     on_difference: Callable[[KeyDifference], object] | None = None,
-    identity: StrPath | None = None,
+    identity: IdentityFiles = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: float | timedelta = DIAL_TIMEOUT,
@@ -89,9 +91,10 @@ def compare(
     Args:
         a: The first side.
         b: The second side.
-        prefix: Compare only keys that begin with this prefix.
-        revision_a: The revision of A. `None` uses the newest one, or that of the view.
-        revision_b: The revision of B. `None` uses the newest one, or that of the view.
+        prefix: Compare only keys that begin with this prefix, or with one of a list of prefixes.
+        revision_a: The revision of A. `None` uses the newest one of the snapshot or cluster, or that of the view. For a
+            repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
+        revision_b: The same for B.
         at_a: If A is the path of a repository, read it as it was at this time. See `open`.
         at_b: The same for B.
         values: Return the values of the different keys.
@@ -139,15 +142,18 @@ def compare(
             state=tuple(state),
             compared=("keys", *parts),
             equal=not counts.total_different and not state,
+            warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"]),
         )
 
     identities = read_identities(identity)
+    side_a, moment_a = _convert_compared_side_for_core(a, "a", at_a, revision_a, identities, build_access)
+    side_b, moment_b = _convert_compared_side_for_core(b, "b", at_b, revision_b, identities, build_access)
     core_task = _core.compare_key_spaces(
-        _convert_compared_side_for_core(a, "at_a", at_a, identities, build_access),
-        _convert_compared_side_for_core(b, "at_b", at_b, identities, build_access),
-        prefix=encode_key("prefix", prefix),
-        revision_a=resolve_revision_argument("revision_a", revision_a, a),
-        revision_b=resolve_revision_argument("revision_b", revision_b, b),
+        side_a,
+        side_b,
+        prefixes=encode_prefixes(prefix),
+        revision_a=moment_a.revision,
+        revision_b=moment_b.revision,
         with_values=values,
         with_metadata=not only_keys,
         ignore_rewritten=ignore_rewritten,
@@ -159,30 +165,31 @@ def compare(
 
 def _convert_compared_side_for_core(
     side: Side,
-    at_name: str,
-    at: datetime | None,
+    side_name: str,
+    at: Time,
+    revision: Revision,
     identities: _core.Identities,
     build_access: Callable[..., ClusterAccess],
-) -> _core.SnapshotReader | tuple[str, int | None, _core.Identities] | ClusterAccess:
+) -> tuple[_core.SnapshotReader | tuple[str, int | None, _core.Identities] | ClusterAccess, Moment]:
     """Convert a side to a snapshot for the core, or to the connection arguments of a cluster."""
     if is_live_cluster(side):
-        if at is not None:
-            side_name = at_name.removeprefix("at_")
+        if at not in (None, "now"):
             raise InvalidArgumentError(
                 f"--at-{side_name} needs a repository, but {side_name.upper()} is a cluster: use --revision-{side_name}"
             )
-        return build_access(side)
+        return build_access(side), choose_moment(None, revision, f"_{side_name}")
     if isinstance(side, (str, os.PathLike)):
         if _is_endpoint_without_scheme(side) and not os.path.lexists(side):
             raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
     elif not isinstance(side, SnapshotAtRevision):
         raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
-    return convert_snapshot_for_core(side, at, identities, at_name)
+    return convert_snapshot_for_core(side, at, revision, identities, f"_{side_name}")
 
 
 def is_live_cluster(side: object) -> bool:
     """Return whether a side is a live cluster: a list of endpoints, or an `http://` or `https://` URL."""
-    return isinstance(side, (list, tuple)) or (isinstance(side, str) and side.startswith(("http://", "https://")))
+    is_url = isinstance(side, str) and side.lstrip().lower().startswith(("http://", "https://"))
+    return is_url or isinstance(side, (list, tuple))
 
 
 def _is_endpoint_without_scheme(path_or_endpoint: object) -> bool:

@@ -22,12 +22,12 @@ from dcos_etcd import _core, api, reader
 from dcos_etcd._arguments import (
     check_integer,
     convert_snapshot_path,
-    convert_to_unix_seconds,
     get_local_path,
     is_directory_path,
     read_identities,
 )
 from dcos_etcd._formats import to_json_value
+from dcos_etcd._moments import choose_moment
 from dcos_etcd._tasks import StartableTask, get_task_creator, make_model_task, run_core_task_without_progress, run_task
 from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import (
@@ -49,10 +49,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
     from typing import Any, Literal, TypeAlias
 
-    from dcos_etcd._arguments import ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._moments import Revision
     from dcos_etcd.testing import Cluster
 
-    TimeOrRandom: TypeAlias = datetime | Literal["random"] | None
+    TimeOrRandom: TypeAlias = datetime | Literal["now", "random"] | None
 
 R = TypeVar("R")
 
@@ -98,8 +99,8 @@ class Drill:
     path: StrPath
     members: int = 3
     at: TimeOrRandom = None
-    revision: int | None = None
-    identity: StrPath | _core.Identities | None = None
+    revision: Revision = None
+    identity: IdentityFiles | _core.Identities = None
     progress: ProgressArgument = None
     warnings: list[str] = field(default_factory=list[str])
 
@@ -146,9 +147,9 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     path: StrPath,
     *,
     members: int = 3,
-    at: datetime | Literal["random"] | None = None,
-    revision: int | None = None,
-    identity: StrPath | None = None,
+    at: datetime | Literal["now", "random"] | None = None,
+    revision: Revision = None,
+    identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> DrillResult:
     """Test whether the newest complete backup can be restored, and store the result in the repository.
@@ -165,8 +166,8 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     Args:
         members: The number of servers.
         at: Test the data as it was at this time. `"random"` chooses a random revision that was recorded after a backup.
-            If there is none, the newest backup is tested.
-        revision: Test the data as it was at this revision.
+            If there is none, the newest backup is tested. `"now"` chooses the newest recorded data.
+        revision: Test the data as it was at this revision. `"latest"` is the same as `at="now"`.
         identity: The file with the private key, if the backup is encrypted.
         progress: See `dcos_etcd.api`.
 
@@ -296,9 +297,16 @@ async def _test_until_certain(drill: Drill, source: _DrillSource) -> int:
 
 async def _choose_repository_and_source(drill: Drill) -> tuple[StrPath | None, _DrillSource]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
-    path, at, revision = drill.path, drill.at, drill.revision
-    if at == "random" and revision is not None:
+    path, at = drill.path, drill.at
+    if at == "random" and drill.revision is not None:
         raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
+    moment = choose_moment(None if at == "random" else at, drill.revision)
+    revision = moment.revision
+    drill.warnings += moment.warnings
+    if moment.at == _core.LATEST:
+        at = _get_next_second() if is_directory_path(path) else None
+    elif at != "random":
+        at = None if moment.at is None else datetime.fromtimestamp(moment.at, timezone.utc)
     if is_directory_path(path):
         return path, choose_drill_source(path, await _list_backups(drill, path), at, revision)
     if at == "random":
@@ -330,16 +338,17 @@ async def _find_repository_and_backup(drill: Drill) -> tuple[str, StoredBackup] 
     return next(((repository, backup) for backup in listed.snapshots if backup.path.name == file_name), None)
 
 
-def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, revision: int | None) -> _DrillSource:
+def choose_drill_source(
+    path: StrPath, listed: BackupList, at: datetime | Literal["random"] | None, revision: int | None
+) -> _DrillSource:
     """Choose the newest complete backup, or the recorded data of a moment."""
     if at == "random":
         if moment := _choose_random_recorded_moment(path, listed):
             return moment
         at = None
     if revision is not None or (at is not None and any(changes.started_at < at for changes in listed.spans)):
-        # With a fixed time, all members are restored from the same backup, even if a new backup appears. One second is
-        # added, because the time is rounded down, and the newest changes must be included.
-        fixed_time = at or datetime.now(timezone.utc) + timedelta(seconds=1)
+        # With a fixed time, all members are restored from the same backup, even if a new backup appears.
+        fixed_time = at or _get_next_second()
         # With `at`, a recorded revision can also be missing because it is later than this time.
         is_recorded = at is None and revision is not None and _is_revision_recorded(listed, revision)
         return _DrillSource(path, at=fixed_time, revision=revision, is_recorded=is_recorded)
@@ -350,6 +359,11 @@ def choose_drill_source(path: StrPath, listed: BackupList, at: TimeOrRandom, rev
             return _DrillSource(backup.path, backup.name)
     # The restore raises an exception that explains why there is no backup.
     return _DrillSource(path, at=at)
+
+
+def _get_next_second() -> datetime:
+    """Return a time that includes the newest changes, although it is rounded down."""
+    return datetime.now(timezone.utc) + timedelta(seconds=1)
 
 
 def _is_revision_recorded(listed: BackupList, revision: int) -> bool:
@@ -374,7 +388,7 @@ async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
     """Find the last revision before the time of a moment."""
     core_task = _core.find_approximate_revision_at(
         convert_snapshot_path(source.path),
-        unix_seconds=convert_to_unix_seconds("at", source.at) or 0,
+        unix_seconds=choose_moment(source.at, None).at or 0,
         identities=read_identities(drill.identity),
     )
     return await drill.run_task(StartableTask(core_task, int))

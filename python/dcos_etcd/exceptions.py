@@ -312,8 +312,8 @@ class FutureRevisionError(EtcdError, LookupError):
         current_revision: The newest revision that can be read.
     """
 
-    _hint = "to use the newest revision, do not pass a revision"
-    _shell_hint = _hint
+    _hint = 'to use the newest revision, pass "latest" as the revision'
+    _shell_hint = "to use the newest revision, pass latest as the revision"
     revision: int
     current_revision: int
 

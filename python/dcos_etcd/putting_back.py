@@ -10,10 +10,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_key
+from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_prefixes
 from dcos_etcd._formats import format_size
 from dcos_etcd._printable import FieldList, PrintableReport
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
@@ -21,13 +22,14 @@ from dcos_etcd.display import format_unanswered_requests_warning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
-from dcos_etcd.reader import convert_snapshot_for_core, resolve_revision_argument
+from dcos_etcd.reader import convert_snapshot_for_core
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
-    from datetime import datetime, timedelta
+    from datetime import timedelta
 
-    from dcos_etcd._arguments import Key, ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._moments import Moment, Revision, Time
     from dcos_etcd.models import Tls
     from dcos_etcd.reader import SnapshotAtRevision
 
@@ -41,12 +43,12 @@ def put_back(
     snapshot: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    prefix: Key,
-    revision: int | None = None,
-    at: datetime | None = None,
+    prefix: Key | Iterable[Key],
+    revision: Revision = None,
+    at: Time = None,
     delete_extra: bool = False,
     skip_hash_check: bool = False,
-    identity: StrPath | None = None,
+    identity: IdentityFiles = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: float | timedelta = DIAL_TIMEOUT,
@@ -58,8 +60,9 @@ def put_back(
     Args:
         snapshot: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
         endpoints: The members of the cluster. If one stops answering, the next one is used.
-        prefix: Write only keys that begin with this prefix. An empty prefix writes all keys.
-        revision: Use the keys as they were at this revision. `None` uses the newest revision, or that of the view.
+        prefix: Write only keys that begin with this prefix, or with one of a list. An empty prefix writes all keys.
+        revision: Use the keys as they were at this revision. `None` uses the newest revision of the snapshot, or that
+            of the view. For a repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
         at: If `snapshot` is the path of a repository, use the keys as they were at this time. See `open`.
         delete_extra: Delete keys with this prefix that are not in the snapshot.
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
@@ -75,11 +78,12 @@ def put_back(
     Raises:
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
+    source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
     core_task = _core.plan_and_optionally_put_back(
-        convert_snapshot_for_core(snapshot, at, identity),
+        source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
-        prefix=encode_key("prefix", prefix),
-        revision=resolve_revision_argument("revision", revision, snapshot),
+        prefixes=encode_prefixes(prefix),
+        revision=moment.revision,
         delete_extra=delete_extra,
         skip_hash_check=skip_hash_check,
         apply_plan=True,
@@ -87,7 +91,7 @@ def put_back(
 
     def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_apply_report()
-        return _build_plan_and_issue_snapshot_warnings(applied_plan)._build_put_back_report(report)
+        return _build_plan_and_issue_snapshot_warnings(moment, applied_plan)._build_put_back_report(report)
 
     return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
 
@@ -97,12 +101,12 @@ def plan_put_back(
     snapshot: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    prefix: Key,
-    revision: int | None = None,
-    at: datetime | None = None,
+    prefix: Key | Iterable[Key],
+    revision: Revision = None,
+    at: Time = None,
     delete_extra: bool = False,
     skip_hash_check: bool = False,
-    identity: StrPath | None = None,
+    identity: IdentityFiles = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: float | timedelta = DIAL_TIMEOUT,
@@ -113,20 +117,21 @@ def plan_put_back(
 
     The plan contains the keys and the revisions at which the cluster last changed them, but no values.
     """
+    source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
     core_task = _core.plan_and_optionally_put_back(
-        convert_snapshot_for_core(snapshot, at, identity),
+        source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
-        prefix=encode_key("prefix", prefix),
-        revision=resolve_revision_argument("revision", revision, snapshot),
+        prefixes=encode_prefixes(prefix),
+        revision=moment.revision,
         delete_extra=delete_extra,
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
-    return StartableTask(core_task, _build_plan_and_issue_snapshot_warnings, progress)
+    return StartableTask(core_task, partial(_build_plan_and_issue_snapshot_warnings, moment), progress)
 
 
-def _build_plan_and_issue_snapshot_warnings(core_plan: _core.PutBackPlan) -> PutBackPlan:
-    plan = PutBackPlan(core_plan)
+def _build_plan_and_issue_snapshot_warnings(moment: Moment, core_plan: _core.PutBackPlan) -> PutBackPlan:
+    plan = PutBackPlan(core_plan, moment.warnings)
     issue_snapshot_warnings(plan._properties["warnings"])
     return plan
 
@@ -137,12 +142,13 @@ class PutBackPlan(ReportDisplay):
     `apply` reads the snapshot again, even if it was closed in the meantime.
     """
 
-    __slots__ = ("_core", "_properties", "cluster_revision", "counts", "endpoint", "revision")
+    __slots__ = ("_core", "_properties", "_source_warnings", "cluster_revision", "counts", "endpoint", "revision")
 
-    def __init__(self, core: _core.PutBackPlan) -> None:
+    def __init__(self, core: _core.PutBackPlan, warnings: Iterable[str] = ()) -> None:
         """Use `plan_put_back` instead."""
         self._core = core
         self._properties = core.plan_properties()
+        self._source_warnings: tuple[str, ...] = (*warnings, *self._properties["warnings"])
         self.endpoint: Final[str] = self._properties["endpoint"]
         """The endpoint from which the keys of the cluster were read."""
         self.revision: Final[int] = self._properties["revision"]
@@ -170,8 +176,9 @@ class PutBackPlan(ReportDisplay):
         """The warnings about this plan. The report of `apply` can have more warnings."""
         leased = self.counts.leased
         if not leased:
-            return ()
-        return (f"{leased} keys had a lease in the snapshot; they are created without a lease and will not expire",)
+            return self._source_warnings
+        warning = f"{leased} keys had a lease in the snapshot; they are created without a lease and will not expire"
+        return (*self._source_warnings, warning)
 
     @property
     def report(self) -> PutBackReport | None:

@@ -9,7 +9,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
@@ -19,12 +18,13 @@ from dcos_etcd._arguments import (
     check_integer,
     check_revision,
     convert_snapshot_path,
-    convert_to_unix_seconds,
     encode_key,
+    encode_prefixes,
     has_key_type,
     read_identities,
 )
 from dcos_etcd._formats import escape_as_text_or_base64
+from dcos_etcd._moments import Moment, choose_moment
 from dcos_etcd._printable import FieldList, PrintableReport
 from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
@@ -33,13 +33,13 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import datetime
+    from collections.abc import Callable, Iterable
     from typing import Protocol
 
     from typing_extensions import Self
 
-    from dcos_etcd._arguments import Key, ProgressArgument, StrPath
+    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._moments import Revision, Time
 
     class ArrowStream(Protocol):
         """A table that can be read through Arrow's PyCapsule interface."""
@@ -60,9 +60,10 @@ _MAX_DEFAULT_DEPTH = 4
 def open(  # noqa: A001 - like `gzip.open`
     path: StrPath,
     *,
-    at: datetime | None = None,
-    revision: int | None = None,
-    identity: StrPath | None = None,
+    at: Time = None,
+    revision: Revision = None,
+    keep_history: bool = False,
+    identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Snapshot]:
     """Open a snapshot for reading. Use it in a `with` block, or close it.
@@ -80,27 +81,31 @@ def open(  # noqa: A001 - like `gzip.open`
     Args:
         path: A snapshot in any format that `verify` accepts, or the file `db` in a data directory.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
-            (`Repository.archive`), open the newest backup that started at this time or earlier.
+            (`Repository.archive`), open the newest backup that started at this time or earlier. `"now"` chooses the
+            newest recorded data. A time without a zone is a local time, and `Snapshot.warnings` says so.
         revision: Read the keys at this revision. In a repository, this can be any revision that
-            `Repository.archive` has recorded, also between two backups.
+            `Repository.archive` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
+        keep_history: Keep the versions that the cluster has compacted after the backup to which recorded changes are
+            added. `Snapshot.history` then contains all recorded changes, but `hash_kv` differs from the cluster's.
         identity: As in `verify`.
         progress: The progress of the decompression, see `dcos_etcd.api`.
 
     Warns:
         SnapshotWarning: The file is the database of a member, one of its two meta pages is damaged, or it had to be
-            decompressed. Or the recorded changes end before `at`. `Snapshot.warnings` contains the same texts.
+            decompressed. Or the recorded changes end before `at`. Or the newest backup of a repository is opened,
+            and changes were recorded after it. `Snapshot.warnings` contains the same texts.
     """
-    snapshot_path = convert_snapshot_path(path)
+    snapshot_path, moment = convert_snapshot_path(path), choose_moment(at, revision)
 
     def build_snapshot_and_issue_warnings(core: _core.SnapshotReader) -> Snapshot:
-        snapshot = Snapshot(core, os.fsdecode(snapshot_path))
-        issue_snapshot_warnings(snapshot.warnings)
-        return snapshot
+        issue_snapshot_warnings(core.snapshot_properties()["warnings"])
+        return Snapshot(core, snapshot_path, moment.warnings)
 
     core_task = _core.open_snapshot(
         snapshot_path,
-        at_unix_seconds=convert_to_unix_seconds("at", at),
-        revision=None if revision is None else check_revision(revision),
+        at_unix_seconds=moment.at,
+        revision=moment.revision,
+        keep_history=keep_history,
         identities=read_identities(identity),
     )
     return StartableTask(core_task, build_snapshot_and_issue_warnings, progress)
@@ -270,7 +275,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         self,
         depth: int | None = None,
         *,
-        prefix: Key | None = None,
+        prefix: Key | Iterable[Key] | None = None,
         start: Key | None = None,
         end: Key | None = None,
         top: int = 10,
@@ -281,13 +286,13 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         Args:
             depth: The number of parts in a prefix. Each part ends with a `/`. A `/` at the beginning of a key is not
                 counted. By default, it is the lowest number that gives several prefixes, and at most 4.
-            prefix: See `range`.
+            prefix: See `range`. With a list, the keys of all its prefixes are counted.
             start: See `range`.
             end: See `range`.
             top: The length of the lists of the largest and the most rewritten keys.
             spans: The maximum number of revision ranges.
         """
-        bounds = _encode_key_range(prefix, start, end)
+        bounds = [_encode_key_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
 
         def compute_stats(depth: int) -> SnapshotStats:
             core_task = self._core.compute_key_and_version_stats(
@@ -367,7 +372,7 @@ class Snapshot(SnapshotAtRevision):
 
     __slots__ = ("compact_revision", "kind", "path", "size", "storage_version", "warnings")
 
-    def __init__(self, core: _core.SnapshotReader, path: str) -> None:
+    def __init__(self, core: _core.SnapshotReader, path: str, warnings: Iterable[str] = ()) -> None:
         """Use `open` instead."""
         properties = core.snapshot_properties()
         super().__init__(core, properties["revision"])
@@ -376,8 +381,8 @@ class Snapshot(SnapshotAtRevision):
         """The path or the URL of the snapshot."""
         self.kind: Final[str] = properties["kind"]
         """The file format, as in `VerifyReport`: `tar.gz`, `tar.zst`, `tar`, `db`, `db.gz` or `db.zst`."""
-        self.warnings: Final[tuple[str, ...]] = tuple(properties["warnings"])
-        """The warnings that `open` issued."""
+        self.warnings: Final[tuple[str, ...]] = (*warnings, *properties["warnings"])
+        """The warnings that `open` issued, and how a time without a zone was read."""
         self.compact_revision: Final[int] = properties["compact_revision"]
         """The oldest revision that can be read, or 0 if there was no compaction."""
         self.storage_version: Final[str | None] = properties["storage_version"]
@@ -462,29 +467,23 @@ class Snapshot(SnapshotAtRevision):
 
 def convert_snapshot_for_core(
     snapshot: StrPath | SnapshotAtRevision,
-    at: datetime | None,
-    identity: StrPath | _core.Identities | None,
-    at_name: str = "at",
-) -> _core.SnapshotReader | tuple[str, int | None, _core.Identities]:
-    """Convert a snapshot argument for the Rust core.
+    at: Time,
+    revision: Revision,
+    identity: IdentityFiles | _core.Identities,
+    suffix: str = "",
+) -> tuple[_core.SnapshotReader | tuple[str, int | None, _core.Identities], Moment]:
+    """Convert a snapshot argument for the Rust core, and choose its moment.
 
-    An open snapshot becomes its core reader. A path becomes the tuple (path, Unix time, private keys).
-    Error messages call the argument `at` by the name `at_name`.
+    An open snapshot becomes its core reader, and is read at its own revision by default. A path becomes the tuple
+    (path, Unix time, private keys). In messages, `suffix` follows the names `at` and `revision`.
     """
+    moment = choose_moment(at, revision, suffix)
     if not isinstance(snapshot, SnapshotAtRevision):
-        return convert_snapshot_path(snapshot), convert_to_unix_seconds(at_name, at), read_identities(identity)
-    if at is not None:
-        raise InvalidArgumentError(f"{at_name}: the snapshot is already open; pass the time to `open`")
-    return snapshot._core
-
-
-def resolve_revision_argument(
-    argument_name: str, requested_revision: int | None, snapshot_or_endpoints: object
-) -> int | None:
-    """Return the requested revision. The default is the revision of an open snapshot, else `None` for the newest."""
-    if requested_revision is not None:
-        return check_revision(requested_revision, argument_name)
-    return snapshot_or_endpoints.revision if isinstance(snapshot_or_endpoints, SnapshotAtRevision) else None
+        return (convert_snapshot_path(snapshot), moment.at, read_identities(identity)), moment
+    if moment.at is not None:
+        name, value = ("revision", '"latest"') if at is None else ("at", "the time")
+        raise InvalidArgumentError(f"{name}{suffix}: the snapshot is already open; pass {value} to `open`")
+    return snapshot._core, Moment(revision=moment.revision or snapshot.revision)
 
 
 class _BatchedItemsView(ItemsView[bytes, Entry]):

@@ -28,6 +28,7 @@ from dcos_etcd._arguments import (
     convert_to_string_list,
 )
 from dcos_etcd._formats import format_age
+from dcos_etcd._paths import clean_path
 from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, make_model_task
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
@@ -77,7 +78,7 @@ class RepositoryPath:
 
     def __init__(self, path: StrPath) -> None:
         """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. Nothing is read or created."""
-        self.path: Final = os.path.join(os.fspath(path), "")  # noqa: PTH118 - `Path` removes the slash at the end
+        self.path: Final = os.path.join(clean_path(path), "")  # noqa: PTH118 - `Path` removes the slash at the end
         """The path or URL, with a slash at the end. All functions that back up or read snapshots accept it."""
 
     def __repr__(self) -> str:

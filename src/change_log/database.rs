@@ -46,6 +46,8 @@ pub struct BackupWithChanges<'a> {
     pub identities: &'a Identities,
     /// Revision of the new database. It is higher than that of the backup.
     pub revision: i64,
+    /// True if the compactions after the backup are not applied.
+    pub keep_history: bool,
 }
 
 /// Facts about a database that was built from a backup and recorded changes, for the report of a restore.
@@ -151,6 +153,9 @@ impl BackupWithChanges<'_> {
         if in_backup > newest_found {
             let message = format!("it was compacted at revision {in_backup}, but the cluster with the changes was not");
             return Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)));
+        }
+        if self.keep_history {
+            return Ok(in_backup);
         }
         // A compaction that was found at `self.revision` is ignored, so that all restored members get the same
         // database. It may be stored in the next change file, and would then appear in this header only after both

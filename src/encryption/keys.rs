@@ -80,6 +80,12 @@ impl fmt::Debug for Identities {
     }
 }
 
+impl FromIterator<Self> for Identities {
+    fn from_iter<T: IntoIterator<Item = Self>>(files: T) -> Self {
+        Self(files.into_iter().flat_map(|file| file.0.to_vec()).collect())
+    }
+}
+
 impl Identities {
     /// Reads the private keys in a file that `age-keygen` has written.
     ///

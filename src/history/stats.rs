@@ -84,7 +84,8 @@ impl KeyGroupStats {
 }
 
 impl SnapshotReader {
-    /// Computes statistics of the keys of `range` at `revision`. The sizes come from the index, so no values are read.
+    /// Computes statistics of the keys of `ranges`, which must not overlap, at `revision`. The sizes come from the
+    /// index, so no values are read.
     ///
     /// The keys are grouped by their first `prefix_depth` directories. The lists of the largest values and of the most
     /// versions have at most `top_count` keys. The changes are counted in at most `max_revision_spans` spans.
@@ -93,7 +94,7 @@ impl SnapshotReader {
     /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
     pub fn compute_key_and_version_stats(
         &self,
-        range: &KeyRange,
+        ranges: &[KeyRange],
         revision: Option<i64>,
         prefix_depth: usize,
         top_count: usize,
@@ -107,7 +108,8 @@ impl SnapshotReader {
         let first_revision = index.oldest_revision().unwrap_or(revision).min(revision);
         let mut spans = RevisionSpanCounter::new(first_revision, revision, max_revision_spans);
         let (mut largest, mut most_versions) = (TopKeyCollector::new(top_count), TopKeyCollector::new(top_count));
-        for id in index.find_positions_in_key_order(range).filter_map(|position| index.key_id_at(position)) {
+        let positions = ranges.iter().flat_map(|range| index.find_positions_in_key_order(range));
+        for id in positions.filter_map(|position| index.key_id_at(position)) {
             let key = index.key_by_id(id);
             let mut one = KeyGroupStats::default();
             for entry in index.entries_of_key_newest_first(id) {

@@ -444,9 +444,9 @@ fn only_the_old_rule_hashes_a_deletion_at_the_compacted_revision() {
 fn stats_add_up_by_prefix() {
     let OpenTestSnapshot { store, .. } = open(&example());
 
-    let stats = store.compute_key_and_version_stats(&KeyRange::with_prefix(b""), None, 1, 2, 3, &NoProgress).unwrap();
+    let stats = store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], None, 1, 2, 3, &NoProgress).unwrap();
     let before =
-        store.compute_key_and_version_stats(&KeyRange::with_prefix(b""), Some(2), 1, 2, 3, &NoProgress).unwrap();
+        store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], Some(2), 1, 2, 3, &NoProgress).unwrap();
 
     let KeyGroupStats { keys, key_bytes, value_bytes, versions, tombstones, version_bytes } = stats.total;
     assert_eq!((3, 3, 11, 5, 1, 13), (keys, key_bytes, value_bytes, versions, tombstones, version_bytes));

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use crate::client::{ClusterAccess, ClusterKeyReader};
 use crate::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::history::{KeyRange, SnapshotReader};
 use crate::progress::Progress;
 
@@ -30,11 +30,11 @@ use crate::progress::Progress;
 pub struct PutBackOptions {
     /// Cluster to write to.
     pub access: ClusterAccess,
-    /// Prefix of the keys to put back. An empty prefix selects all keys.
-    pub prefix: Vec<u8>,
+    /// Prefixes of the keys to put back, sorted. None begins with another one. An empty prefix selects all keys.
+    pub prefixes: Vec<Vec<u8>>,
     /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
     pub revision: Option<i64>,
-    /// If true, keys of the cluster that begin with `prefix` and are not in the snapshot are deleted.
+    /// If true, keys of the cluster that begin with one of `prefixes` and are not in the snapshot are deleted.
     pub delete_extra: bool,
     /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,
@@ -130,16 +130,17 @@ impl PutBackPlan {
     /// The errors of [`SnapshotReader::check_hash_trailer_if_uncompressed`], [`KeySource::from_snapshot`],
     /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(store: Arc<SnapshotReader>, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
-        let range = KeyRange::with_prefix(&options.prefix);
+        let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
+        let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
         let revision = store.resolve_revision(options.revision)?;
-        let open = || ClusterKeyReader::open(&options.access, range.start(), range.end_key(), None);
+        let open = || ClusterKeyReader::open(&options.access, first.start(), first.end_key(), None);
         // The cluster is opened before the snapshot is read. Reading can take minutes, and an unreachable endpoint
         // should be reported immediately.
         open().await?;
         if !options.skip_hash_check {
             store.check_hash_trailer_if_uncompressed(progress)?;
         }
-        let stored = KeySource::from_snapshot(Arc::clone(&store), &range, Some(revision), progress)?;
+        let stored = KeySource::from_snapshot(Arc::clone(&store), first, Some(revision), progress)?;
         // The cluster is opened a second time, because the revision that was found the first time may be compacted by
         // now.
         let live = open().await?;
@@ -147,14 +148,15 @@ impl PutBackPlan {
             store,
             snapshot_revision: revision,
             access: options.access.clone(),
-            start: range.start().to_vec(),
+            start: first.start().to_vec(),
             cluster_id: live.cluster_id(),
             cluster_revision: live.revision_of_read_keys(),
             endpoint: live.endpoint().to_string(),
             changes: Vec::new(),
             counts: PutBackPlanCounts::default(),
         };
-        let mut comparer = KeySpaceComparer::new(KeySource::from_cluster(live), stored, false);
+        let mut comparer =
+            KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));
         while let Some(differences) = comparer.next_differences(progress).await? {
             for difference in differences {
                 plan.count_key_and_plan_change(difference, options.delete_extra);

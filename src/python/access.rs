@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use crate::client::{ClusterAccess, TlsOptions};
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
+use crate::store::ObjectUrl;
 
 /// Options for connecting to a cluster, from a `ClusterAccess` object in Python.
 #[derive(FromPyObject)]
@@ -52,10 +53,16 @@ impl ClusterAccessFromPython {
 #[derive(Clone)]
 pub(super) struct PyIdentities(pub(super) Identities);
 
-/// Reads the private keys in a file or a pipe. Without a path there are no keys.
+/// Reads the private keys in files or pipes.
 #[pyfunction]
-pub(super) fn read_identities(py: Python<'_>, path: Option<PathBuf>) -> Result<PyIdentities> {
-    py.detach(|| path.map_or_else(|| Ok(Identities::default()), |path| Identities::read_file(&path))).map(PyIdentities)
+pub(super) fn read_identities(py: Python<'_>, paths: Vec<PathBuf>) -> Result<PyIdentities> {
+    py.detach(|| paths.iter().map(|path| Identities::read_file(path)).collect::<Result<_>>()).map(PyIdentities)
+}
+
+/// Returns whether a text is the URL of an object store, and not a local path.
+#[pyfunction]
+pub(super) fn is_object_url(text: PathBuf) -> Result<bool> {
+    Ok(ObjectUrl::parse(&text)?.is_some())
 }
 
 /// Converts seconds to a [`Duration`]. If the number is not valid, the error contains the name of the option.

@@ -28,6 +28,8 @@ struct ComparisonSide {
     source: SnapshotOrCluster,
     /// Revision at which the keys are read, or `None` for the newest revision.
     revision: Option<i64>,
+    /// The flag that sets `revision`.
+    flag: &'static str,
     /// Newest revision of the snapshot or cluster when it was first opened, or 0 until then. Only
     /// `is_at_newest_revision` uses it, because a cluster may have a newer revision by the time its keys are read.
     newest_revision: i64,
@@ -40,6 +42,8 @@ enum SnapshotOrCluster {
 
 struct ComparisonOptions {
     range: KeyRange,
+    /// The ranges that are compared after `range`.
+    later_ranges: Vec<KeyRange>,
     with_values: bool,
     /// True if members, leases, users, roles, alarms and versions are compared, too. This happens only if both sides
     /// are read at their newest revision.
@@ -61,14 +65,14 @@ struct ComparisonSummary {
 /// Creates a task that compares the keys of `a` and `b`. The task sends the differences in events called `found`.
 #[pyfunction]
 #[pyo3(signature = (
-    a, b, *, prefix, revision_a, revision_b, with_values, with_metadata, ignore_rewritten, max_differences
+    a, b, *, prefixes, revision_a, revision_b, with_values, with_metadata, ignore_rewritten, max_differences
 ))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn compare_key_spaces(
     py: Python<'_>,
     a: SnapshotOrClusterFromPython<'_>,
     b: SnapshotOrClusterFromPython<'_>,
-    prefix: &[u8],
+    prefixes: Vec<Vec<u8>>,
     revision_a: Option<i64>,
     revision_b: Option<i64>,
     with_values: bool,
@@ -76,15 +80,17 @@ pub(super) fn compare_key_spaces(
     ignore_rewritten: bool,
     max_differences: usize,
 ) -> PyResult<PyStartableTask> {
+    let mut ranges = prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix));
     let options = ComparisonOptions {
-        range: KeyRange::with_prefix(prefix),
+        range: ranges.next().unwrap_or_else(|| KeyRange::with_prefix(b"")),
+        later_ranges: ranges.collect(),
         with_values,
         // With a prefix, metadata such as leases, users and roles is not compared.
-        with_metadata: with_metadata && prefix.is_empty(),
+        with_metadata: with_metadata && prefixes.iter().all(Vec::is_empty),
         ignore_rewritten,
         max_differences,
     };
-    let sides = (a.at_revision(py, revision_a)?, b.at_revision(py, revision_b)?);
+    let sides = (a.at_revision(py, revision_a, "--revision-a")?, b.at_revision(py, revision_b, "--revision-b")?);
     let work = |reporter: Arc<TaskReporter>| async move {
         compare_sides_and_send_differences(sides, &options, &reporter).await
     };
@@ -112,7 +118,7 @@ async fn compare_sides_and_send_differences(
         let a = a.open_key_source_and_metadata(&options.range, with_metadata, reporter).await?;
         (a, b.open_key_source_and_metadata(&options.range, with_metadata, reporter).await?)
     };
-    let mut comparer = KeySpaceComparer::new(a, b, options.with_values);
+    let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(options.later_ranges.clone());
     let mut remaining = options.max_differences;
     while let Some(mut found) = comparer.next_differences(reporter).await? {
         found.retain(|found| !options.ignore_rewritten || found.change != KeyChangeKind::Rewritten);
@@ -132,12 +138,12 @@ async fn compare_sides_and_send_differences(
 }
 
 impl SnapshotOrClusterFromPython<'_> {
-    fn at_revision(self, py: Python<'_>, revision: Option<i64>) -> PyResult<ComparisonSide> {
+    fn at_revision(self, py: Python<'_>, revision: Option<i64>, flag: &'static str) -> PyResult<ComparisonSide> {
         let source = match self {
             Self::Snapshot(snapshot) => SnapshotOrCluster::Snapshot(snapshot.into_lazy_reader(py)?),
             Self::Cluster(access) => SnapshotOrCluster::Cluster(access.into_cluster_access()?),
         };
-        Ok(ComparisonSide { source, revision, newest_revision: 0 })
+        Ok(ComparisonSide { source, revision, flag, newest_revision: 0 })
     }
 }
 
@@ -157,7 +163,7 @@ impl ComparisonSide {
     fn open_snapshot_file_if_any(&mut self, progress: &dyn Progress) -> Result<Vec<String>> {
         let SnapshotOrCluster::Snapshot(source) = &mut self.source else { return Ok(Vec::new()) };
         let OpenSnapshotAtRevision { reader, revision, new_warnings } =
-            source.get_or_open_snapshot(self.revision, progress)?;
+            source.get_or_open_snapshot(self.revision, self.flag, progress)?;
         (self.revision, self.newest_revision) = (revision, reader.current_revision());
         Ok(new_warnings)
     }
@@ -174,7 +180,7 @@ impl ComparisonSide {
     ) -> Result<(KeySource, Option<ClusterMetadata>)> {
         match &mut self.source {
             SnapshotOrCluster::Snapshot(source) => {
-                let store = source.get_or_open_snapshot(self.revision, progress)?.reader;
+                let store = source.get_or_open_snapshot(self.revision, self.flag, progress)?.reader;
                 let mut metadata = with_metadata.then(|| read_metadata_without_leases(&store)).transpose()?;
                 if let Some(metadata) = &mut metadata {
                     metadata.leases =

@@ -26,7 +26,7 @@ mod work;
 #[pyo3::pymodule(gil_used = false)]
 mod _core {
     #[pymodule_export]
-    use super::access::{PyIdentities, read_identities};
+    use super::access::{PyIdentities, is_object_url, read_identities};
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
@@ -53,6 +53,8 @@ mod _core {
     #[pymodule_export]
     use super::work::PyStartableTask;
 
+    #[pymodule_export]
+    const LATEST: u64 = crate::repository::LATEST;
     #[pymodule_export]
     #[expect(non_upper_case_globals, reason = "Python's name for it")]
     const __version__: &str = env!("CARGO_PKG_VERSION");

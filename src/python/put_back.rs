@@ -33,13 +33,13 @@ pub(super) struct PyPutBackPlan {
 /// Creates a task that plans the changes to the keys of a cluster. With `apply_plan`, the task also writes the
 /// changes.
 #[pyfunction]
-#[pyo3(signature = (snapshot, *, access, prefix, revision, delete_extra, skip_hash_check, apply_plan))]
+#[pyo3(signature = (snapshot, *, access, prefixes, revision, delete_extra, skip_hash_check, apply_plan))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn plan_and_optionally_put_back(
     py: Python<'_>,
     snapshot: SnapshotInputFromPython<'_>,
     access: ClusterAccessFromPython,
-    prefix: Vec<u8>,
+    prefixes: Vec<Vec<u8>>,
     revision: Option<i64>,
     delete_extra: bool,
     skip_hash_check: bool,
@@ -47,9 +47,9 @@ pub(super) fn plan_and_optionally_put_back(
 ) -> PyResult<PyStartableTask> {
     let mut snapshot = snapshot.into_lazy_reader(py)?;
     let access = access.into_cluster_access()?;
-    let mut options = PutBackOptions { access, prefix, revision, delete_extra, skip_hash_check };
+    let mut options = PutBackOptions { access, prefixes, revision, delete_extra, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
-        let opened = snapshot.get_or_open_snapshot(options.revision, &*reporter)?;
+        let opened = snapshot.get_or_open_snapshot(options.revision, "--revision", &*reporter)?;
         let OpenSnapshotAtRevision { reader, revision, new_warnings: warnings } = opened;
         options.revision = revision;
         let plan = PutBackPlan::new(reader, &options, &*reporter).await?;

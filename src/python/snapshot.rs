@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::facts::{Alarm, Member};
 use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
 use crate::progress::{NoProgress, Progress};
-use crate::repository::find_or_build_snapshot;
+use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot};
 use crate::schema::{KeyVersion, StoredAlarm, StoredMember};
 use crate::snapshot::VerifyOptions;
 use crate::version::EtcdVersion;
@@ -30,7 +30,7 @@ use crate::version::EtcdVersion;
 #[pyo3(signature = (path, *, identities))]
 pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&path, None, None, &identities.0, reporter)?;
+        let snapshot = find_or_build_snapshot(&path, Selection::default(), &identities.0, reporter)?;
         crate::snapshot::check_database_and_get_status(&snapshot.path, &identities.0, reporter)
     })
 }
@@ -41,7 +41,7 @@ pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentit
 pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
     PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&path, None, None, &options.identities, reporter)?;
+        let snapshot = find_or_build_snapshot(&path, Selection::default(), &options.identities, reporter)?;
         crate::snapshot::verify(&snapshot.path, &options, reporter)
     })
 }
@@ -113,6 +113,8 @@ pub(super) enum LazySnapshotReader {
         path: PathBuf,
         /// Point in time at which a repository is read, as Unix time in seconds. `None` for the newest backup.
         at: Option<u64>,
+        /// See [`Selection::keep_history`].
+        keep_history: bool,
         identities: Identities,
     },
 }
@@ -130,14 +132,16 @@ impl SnapshotInputFromPython<'_> {
     pub(super) fn into_lazy_reader(self, py: Python<'_>) -> PyResult<LazySnapshotReader> {
         match self {
             Self::Reader(reader) => reader.get().get_open_snapshot(py).map(LazySnapshotReader::Reader),
-            Self::Path(path, at, PyIdentities(identities)) => Ok(LazySnapshotReader::Path { path, at, identities }),
+            Self::Path(path, at, PyIdentities(identities)) => {
+                Ok(LazySnapshotReader::Path { path, at, keep_history: false, identities })
+            }
         }
     }
 }
 
 impl LazySnapshotReader {
     /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded
-    /// revision.
+    /// revision. `flag` is its name in warnings.
     ///
     /// # Errors
     /// The errors of [`find_or_build_snapshot`], [`SnapshotReader::open_snapshot`] and
@@ -145,17 +149,25 @@ impl LazySnapshotReader {
     pub(super) fn get_or_open_snapshot(
         &mut self,
         revision: Option<i64>,
+        flag: &str,
         progress: &dyn Progress,
     ) -> Result<OpenSnapshotAtRevision> {
-        let (path, at, identities) = match self {
+        let (path, selection, identities) = match self {
             Self::Reader(reader) => {
                 return Ok(OpenSnapshotAtRevision { reader: Arc::clone(reader), revision, new_warnings: Vec::new() });
             }
-            Self::Path { path, at, identities } => (path, *at, identities),
+            Self::Path { path, at, keep_history, identities } => {
+                (path, Selection { at: *at, revision, keep_history: *keep_history }, identities)
+            }
         };
-        let snapshot = find_or_build_snapshot(path, at, revision, identities, progress)?;
+        let snapshot = find_or_build_snapshot(path, selection, identities, progress)?;
         let reader = SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?;
-        let reader = Arc::new(reader.with_warnings(snapshot.warnings));
+        let mut warnings = snapshot.warnings;
+        if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
+            let (repository, advice) = (Repository::at_path_or_url(path)?, format!("pass {flag}"));
+            warnings.extend(repository.warn_about_newer_changes(None, reader.current_revision(), &advice));
+        }
+        let reader = Arc::new(reader.with_warnings(warnings));
         reader.resolve_revision(snapshot.revision)?;
         *self = Self::Reader(Arc::clone(&reader));
         let new_warnings = reader.warnings().to_vec();
@@ -192,16 +204,18 @@ impl PySnapshotReader {
 }
 
 #[pyfunction]
-#[pyo3(signature = (path, *, at_unix_seconds, revision, identities))]
+#[pyo3(signature = (path, *, at_unix_seconds, revision, keep_history, identities))]
 pub(super) fn open_snapshot(
     path: PathBuf,
     at_unix_seconds: Option<u64>,
     revision: Option<i64>,
+    keep_history: bool,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, identities: identities.0 };
+    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, keep_history, identities: identities.0 };
     PyStartableTask::from_blocking_function(move |reporter| {
-        let OpenSnapshotAtRevision { reader, revision, .. } = snapshot.get_or_open_snapshot(revision, reporter)?;
+        let OpenSnapshotAtRevision { reader, revision, .. } =
+            snapshot.get_or_open_snapshot(revision, "--revision", reporter)?;
         let path = reader.path().to_owned();
         Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
     })
@@ -317,19 +331,26 @@ impl PySnapshotReader {
         })
     }
 
-    #[pyo3(signature = (key_range, *, revision, prefix_depth, top_count, max_revision_spans))]
+    #[pyo3(signature = (key_ranges, *, revision, prefix_depth, top_count, max_revision_spans))]
     fn compute_key_and_version_stats(
         &self,
         py: Python<'_>,
-        key_range: KeyRangeFromPython,
+        key_ranges: Vec<KeyRangeFromPython>,
         revision: Option<i64>,
         prefix_depth: usize,
         top_count: usize,
         max_revision_spans: usize,
     ) -> PyResult<PyStartableTask> {
-        let range = key_range.into_key_range()?;
+        let ranges = key_ranges.into_iter().map(KeyRangeFromPython::into_key_range).collect::<Result<Vec<_>>>()?;
         self.create_task(py, move |store, progress| {
-            store.compute_key_and_version_stats(&range, revision, prefix_depth, top_count, max_revision_spans, progress)
+            store.compute_key_and_version_stats(
+                &ranges,
+                revision,
+                prefix_depth,
+                top_count,
+                max_revision_spans,
+                progress,
+            )
         })
     }
 

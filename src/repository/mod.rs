@@ -18,6 +18,7 @@ mod catalog;
 mod cluster_check;
 mod drill;
 mod nearest_revisions;
+mod newer_changes;
 mod problem;
 mod prune;
 mod recorded_ranges;
@@ -36,13 +37,14 @@ use self::catalog::{
 };
 pub use self::cluster_check::ClusterIdAndMembers;
 pub use self::drill::DrillResult;
+pub use self::newer_changes::LATEST;
 pub use self::problem::BackupProblem;
 pub(crate) use self::problem::is_from_future;
 pub use self::prune::{PruneDecision, PruneReport};
 pub use self::recorded_ranges::{RecordedRevisionRange, find_end_of_saved_data};
 pub use self::restoring::restore_from_file_or_repository;
 pub use self::retention::KeepRules;
-pub use self::revision::{SnapshotFileAtRevision, find_or_build_snapshot};
+pub use self::revision::{Selection, SnapshotFileAtRevision, find_or_build_snapshot};
 use crate::archive::Manifest;
 use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::error::{Error, Result};
@@ -216,7 +218,9 @@ mod tests {
     #[test]
     fn a_time_needs_a_repository() {
         let file = Path::new("etcd.tar.zst");
-        let find = |at| find_or_build_snapshot(file, at, None, &Identities::default(), &NoProgress);
+        let find = |at| {
+            find_or_build_snapshot(file, Selection { at, ..Selection::default() }, &Identities::default(), &NoProgress)
+        };
 
         assert_eq!(find(None).unwrap().path, file);
         assert!(find(Some(0)).unwrap_err().to_string().contains("etcd.tar.zst is a single file"));

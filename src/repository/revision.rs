@@ -11,7 +11,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::recorded_ranges::is_backup_of_recorded_cluster;
-use super::{Repository, StoredBackup};
+use super::{LATEST, Repository, StoredBackup};
 use crate::change_log::{
     BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY, RevisionAtTime,
 };
@@ -22,6 +22,17 @@ use crate::error::{Error, Result};
 use crate::history::SnapshotReader;
 use crate::progress::Progress;
 use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+
+/// The data that is wanted from a snapshot file or a repository. The default is the newest backup.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Selection {
+    /// Unix time in seconds, or [`LATEST`].
+    pub at: Option<u64>,
+    /// Revision.
+    pub revision: Option<i64>,
+    /// True if versions are kept that the cluster has compacted after the backup.
+    pub keep_history: bool,
+}
 
 /// A snapshot file, and the revision at which it must be read.
 #[derive(Debug)]
@@ -59,23 +70,23 @@ pub(super) enum ExistingOrBuilt<T> {
 /// Function that builds a database from a backup and recorded changes: in a temporary file, or in a new member.
 pub(super) type BuildFunction<'a, T> = &'a dyn Fn(&StoredBackup, &BackupWithChanges<'_>) -> Result<T>;
 
-/// Finds the snapshot file for a time (`at`, Unix time in seconds) or a revision. `path` is a snapshot file, or a
-/// repository. Without a time and a revision, the newest backup of a repository is used.
+/// Finds the snapshot file for a time or a revision. `path` is a snapshot file, or a repository.
 ///
 /// In a repository with recorded changes, the snapshot can be built in a temporary file. Without recorded changes, the
 /// result is that of [`Repository::find_backup`].
 ///
 /// # Errors
-/// The errors of [`Repository::find_backup`]. [`Error::InvalidArgument`] if `at` is given, and `path` is a file.
+/// The errors of [`Repository::find_backup`]. [`Error::InvalidArgument`] if a time is given, and `path` is a file.
 /// [`Error::Corrupt`] if the recorded changes are damaged or incomplete.
 pub fn find_or_build_snapshot(
     path: &Path,
-    at: Option<u64>,
-    revision: Option<i64>,
+    Selection { at, revision, keep_history }: Selection,
     identities: &Identities,
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
-    let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, progress);
+    let build = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
+        build_temp_file(backup, &BackupWithChanges { keep_history, ..*changes }, progress)
+    };
     let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot), warning) =
         find_snapshot_or_call_build(path, at, revision, identities, progress, &build)?;
     Ok(SnapshotFileAtRevision { warnings: Vec::from_iter(warning), ..snapshot })
@@ -94,13 +105,17 @@ pub(super) fn find_snapshot_or_call_build<T>(
     build: BuildFunction<'_, T>,
 ) -> Result<(ExistingOrBuilt<T>, Option<String>)> {
     let Some(repository) = Repository::at_path_if_repository(path)? else {
-        if at.is_some() {
+        if at.is_some_and(|at| at != LATEST) {
             let path = path.display();
             let message =
                 format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
         return Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_file(path, revision)), None));
+    };
+    let (at, revision) = match (at, revision) {
+        (Some(LATEST), None) => (None, repository.find_latest_revision()?),
+        given => given,
     };
     let start_search = || RecordingSearch::new(&repository, at, identities, progress);
     let (recorded, warning) = match (revision, at) {
@@ -411,8 +426,14 @@ impl<'a> RecordingSearch<'a> {
         let mut change_files: Vec<_> =
             files_newest_first.iter().copied().take_while(|file| file.last_revision >= first_needed).collect();
         change_files.reverse();
-        let with_changes =
-            BackupWithChanges { backup: &backup, change_log, change_files: &change_files, identities, revision };
+        let with_changes = BackupWithChanges {
+            backup: &backup,
+            change_log,
+            change_files: &change_files,
+            identities,
+            revision,
+            keep_history: false,
+        };
         if contents.current_revision() >= revision {
             if let Some(compact_revision) = contents.meta.compact_revision().filter(|compacted| *compacted > revision) {
                 return Err(Error::Compacted { revision, compact_revision });

@@ -182,7 +182,8 @@ def test_all_flags_without_value_accept_true_and_false() -> None:
     }
     assert {("restore", "--compact"), ("put-back", "--yes"), ("get", "--history")} <= bare
     for command, option in bare:
-        assert normalize_boolean_flags([f"{option}=true", f"{option}=false"], parsers[command]) == [option]
+        assert normalize_boolean_flags([f"{option}=true"], parsers[command]) == [option]
+        assert normalize_boolean_flags([f"{option}=false"], parsers[command]) == []
 
 
 @pytest.mark.parametrize("arguments", ["-w json status {}", "status {} --write-out=json", "--write-out json status {}"])

@@ -58,7 +58,13 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         help="encrypt the backup for this public key of age (age1...); can be repeated",
     )
-    parser.add_argument("--recipients-file", metavar="FILE", help="encrypt the backup for the public keys in FILE")
+    parser.add_argument(
+        "--recipients-file",
+        metavar="FILE",
+        action="append",
+        default=[],
+        help="encrypt the backup for the public keys in FILE; can be repeated",
+    )
     parser.add_argument(
         "--allow-other-cluster",
         action="store_true",
@@ -68,7 +74,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
 
 def read_backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     """Convert the flags of `add_backup_flags` to keyword arguments."""
-    in_file = [] if flags.recipients_file is None else read_recipients_file(flags.recipients_file)
+    in_file = [key for path in flags.recipients_file for key in read_recipients_file(path)]
     return {
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,

@@ -11,9 +11,9 @@ from dcos_etcd._formats import dump_json, escape_as_text_or_base64
 from dcos_etcd._progress import open_progress_callback
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
-from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError
+from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings_unless_quiet
 from dcos_etcd.cli._reading import build_entry_json_without_value
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
+from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet
 from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
 
 _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
@@ -24,9 +24,9 @@ def add_arguments_of_diff_command(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(failure_status=USAGE)
     parser.add_argument("a", metavar="A", help="snapshot file, or endpoints of a cluster (http://... or https://...)")
     parser.add_argument("b", metavar="B", help="the snapshot or cluster to compare with A")
-    parser.add_argument("--prefix", metavar="P", default="", help="compare only keys that start with P")
-    parser.add_argument("--revision-a", metavar="R", type=int, help="read A at revision R (default: latest)")
-    parser.add_argument("--revision-b", metavar="R", type=int, help="read B at revision R (default: latest)")
+    _flags.add_prefix_flag(parser, "compare only keys that start with P")
+    _flags.add_revision_flag(parser, "read A", "--revision-a")
+    _flags.add_revision_flag(parser, "read B", "--revision-b")
     _flags.add_at_flag(parser, "read the data of the repository A as it was", "--at-a")
     _flags.add_at_flag(parser, "read the data of the repository B as it was", "--at-b")
     parser.add_argument("--values", action="store_true", help="print the values that differ")
@@ -77,12 +77,12 @@ def run_diff(flags: argparse.Namespace) -> int:
                 _print_both_values(difference)
         has_printed = True
 
-    with catch_and_print_python_warnings(), ExitStack() as progress_bar:
+    with hide_snapshot_warnings(), ExitStack() as progress_bar:
         update_bar = progress_bar.enter_context(open_progress_callback(flags.progress))
         result = comparing.compare(
             flags.a,
             flags.b,
-            prefix=os.fsencode(flags.prefix),
+            prefix=flags.prefix or b"",
             revision_a=flags.revision_a,
             revision_b=flags.revision_b,
             at_a=flags.at_a,
@@ -95,6 +95,7 @@ def run_diff(flags: argparse.Namespace) -> int:
             progress=update_bar and (lambda event: update_bar(event.stage, event.done, event.total)),
             **connection,
         )
+    print_warnings_unless_quiet(result.warnings)
     if as_json:
         for difference in result.state:
             print(dump_json(_build_state_object_difference_json(difference)))
@@ -105,6 +106,7 @@ def run_diff(flags: argparse.Namespace) -> int:
             "state": len(result.state),
             "compared": result.compared,
             "equal": result.equal,
+            "warnings": result.warnings,
         }
         print(dump_json({"summary": summary}))
     else:

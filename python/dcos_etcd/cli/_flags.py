@@ -1,10 +1,12 @@
 """The flags that several commands share, and the conversion of their values."""
 
 import argparse
+import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
 from functools import partial
+from typing import Literal
 
 from dcos_etcd.cli._output import UsageError
 
@@ -26,6 +28,7 @@ _GLOBAL_FLAGS_OF_ETCDCTL = (
     "--endpoints", "--cacert", "--cert", "--key", "--user", "--password", "--dial-timeout", "--command-timeout",
     "--keepalive-time", "--keepalive-timeout", "--max-recv-bytes", "--max-request-bytes",
 )  # fmt: skip
+_NEWEST = ("now", "latest")
 _TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
@@ -41,11 +44,15 @@ def parse_duration_to_seconds(text: str) -> float:
     return total
 
 
-def parse_time_or_age(text: str) -> datetime:
+def parse_time_or_age(text: str) -> datetime | Literal["now"]:
     """Convert a time such as `2026-12-17T06:00:00Z`, or an age such as `2h`, to a `datetime`.
 
     A time without a time zone is in UTC. A time in the future is rejected, because it is often a local time.
     """
+    from dcos_etcd._moments import AssumedUtc  # noqa: PLC0415 - `--help` does not load the core
+
+    if text.lower() in _NEWEST:
+        return "now"
     now = datetime.now(timezone.utc).replace(microsecond=0)
     try:
         if re.fullmatch(f"({_DURATION_PART})+", text, re.ASCII):
@@ -54,7 +61,7 @@ def parse_time_or_age(text: str) -> datetime:
         # `datetime.fromisoformat` rejects this compact format. It also rejects the suffix `Z`.
         text_with_separators = re.sub(r"^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)", r"\1-\2-\3T\4:\5:\6", text)
         time = datetime.fromisoformat(text_with_separators.replace("Z", "+00:00")).replace(microsecond=0)
-        time = time.astimezone(timezone.utc) if time.tzinfo else time.replace(tzinfo=timezone.utc)
+        time = time.astimezone(timezone.utc) if time.tzinfo else AssumedUtc.combine(time, time.time(), timezone.utc)
     except (ValueError, OverflowError):
         message = f"{text!r} is not a time; write 2026-12-17T06:00:00Z, or 2h for two hours ago"
         raise argparse.ArgumentTypeError(message) from None
@@ -98,6 +105,15 @@ def parse_unsigned_integer(text: str) -> int:
     return number
 
 
+def parse_revision(text: str) -> int | Literal["latest"]:
+    if text.lower() in _NEWEST:
+        return "latest"
+    try:
+        return int(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a revision; write a number, or latest") from None
+
+
 def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
     """Replace `--dry-run=true` by `--dry-run` and remove `--dry-run=false`, because etcdutl accepts both spellings."""
     boolean_flags = {
@@ -107,10 +123,12 @@ def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentP
         for flag in action.option_strings
     }
     normalized: list[str] = []
+    disabled: set[str] = set()
     rest = iter(arguments)
     for argument in rest:
         if argument == "--":
-            return [*normalized, argument, *rest]
+            normalized.append(argument)
+            break
         flag, equals, value = argument.partition("=")
         if not equals or flag not in boolean_flags:
             normalized.append(argument)
@@ -118,9 +136,13 @@ def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentP
         try:
             if parse_go_boolean(value):
                 normalized.append(flag)
+            else:
+                disabled.update(parser._option_string_actions[flag].option_strings)
         except ValueError as error:
             raise UsageError(f"argument {flag}: {error}") from None
-    return normalized
+    if conflicts := disabled.intersection(normalized):
+        raise UsageError(f"argument {min(conflicts)}: it is given as true and as false", "give it only once")
+    return [*normalized, *rest]
 
 
 def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool = False) -> None:
@@ -164,11 +186,12 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
 
 def accept_unused_global_flags(parser: argparse.ArgumentParser) -> None:
     """Accept the global flags of etcdctl that the command does not need, because etcdctl accepts them everywhere."""
-    add = partial(parser.add_argument, dest="unused", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
-    for name in _GLOBAL_FLAGS_OF_ETCDCTL:
-        if name not in parser._option_string_actions:
-            add(name)
+    add = partial(parser.add_argument, help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+    unused = [name for name in _GLOBAL_FLAGS_OF_ETCDCTL if name not in parser._option_string_actions]
+    for name in unused:
+        add(name, dest=f"unused_{name[2:]}", action="append" if name == "--endpoints" else "store")
     add("--debug", action="store_true")
+    parser.set_defaults(is_offline="--cacert" in unused)
 
 
 def _join_with_or(names: Sequence[str]) -> str:
@@ -231,7 +254,24 @@ def add_html_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def add_identity_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--identity", metavar="FILE", help="file with the private key for an encrypted snapshot")
+    parser.add_argument(
+        "--identity",
+        metavar="FILE",
+        action="append",
+        help="file with the private key for an encrypted snapshot; can be repeated",
+    )
+
+
+def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required: bool = False) -> None:
+    """Add `--prefix`. Its value is a list of the original bytes of the arguments, or `None`."""
+    parser.add_argument(
+        "--prefix",
+        metavar="P",
+        type=os.fsencode,
+        action="append",
+        required=required,
+        help=f"{help_text}; can be repeated",
+    )
 
 
 def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "--at") -> None:
@@ -240,13 +280,17 @@ def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "-
         flag,
         metavar="TIME",
         type=parse_time_or_age,
-        help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, or 2h for two hours ago; if 'archive' has "
-        "recorded no changes, the newest backup before TIME is used",
+        help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, 2h for two hours ago, or now for the newest "
+        "recorded data; if 'archive' has recorded no changes, the newest backup before TIME is used",
     )
+
+
+def add_revision_flag(parser: argparse.ArgumentParser, help_start: str, *flags: str) -> None:
+    """Add the flag `--revision`, or `flags` in its place. Its help text is `help_start` and "at revision R, ..."."""
+    help_text = f"{help_start} at revision R; latest includes all recorded changes of a repository"
+    parser.add_argument(*flags or ["--revision"], metavar="R", type=parse_revision, help=help_text)
 
 
 def add_revision_and_at_flags(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--revision", "--rev", metavar="R", type=int, help="read the keys at revision R (default: latest)"
-    )
+    add_revision_flag(parser, "read the keys", "--revision", "--rev")
     add_at_flag(parser, "read the keys of a repository as they were")

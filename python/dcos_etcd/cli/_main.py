@@ -87,8 +87,15 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
             flags = parse_command_line(arguments)
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
-            if identity := getattr(flags, "identity", None):
+            for identity in getattr(flags, "identity", None) or ():
                 warn_if_world_readable(identity)
+            # Scripts for etcdctl pass the same cluster flags to all of its commands.
+            if (
+                flags.is_offline
+                and {"endpoints", "unused_endpoints"} & vars(flags).keys()
+                and not flags.is_etcdctl_command
+            ):
+                print_to_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
             with _exit_on_sigterm_and_sighup():
                 status: int = flags.run(flags)
         except SystemExit as stop:

@@ -8,6 +8,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, NoReturn
 
+from dcos_etcd._paths import clean_local_path
 from dcos_etcd.cli._etcdctl import (
     build_unknown_command_hint,
     build_unknown_flag_hint,
@@ -31,11 +32,27 @@ _SHARED_MODULES = {
 }
 
 
+class _StoreOnce(argparse.Action):
+    """Stores the value of a flag, and refuses another value for it. argparse would keep only the last one."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, flags: argparse.Namespace, value: object, flag: str | None = None
+    ) -> None:
+        given: set[str] = vars(flags).setdefault("given", set())
+        if flag and self.dest in given and getattr(flags, self.dest) != value:
+            # The values are not printed, because they can be secrets.
+            parser.error(f"argument {flag}: it is given twice with different values, but can have only one")
+        given.add(self.dest)
+        setattr(flags, self.dest, value)
+
+
 class CommandLineParser(argparse.ArgumentParser):
     """An argument parser that raises `UsageError` for invalid arguments."""
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
         super().__init__(allow_abbrev=False, formatter_class=FixedWidthHelpFormatter, **options)
+        self.register("action", None, _StoreOnce)
+        self.register("action", "store", _StoreOnce)
 
     def error(self, message: str) -> NoReturn:
         help_command = f"'{self.prog} --help' explains all arguments"
@@ -119,6 +136,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     _reject_unknown_arguments(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
+    del flags.is_offline  # the parser of the command sets it
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_etcdctl_snapshot_command(flags.command)
     if command not in COMMANDS:
@@ -126,6 +144,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     parser = build_command_parser(command)
     flags, unknown = parser.parse_known_args(normalize_boolean_flags(rest, parser), flags)
     _reject_unknown_arguments(unknown, parser)
+    _clean_local_paths(flags, parser)
     if flags.is_etcdctl_command:
         flags.run = partial(run_etcdctl_snapshot_command, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
@@ -135,6 +154,19 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         # the JSON from a terminal.
         flags.progress = flags.write_out != "json" and not flags.quiet
     return flags
+
+
+def _clean_local_paths(flags: argparse.Namespace, parser: CommandLineParser) -> None:
+    """Expand `~` in the flags for files and directories, which the shell does not do after `=`, and refuse URLs."""
+    for action in parser._actions:
+        # The core checks `--identity`, whose value must not be printed: it can be a private key by mistake.
+        if (
+            action.metavar in ("FILE", "DIR")
+            and action.dest != "identity"
+            and (value := getattr(flags, action.dest, ""))
+        ):
+            clean = partial(clean_local_path, action.option_strings[0])
+            setattr(flags, action.dest, clean(value) if isinstance(value, str) else list(map(clean, value)))
 
 
 def _reject_unknown_arguments(unknown: list[str], parser: CommandLineParser) -> None:

@@ -9,7 +9,7 @@ from dcos_etcd._formats import dump_json, escape_as_text_or_base64, to_json_valu
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet
+from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import PutBackReport
 from dcos_etcd.putting_back import PutBackPlan, plan_put_back
@@ -17,12 +17,10 @@ from dcos_etcd.putting_back import PutBackPlan, plan_put_back
 
 def add_arguments_of_put_back_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    parser.add_argument(
-        "--prefix", metavar="P", required=True, help="write back only keys that start with P; use '' for all keys"
-    )
+    _flags.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys", required=True)
     _flags.add_revision_and_at_flags(parser)
     parser.add_argument(
-        "--delete-extra", action="store_true", help="delete keys with this prefix that are not in the snapshot"
+        "--delete-extra", action="store_true", help="delete keys with these prefixes that are not in the snapshot"
     )
     parser.add_argument("--dry-run", action="store_true", help="print the changes and write nothing")
     parser.add_argument("--skip-hash-check", action="store_true", help="do not check the SHA-256 of a db file")
@@ -41,10 +39,10 @@ def run_put_back(flags: argparse.Namespace) -> int:
             "use --yes to write, or --dry-run to see the changes",
         )
     as_json = flags.write_out == "json"
-    with catch_and_print_python_warnings():
+    with hide_snapshot_warnings():
         plan = plan_put_back(
             flags.path,
-            prefix=os.fsencode(flags.prefix),
+            prefix=flags.prefix,
             revision=flags.revision,
             at=flags.at,
             delete_extra=flags.delete_extra,
@@ -57,7 +55,7 @@ def run_put_back(flags: argparse.Namespace) -> int:
         _print_planned_changes(plan, as_json=as_json)
     if as_json:
         revisions = {"endpoint": plan.endpoint, "revision": plan.revision, "cluster_revision": plan.cluster_revision}
-        print(dump_json({"plan": revisions | to_json_value(plan.counts)}))
+        print(dump_json({"plan": revisions | to_json_value(plan.counts) | {"warnings": plan.warnings}}))
     else:
         print_report_unless_quiet(plan._build_printable_report())
     print_warnings_unless_quiet(plan.warnings)

@@ -5,16 +5,17 @@ import os
 import re
 import sys
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, islice
 from typing import Any
 
 from dcos_etcd import display, reader
+from dcos_etcd._arguments import check_integer, encode_prefixes
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
 from dcos_etcd._printable import FieldList
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_unless_quiet, write_html_page
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
+from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet, write_html_page
 from dcos_etcd.models import Entry
 
 # The format of a table row with the revision, the version, the size and the key or value of an entry.
@@ -28,10 +29,18 @@ _VALUE_WIDTH = 47
 
 def _open_snapshot_and_print_warnings(flags: argparse.Namespace) -> reader.Snapshot:
     """Open the snapshot at `--revision` or `--at`. In a repository, this can be any recorded revision."""
-    with catch_and_print_python_warnings():
-        return reader.open(
-            flags.path, at=flags.at, revision=flags.revision, identity=flags.identity, progress=flags.progress
+    with_history = getattr(flags, "history", False)
+    with hide_snapshot_warnings():
+        snapshot = reader.open(
+            flags.path,
+            at=flags.at,
+            revision="latest" if with_history and flags.revision is None else flags.revision,
+            keep_history=with_history,
+            identity=flags.identity,
+            progress=flags.progress,
         )
+    print_warnings_unless_quiet(snapshot.warnings)
+    return snapshot
 
 
 def build_entry_json_without_value(entry: Entry, **more_fields: object) -> dict[str, Any]:
@@ -41,8 +50,8 @@ def build_entry_json_without_value(entry: Entry, **more_fields: object) -> dict[
 
 def add_arguments_of_keys_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    parser.add_argument("start", metavar="P", nargs="?", default="", help="the same as --prefix P")
-    parser.add_argument("--prefix", metavar="P", default="", help="list only keys that start with P")
+    parser.add_argument("start", metavar="P", nargs="?", type=os.fsencode, help="the same as --prefix P")
+    _flags.add_prefix_flag(parser, "list only keys that start with P")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
     _flags.add_revision_and_at_flags(parser)
     _flags.add_identity_flag(parser)
@@ -53,12 +62,14 @@ def add_arguments_of_keys_command(parser: argparse.ArgumentParser) -> None:
 def run_keys(flags: argparse.Namespace) -> int:
     if flags.keys_only and flags.write_out == "table":
         flags.write_out = "simple"
-    prefix = flags.prefix or flags.start
+    prefixes = encode_prefixes([*(flags.prefix or []), *([flags.start] if flags.start else [])] or b"")
+    limit = check_integer("--limit", flags.limit) or None
     with _open_snapshot_and_print_warnings(flags) as snapshot:
-        entries = snapshot.range(prefix=os.fsencode(prefix), limit=flags.limit, keys_only=flags.write_out == "simple")
+        ranges = (snapshot.range(prefix=one, limit=limit, keys_only=flags.write_out == "simple") for one in prefixes)
+        entries = islice(chain.from_iterable(ranges), limit)
         first = next(entries, None)
         if first is None:
-            print_to_stderr("warning", f"no keys start with {prefix}" if prefix else "the snapshot has no keys")
+            _warn_about_no_keys(snapshot, prefixes)
             return DONE
         if flags.write_out == "table":
             print(_ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "KEY"))
@@ -73,29 +84,41 @@ def run_keys(flags: argparse.Namespace) -> int:
     return DONE
 
 
+def _warn_about_no_keys(snapshot: reader.Snapshot, prefixes: list[bytes]) -> None:
+    listed = " or ".join(map(escape_as_text_or_base64, prefixes))
+    message = f"no keys start with {listed}" if listed else "the snapshot has no keys"
+    print_to_stderr("warning", f"{message} at revision {snapshot.revision}")
+
+
 def add_arguments_of_get_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     parser.add_argument("key", metavar="KEY", help="the key")
     _flags.add_revision_and_at_flags(parser)
     _flags.add_identity_flag(parser)
     parser.add_argument(
-        "--history", action="store_true", help="print all versions of the key in the snapshot, also deletions"
+        "--history",
+        action="store_true",
+        help="print all versions of the key, also deletions, and the changes that were recorded after the backup",
     )
     parser.add_argument("--print-value-only", action="store_true", help="print only the bytes of the value")
     parser.add_argument("--prefix", action="store_true", help="print all keys that start with KEY, and their values")
-    parser.add_argument("--keys-only", action="store_true", help="with --prefix, print only the keys")
+    parser.add_argument("--keys-only", action="store_true", help="print only the keys")
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_get(flags: argparse.Namespace) -> int:
     if flags.print_value_only and (flags.history or flags.write_out == "json"):
         raise UsageError("--print-value-only cannot be used with --history or --write-out json")
+    if flags.keys_only and (flags.history or flags.print_value_only):
+        raise UsageError("--keys-only cannot be used with --history or --print-value-only")
     if flags.prefix:
         return _print_entries_with_prefix(flags)
     # `os.fsencode` returns the original bytes of the argument KEY, which can be invalid UTF-8.
     key = os.fsencode(flags.key)
     with _open_snapshot_and_print_warnings(flags) as snapshot:
         entries = snapshot.history(key) if flags.history else [snapshot[key]]
+        if flags.history:
+            _warn_about_compacted_versions(snapshot, entries)
         if not entries:
             message = f'key "{escape_as_text_or_base64(key)}" has no versions up to revision {snapshot.revision}'
             print_to_stderr("error", message)
@@ -103,10 +126,17 @@ def run_get(flags: argparse.Namespace) -> int:
                 "hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot"
             )
             return FAILED
+    _print_versions(entries, flags)
+    return DONE
+
+
+def _print_versions(entries: list[Entry], flags: argparse.Namespace) -> None:
     if flags.write_out == "json":
         for entry in entries:
-            value = {"deleted": True} if entry.deleted else {"value": entry.value}
+            value = {"deleted": True} if entry.deleted else {} if flags.keys_only else {"value": entry.value}
             print(dump_json(build_entry_json_without_value(entry, **value)))
+    elif flags.keys_only:
+        print(escape_as_text_or_base64(entries[0].key))
     elif flags.history:
         print(_ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "VALUE"))
         for entry in entries:
@@ -119,7 +149,17 @@ def run_get(flags: argparse.Namespace) -> int:
             sys.stdout.buffer.write(entries[0].value + b"\n" * sys.stdout.isatty())
     else:
         print(_format_entry_fields_and_value(entries[0]))
-    return DONE
+
+
+def _warn_about_compacted_versions(snapshot: reader.Snapshot, versions: list[Entry]) -> None:
+    """Warn if a compaction may have removed the key, or the first versions of its history."""
+    compacted = snapshot.compact_revision
+    if compacted > 1 and (not versions or versions[0].version != 1):
+        print_to_stderr(
+            "warning",
+            f"the snapshot was compacted at revision {compacted}, so older versions are missing; an older backup can "
+            f"have them (in a repository: --revision {compacted - 1})",
+        )
 
 
 def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
@@ -127,7 +167,9 @@ def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
     if flags.history:
         raise UsageError("--prefix cannot be used with --history")
     with _open_snapshot_and_print_warnings(flags) as snapshot:
-        for entry in snapshot.range(prefix=os.fsencode(flags.key)):
+        prefix, is_empty = os.fsencode(flags.key), True
+        for entry in snapshot.range(prefix=prefix):
+            is_empty = False
             if flags.write_out == "json":
                 fields = {} if flags.keys_only else {"value": entry.value}
                 print(dump_json(build_entry_json_without_value(entry, **fields)))
@@ -136,6 +178,8 @@ def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
                 print(escape_as_text_or_base64(entry.key))
             if not flags.keys_only:
                 print(_format_value_for_stdout(entry.value))
+        if is_empty:
+            _warn_about_no_keys(snapshot, [prefix])
     return DONE
 
 
@@ -189,7 +233,7 @@ def _describe_kubernetes_object(value: bytes) -> str | None:
 
 def add_arguments_of_stats_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    parser.add_argument("--prefix", metavar="P", default="", help="count only keys that start with P")
+    _flags.add_prefix_flag(parser, "count only keys that start with P")
     parser.add_argument(
         "--depth",
         metavar="N",
@@ -207,7 +251,7 @@ def add_arguments_of_stats_command(parser: argparse.ArgumentParser) -> None:
 
 def run_stats(flags: argparse.Namespace) -> int:
     with _open_snapshot_and_print_warnings(flags) as snapshot:
-        stats = snapshot.stats(flags.depth, prefix=os.fsencode(flags.prefix), top=flags.top)
+        stats = snapshot.stats(flags.depth, prefix=flags.prefix, top=flags.top)
         size, in_use = snapshot.size, snapshot.size_in_use
     report = display.build_printable_stats(stats, database_size=size, database_size_in_use=in_use)
     if flags.write_out == "json":

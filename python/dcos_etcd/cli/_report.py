@@ -13,6 +13,7 @@ from dcos_etcd._formats import dump_json
 from dcos_etcd._printable import PrintableReport
 from dcos_etcd._text import format_blocks_as_text
 from dcos_etcd.cli._output import IS_QUIET, print_warnings_unless_quiet
+from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models._report_display import ReportDisplay
 
 
@@ -44,6 +45,14 @@ def write_html_page(path: str, report: PrintableReport) -> None:
     now = datetime.now(timezone.utc)
     text = _html.format_html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
     _core.replace_file(path, text.encode(), mode=0o600, owner=None)
+
+
+@contextmanager
+def hide_snapshot_warnings() -> Generator[None]:
+    """Hide the Python warnings of a function whose result contains them too."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", SnapshotWarning)
+        yield
 
 
 @contextmanager

@@ -147,17 +147,15 @@ def add_arguments_of_drill_command(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         type=_parse_time_or_random,
         help="test the data that 'archive' has recorded, as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
-        "for two hours ago; 'random' chooses a random recorded revision",
+        "for two hours ago; 'now' chooses the newest and 'random' a random recorded revision",
     )
-    parser.add_argument(
-        "--revision", metavar="R", type=_flags.parse_unsigned_integer, help="test the data as it was at revision R"
-    )
+    _flags.add_revision_flag(parser, "test the data as it was")
     _flags.add_identity_flag(parser)
     add_ping_url_flag(parser)
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
-def _parse_time_or_random(text: str) -> datetime | Literal["random"]:
+def _parse_time_or_random(text: str) -> datetime | Literal["now", "random"]:
     return "random" if text == "random" else _flags.parse_time_or_age(text)
 
 

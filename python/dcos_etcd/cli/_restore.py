@@ -6,6 +6,7 @@ import os
 import pwd
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 
 from dcos_etcd import api
@@ -62,12 +63,7 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
         help="increase the revision by N, so that watching clients notice the restore; needs --mark-compacted",
     )
     add("--mark-compacted", action="store_true", help="mark old revisions as compacted; needs --bump-revision")
-    add(
-        "--revision",
-        metavar="R",
-        type=_flags.parse_unsigned_integer,
-        help="restore the keys at revision R, without later writes",
-    )
+    _flags.add_revision_flag(parser, "restore the keys as they were")
     add_prefix = partial(add, metavar="P", type=os.fsencode, action="append", default=[])
     add_prefix(
         "--prefix", dest="prefixes", help="restore only keys that start with P, with their history; can be repeated"
@@ -154,7 +150,7 @@ def _describe_next_step(report: RestoreReport, flags: argparse.Namespace) -> str
     """
     others = sorted(member.name for member in report.members if member.name != report.name)
     source = str(report.path) if flags.at is None and flags.revision is None else flags.path
-    if flags.at is not None:
+    if isinstance(flags.at, datetime):
         source += f" --at {to_json_value(flags.at)}"
     if flags.revision is not None:
         source += f" --revision {flags.revision}"

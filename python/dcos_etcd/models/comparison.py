@@ -1,6 +1,6 @@
 """The result of `compare`: the differences between two snapshots or clusters, A and B."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
 from dcos_etcd.models._report_display import ReportDisplay
@@ -95,6 +95,7 @@ class Comparison(ReportDisplay):
         state: The differences outside of the keys.
         compared: The parts that were compared: `keys`, and the parts that `ClusterStateDifference` lists.
         equal: True if there is no difference.
+        warnings: The warnings about both sides, for example that a repository has newer recorded changes.
     """
 
     revision_a: int
@@ -104,6 +105,7 @@ class Comparison(ReportDisplay):
     state: tuple[ClusterStateDifference, ...]
     compared: tuple[str, ...]
     equal: bool
+    warnings: tuple[str, ...] = field(default=(), compare=False)
 
     def __bool__(self) -> bool:
         """Return whether there is a difference."""

@@ -106,7 +106,12 @@ fn record_changes(repository: &Path, received_at: u64, first_revision: i64, all_
 }
 
 fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<SnapshotFileAtRevision> {
-    find_or_build_snapshot(repository, at, revision, &Identities::default(), &NoProgress)
+    find_or_build_snapshot(
+        repository,
+        Selection { at, revision, keep_history: false },
+        &Identities::default(),
+        &NoProgress,
+    )
 }
 
 /// Returns the last revision of a snapshot, and the value that was written with this revision.
