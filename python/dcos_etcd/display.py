@@ -33,6 +33,7 @@ _NOTES_BY_PROBLEM = {
     "from-future": "from the future",
     "not-restorable": "can't be restored",
     "incomplete": "incomplete",
+    "unreadable": "can't be read",
 }
 
 

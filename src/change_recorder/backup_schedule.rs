@@ -254,6 +254,7 @@ mod tests {
             size: 1,
             encrypted: false,
             problem: None,
+            read_error: None,
         };
         for (backups, seconds) in [
             (vec![], 0),

@@ -43,6 +43,8 @@ pub struct StoredBackup {
     pub encrypted: bool,
     /// Reason why the backup is not good. `None` if no problem is known.
     pub problem: Option<BackupProblem>,
+    /// The failed read, if the problem is [`BackupProblem::Unreadable`].
+    pub read_error: Option<String>,
 }
 
 /// Writes a Unix time as text, for example `2026-12-17T06:00:00Z`.
@@ -133,6 +135,7 @@ pub(super) fn find_backups_and_orphaned_manifests(
                 size: archive.size,
                 encrypted: is_encrypted,
                 problem: None,
+                read_error: None,
             });
         } else {
             catalog.incomplete.extend(manifest.cloned());
@@ -183,7 +186,7 @@ mod tests {
         assert_eq!(
             serde_json::to_string(&found[1]).unwrap(),
             "{\"name\":\"20261217T060000Z-r12345-4f2a9c\",\"created_at\":\"2026-12-17T06:00:00Z\",\"revision\":12345,\
-             \"size\":7,\"encrypted\":false,\"problem\":null}"
+             \"size\":7,\"encrypted\":false,\"problem\":null,\"read_error\":null}"
         );
     }
 

@@ -323,7 +323,16 @@ mod tests {
         let make_decision = |(day, problem, keep): (u64, _, &[&'static str])| {
             let created_at = day * 86_400;
             let (name, path) = (String::new(), "".into());
-            let backup = StoredBackup { name, path, created_at, revision: 1, size: 1, encrypted: false, problem };
+            let backup = StoredBackup {
+                name,
+                path,
+                created_at,
+                revision: 1,
+                size: 1,
+                encrypted: false,
+                problem,
+                read_error: None,
+            };
             PruneDecision { backup, keep: keep.to_vec() }
         };
         let failed = Some(BackupProblem::NotRestorable);
@@ -370,8 +379,16 @@ mod tests {
                 let clock_error = if hour == 2 { hour_2_backup_clock_error } else { 0 };
                 let created_at = (START + hour * HOUR).strict_add_signed(clock_error * 3600);
                 let (name, path, revision) = (String::new(), "".into(), hour.cast_signed() * 100 - 1);
-                let backup =
-                    StoredBackup { name, path, created_at, revision, size: 1, encrypted: false, problem: None };
+                let backup = StoredBackup {
+                    name,
+                    path,
+                    created_at,
+                    revision,
+                    size: 1,
+                    encrypted: false,
+                    problem: None,
+                    read_error: None,
+                };
                 PruneDecision { backup, keep: if [2, 9].contains(&hour) { vec!["daily"] } else { Vec::new() } }
             })
             .collect();
@@ -418,7 +435,16 @@ mod tests {
             ChangeFileName { previous_id, ..file }
         });
         let (name, path, created_at) = (String::new(), "".into(), START + 2 * HOUR);
-        let backup = StoredBackup { name, path, created_at, revision: 199, size: 1, encrypted: false, problem: None };
+        let backup = StoredBackup {
+            name,
+            path,
+            created_at,
+            revision: 199,
+            size: 1,
+            encrypted: false,
+            problem: None,
+            read_error: None,
+        };
 
         let unneeded = find_unneeded_change_files(
             &first.chain(second).collect(),

@@ -98,6 +98,7 @@ mod tests {
             size: 1,
             encrypted: false,
             problem: None,
+            read_error: None,
         };
         times.into_iter().map(make).collect()
     }
