@@ -70,7 +70,8 @@ pub struct RecordingReport {
 /// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
 /// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running.
 /// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
-/// server answers.
+/// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
+/// supervisor can start it with new ones.
 pub async fn record_changes_and_back_up(
     path: &Path,
     options: &RecordingOptions,

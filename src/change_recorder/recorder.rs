@@ -271,6 +271,9 @@ impl Recorder {
                     }
                 }
                 _ = ticks.tick() => {
+                    if self.writer.has_ended() {
+                        return Ok(());
+                    }
                     if self.has_started {
                         progress.mark_recording_started();
                     }

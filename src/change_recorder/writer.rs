@@ -15,6 +15,7 @@ use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::change_log::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
 use crate::encryption::Recipients;
 use crate::error::{Error, Result};
+use crate::store::has_expired_credentials;
 use crate::threads::is_this_thread_cancelled;
 
 /// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
@@ -104,7 +105,8 @@ impl ChangeFileMerger {
     }
 }
 
-/// Thread that writes change files. It ends when all tasks are done, or when it is cancelled.
+/// Thread that writes change files. It ends when all tasks are done, when it is cancelled, or when the credentials
+/// of the store have expired.
 struct WriterThread {
     change_log: ChangeLog,
     recipients: Recipients,
@@ -123,6 +125,9 @@ impl WriterThread {
                 WriterTask::Finish => break,
                 WriterTask::WriteStatus(status) => {
                     let failure = self.change_log.write_status(status).err();
+                    if let Some(error) = failure.as_ref().filter(|error| has_expired_credentials(error)) {
+                        return Err(io::Error::other(error.to_string()));
+                    }
                     if let Some(error) = failure.as_ref().filter(|_| !has_status_failed) {
                         (self.notify)(format!("{error}; until this works, 'check' reports missing changes"));
                     }
@@ -141,13 +146,14 @@ impl WriterThread {
     }
 
     /// Writes a compressed change file, and retries until the write succeeds. Returns an error only if the thread was
-    /// cancelled.
+    /// cancelled, or if the credentials have expired.
     fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<()> {
         let mut notice_at: Option<Instant> = None;
         let size = loop {
             match self.change_log.write_file(name, compressed, &self.recipients) {
                 Ok(size) => break size,
                 Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
+                Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
                 Err(error) => {
                     lock(&self.written).failure = Some(error.to_string());
                     if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
@@ -199,6 +205,11 @@ impl ChangeFileWriter {
         Ok(())
     }
 
+    /// Returns whether the thread has ended. Before `finish`, this means that it has failed.
+    pub(super) fn has_ended(&self) -> bool {
+        self.queue.is_closed()
+    }
+
     /// Returns whether the queue has room for a file.
     pub(super) fn has_room_in_queue(&self) -> bool {
         self.queue.capacity() > 0
@@ -220,12 +231,16 @@ impl ChangeFileWriter {
     }
 
     /// Waits until all queued files and `last_file` are written, and ends the thread.
-    pub(super) async fn finish(&mut self, last_file: &mut Option<UnwrittenFile>) -> Result<()> {
-        self.queue_file(last_file).await?;
-        self.queue.send(WriterTask::Finish).await.map_err(|_| thread_ended_error())?;
-        let thread = self.thread.take().ok_or_else(thread_ended_error)?;
-        let result = thread.wait_for_result().await.ok_or_else(thread_ended_error)?;
-        result.map_err(Error::io("writing", Path::new("changes")))
+    ///
+    /// # Errors
+    /// The reason why the thread has ended earlier.
+    pub(super) async fn finish(&mut self, last_file: &mut Option<UnwrittenFile>) -> io::Result<()> {
+        // The queue is closed only if the thread has ended. Then its result has the reason.
+        if self.queue_file(last_file).await.is_ok() {
+            let _ = self.queue.send(WriterTask::Finish).await;
+        }
+        let Some(thread) = self.thread.take() else { return Ok(()) };
+        thread.wait_for_result().await.unwrap_or_else(|| Err(io::Error::other("the writer thread has panicked")))
     }
 }
 

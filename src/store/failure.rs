@@ -33,11 +33,26 @@ pub(super) fn wrong_length_error() -> object_store::Error {
     object_store::Error::Generic { store: "client", source }
 }
 
+/// The store has rejected a session token. The field is the error code of the store.
+#[derive(Debug, thiserror::Error)]
+#[error("the credentials have expired ({0}); get new ones")]
+struct ExpiredCredentialsError(String);
+
+/// Returns whether a request has failed because of expired credentials. A running process can't get new ones from its
+/// environment.
+pub fn has_expired_credentials(error: &Error) -> bool {
+    let Error::Io { source, .. } = error else { return false };
+    source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<ExpiredCredentialsError>)
+}
+
 /// Converts an error of an object store to an I/O error. Its message says what to change, and contains no secrets.
 pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: &ObjectUrl) -> io::Error {
     use object_store::Error as StoreError;
     let answer = error.to_string();
     let code = find_xml_element_text(&answer, "Code").unwrap_or_default();
+    if matches!(code, "ExpiredToken" | "TokenRefreshRequired") {
+        return io::Error::new(io::ErrorKind::PermissionDenied, ExpiredCredentialsError(code.to_owned()));
+    }
     let bucket = &url.bucket;
     let credentials = url.service.credential_variables();
     let endpoint = url.service.endpoint_variable();
@@ -88,9 +103,6 @@ fn explain_xml_error_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(
             io::ErrorKind::PermissionDenied,
             format!("the store rejects the credentials ({code}); check {credentials}"),
         ),
-        "ExpiredToken" | "TokenRefreshRequired" => {
-            (io::ErrorKind::PermissionDenied, format!("the credentials have expired ({code}); get new ones"))
-        }
         "RequestTimeTooSkewed" => (
             io::ErrorKind::PermissionDenied,
             "the clocks of this machine and of the store differ too much; set the right time and try again".to_owned(),

@@ -17,6 +17,7 @@ mod url;
 
 pub use client::ListedFile;
 pub use directory::LocalOrRemoteDir;
+pub use failure::has_expired_credentials;
 pub use object::ObjectSource;
 pub use upload::ObjectUpload;
 pub use url::ObjectUrl;

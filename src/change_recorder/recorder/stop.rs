@@ -32,6 +32,8 @@ impl Recorder {
         };
         match received {
             Some(Ok(())) => {}
+            // The result of the writer has the cause of this error.
+            Some(Err(_)) if self.writer.has_ended() => {}
             Some(Err(error)) => {
                 // Without a backup, the last changes could not be restored.
                 if self.position.as_ref().is_some_and(|position| position.has_backup) {
@@ -56,10 +58,13 @@ impl Recorder {
         if let Some(revision) = last_backup {
             self.mark_backed_up(revision);
         }
-        let mut written = self.writer.written_files();
-        written.failure = writer_error.map(|error| error.to_string()).or(written.failure);
-        let reasons: Vec<String> =
-            [self.find_recording_problem(), self.find_writing_problem(&written)].into_iter().flatten().collect();
+        let written = self.writer.written_files();
+        let reasons: Vec<String> = match writer_error {
+            Some(error) => vec![error.to_string()],
+            None => {
+                [self.find_recording_problem(), self.find_writing_problem(&written)].into_iter().flatten().collect()
+            }
+        };
         if reasons.is_empty() {
             return Ok(written.report);
         }
