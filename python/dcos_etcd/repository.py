@@ -56,6 +56,7 @@ _MESSAGES_BY_PROBLEM = {
     ),
     "not-restorable": "{name} can't be restored: {failure}",
     "incomplete": "the archive or the manifest of {name} is incomplete: copy both again, or delete this backup",
+    "unreadable": "{name} can't be read: {failure}",
 }
 
 _MAX_RECORDING_DELAY = timedelta(minutes=10)
@@ -191,7 +192,7 @@ def _build_repository_check(
         # Only the newest backup gets the alarm for a time in the future, because a wrong clock can affect many backups.
         if backup.problem and (backup.problem != "from-future" or backup is listed.snapshots[-1]):
             message = _MESSAGES_BY_PROBLEM[backup.problem]
-            message = message.format(name=backup.name, failure=last_failures.get(backup.name))
+            message = message.format(name=backup.name, failure=backup.read_error or last_failures.get(backup.name))
             alarms.append(RepositoryAlarm(id=f"backup-{backup.problem}", message=message))
     if newest is None:
         alarms.append(

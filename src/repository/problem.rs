@@ -2,6 +2,8 @@
 //!
 //! A backup is bad if its time is in the future, if its archive is incomplete, or if its last test restore has failed.
 //! All other backups are good. `prune` counts only good backups, and `check` reports the problems of all others.
+//!
+//! A failed read never makes a backup bad. `list` and `check` report a backup that can't be read, and `prune` stops.
 
 use std::io;
 
@@ -28,6 +30,8 @@ pub enum BackupProblem {
     /// The archive is shorter than its manifest says, or the manifest is damaged, for example because another program
     /// is still copying the backup.
     Incomplete,
+    /// The manifest or the archive can't be read, for example because of its storage class. The backup may be good.
+    Unreadable,
 }
 
 /// Returns whether a backup that started at `created_at` (Unix time in seconds) is newer than the clock of this
@@ -52,22 +56,48 @@ pub(super) fn mark_future_and_unrestorable_backups<'a>(
     }
 }
 
+/// Returns whether an error concerns one file, so that other files may still be readable. After other errors, such as
+/// an outage of the store, each further read would fail too, and only after all its attempts.
+fn is_refused_file(error: &Error) -> bool {
+    matches!(error, Error::Io { source, .. } if source.raw_os_error().is_some()
+        || matches!(source.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotFound))
+}
+
 impl Repository {
     /// Lists all backups that have an archive and a manifest, with their problems, and the results of all test
     /// restores. Both lists are sorted oldest first.
     ///
     /// Checking an archive needs a read of its manifest. So the check begins with the newest backup, and stops at the
-    /// first good one. If a manifest can't be read, the archive is treated as complete.
+    /// first good one.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if the store fails. A file that the store or the disk refuses is only a problem of its backup.
     pub fn list_backups_and_drill_results(&self) -> Result<(Vec<StoredBackup>, Vec<DrillResult>)> {
         let (mut backups, drills) = (self.list_unchecked_backups()?, self.read_drill_results()?);
         mark_future_and_unrestorable_backups(&mut backups, &drills);
         for backup in backups.iter_mut().rev() {
-            let _ = self.set_problem_if_incomplete(backup);
+            match self.check_files(backup) {
+                Err(error) if !is_refused_file(&error) => return Err(error),
+                Err(error) if backup.problem.is_none() => {
+                    (backup.problem, backup.read_error) = (Some(BackupProblem::Unreadable), Some(error.to_string()));
+                }
+                _ => {}
+            }
             if backup.problem.is_none() {
                 break;
             }
         }
         Ok((backups, drills))
+    }
+
+    /// Checks that the archive of a backup is complete, and reads its first byte. A lifecycle rule of a bucket often
+    /// moves only the archive to another storage class, because the manifest is too small.
+    fn check_files(&self, backup: &mut StoredBackup) -> Result<()> {
+        self.set_problem_if_incomplete(backup)?;
+        if backup.problem.is_some() || backup.size == 0 {
+            return Ok(());
+        }
+        self.snapshots.check_readable(&backup.path.file_name().unwrap_or_default().to_string_lossy())
     }
 
     /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed. Files that
@@ -81,7 +111,7 @@ impl Repository {
         match checked.problem? {
             BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
             BackupProblem::NotRestorable => Some("its last test restore has failed"),
-            BackupProblem::FromFuture => None,
+            BackupProblem::FromFuture | BackupProblem::Unreadable => None,
         }
     }
 
@@ -90,16 +120,22 @@ impl Repository {
     ///
     /// No older backup is chosen automatically, because the members of a cluster could then get different backups.
     pub fn bad_backup_error(&self, bad: &StoredBackup, problem: &str, at: Option<u64>) -> Error {
-        let (backups, _) = self.list_backups_and_drill_results().unwrap_or_default();
-        let good = backups.iter().rfind(|backup| backup.problem.is_none() && backup.created_at <= bad.created_at);
+        let is_candidate = |backup: &StoredBackup| {
+            matches!(backup.problem, None | Some(BackupProblem::Unreadable)) && backup.created_at <= bad.created_at
+        };
+        let good = self.list_backups_and_drill_results().map(|(backups, _)| backups.into_iter().rfind(is_candidate));
         let advice = match (good, self.find_newest_range_if_restorable(at)) {
-            (Some(good), Ok(Some(changes))) if changes.last_revision > good.revision => format!(
+            (Err(error), _) => format!("The search for an older good backup has failed: {error}"),
+            (Ok(Some(StoredBackup { read_error: Some(error), .. })), _) => {
+                format!("The next older backup can't be read: {error}")
+            }
+            (Ok(Some(good)), Ok(Some(changes))) if changes.last_revision > good.revision => format!(
                 "To restore all recorded changes, pass --revision {}. The newest good backup is {}",
                 changes.last_revision,
                 good.path.display()
             ),
-            (Some(good), _) => format!("Pass the path of the newest good backup instead: {}", good.path.display()),
-            (None, _) => "There is no older good backup".to_owned(),
+            (Ok(Some(good)), _) => format!("Pass the path of the newest good backup instead: {}", good.path.display()),
+            (Ok(None), _) => "There is no older good backup".to_owned(),
         };
         Error::invalid_argument(format!(
             "the newest backup is not used, because {problem}. To use it anyway, pass its path {} instead of the \
@@ -116,14 +152,9 @@ impl Repository {
         struct ArchiveSizeInManifest {
             archive_size: u64,
         }
-        let is_incomplete = match self.snapshots.read(&manifest_file_name(&backup.name)) {
-            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => true,
-            // A copy to a full disk leaves empty files, which must not count as a backup.
-            manifest => serde_json::from_slice::<ArchiveSizeInManifest>(&manifest?)
-                .ok()
-                .is_none_or(|found| backup.size < found.archive_size),
-        };
-        if is_incomplete {
+        let manifest = self.snapshots.read_json::<ArchiveSizeInManifest>(&manifest_file_name(&backup.name))?;
+        // A copy to a full disk leaves empty files, which must not count as a backup.
+        if !matches!(manifest, Some(Ok(found)) if backup.size >= found.archive_size) {
             backup.problem = Some(BackupProblem::Incomplete);
         }
         Ok(())

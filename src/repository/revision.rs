@@ -324,7 +324,7 @@ impl<'a> RecordingSearch<'a> {
             |backup: &StoredBackup, changes: &BackupWithChanges<'_>| build_temp_file(backup, changes, self.progress);
         match self.use_backup_or_build_snapshot(&backup, &self.list_files_back_to_gap(last_file), revision, &build) {
             Err(Error::Corrupt { defects, .. }) => Ok(defects.iter().any(|defect| defect.code == OTHER_HISTORY)),
-            Err(Error::Interrupted) => Err(Error::Interrupted),
+            Err(error @ (Error::Interrupted | Error::Io { .. })) => Err(error),
             // Without the revision, the backup can't be compared.
             _ => Ok(false),
         }
