@@ -88,6 +88,9 @@ PATH_MAX = 4096
 
 SIGNALS = {"--kill-at": signal.SIGKILL, "--interrupt-at": signal.SIGINT, "--terminate-at": signal.SIGTERM}
 
+SYNC_THREAD = "dcos-etcd-sync"
+"""The calls of this thread are no points. Their number depends on the speed, and would shift all later points."""
+
 OPEN_DIRECTORY_PATH = re.compile(r"^/proc/self/fd/(\d+)")
 """The start of a path that goes through an open directory."""
 
@@ -214,6 +217,10 @@ class StoppedCall:
         is_open = self.name in {"open", "openat"}
         return not is_open or bool(self.arguments[1 if self.name == "open" else 2] & O_WRITE_FLAGS)
 
+    def is_background_sync(self) -> bool:
+        """Return whether the call is one of the syncs that a timer repeats while a restore writes."""
+        return Path(f"/proc/{self.tid}/comm").read_text() == f"{SYNC_THREAD}\n"
+
     def get_paths(self) -> list[str]:
         """Return the paths that the system call opens or changes."""
         how: dict[str, Callable[[], list[str]]] = {
@@ -296,7 +303,10 @@ def main() -> None:
         else:
             fill_disk(filler)
 
-    points, status = trace_process(process, directory, StoppedCall.can_change_files, disturb)
+    def is_point(call: StoppedCall) -> bool:
+        return call.can_change_files() and not call.is_background_sync()
+
+    points, status = trace_process(process, directory, is_point, disturb)
     print(json.dumps({"points": points, "status": status}))  # noqa: T201 - the report
 
 
