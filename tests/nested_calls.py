@@ -48,8 +48,12 @@ KEYS = {f"/k/{number}": "value" for number in range(5000)}
 
 PREFIX = "/k/7"
 
-TIMEOUTS = {"dial_timeout": HANG, "command_timeout": HANG}
-"""Timeouts of a backup. It reports progress while it waits for an answer, so the time of the inner calls counts."""
+ENDLESS = 3600
+
+TIMEOUTS: dict[str, Any] = {"dial_timeout": ENDLESS, "command_timeout": ENDLESS}
+"""Timeouts that never expire. An outer call can wait for an answer during all inner calls together."""
+
+BACKUP_TIMEOUTS: dict[str, Any] = {**TIMEOUTS, "stall_timeout": ENDLESS}
 
 NOT_CALLED = {
     "dcos.is_master",
@@ -76,10 +80,10 @@ class CallTargets:
         self.compressed = directory / "snapshot.db.gz"
         self.compressed.write_bytes(gzip.compress(self.db.read_bytes()))
         self.archive = directory / "snapshot.tar.gz"
-        dcos_etcd.backup(self.archive, endpoints=endpoint)
+        dcos_etcd.backup(self.archive, endpoints=endpoint, **BACKUP_TIMEOUTS)
         self.repository = directory / "repository"
-        dcos_etcd.Repository(self.repository).backup(endpoints=endpoint)
-        self.plan = dcos_etcd.plan_put_back(self.db, endpoint, prefix=PREFIX)
+        dcos_etcd.Repository(self.repository).backup(endpoints=endpoint, **BACKUP_TIMEOUTS)
+        self.plan = dcos_etcd.plan_put_back(self.db, endpoint, prefix=PREFIX, **TIMEOUTS)
         # The functions for DC/OS use this etcd, and no Mesos-DNS.
         _local_master.CLIENT_PORT = int(endpoint.rpartition(":")[2])
         _local_master.LEADER = "localhost"
@@ -133,8 +137,10 @@ def list_functions_with_snapshot(
     """Lists the functions that read an open snapshot. `api` is `dcos_etcd` or `dcos_etcd.aio`."""
     return {
         "compare": lambda: api.compare(snapshot, targets.small_db, prefix=PREFIX, progress=progress),
-        "plan_put_back": lambda: api.plan_put_back(snapshot, targets.endpoint, prefix=PREFIX, progress=progress),
-        "put_back": lambda: api.put_back(snapshot, targets.endpoint, prefix=PREFIX, progress=progress),
+        "plan_put_back": lambda: api.plan_put_back(
+            snapshot, targets.endpoint, prefix=PREFIX, progress=progress, **TIMEOUTS
+        ),
+        "put_back": lambda: api.put_back(snapshot, targets.endpoint, prefix=PREFIX, progress=progress, **TIMEOUTS),
     }
 
 
@@ -144,13 +150,15 @@ def list_functions_with_progress(api: Any, targets: CallTargets, progress: Progr
     repository = api.Repository(targets.repository)
     return {
         "backup": lambda: api.backup(
-            targets.new_path(".tar.gz"), endpoints=targets.endpoint, progress=progress, **TIMEOUTS
+            targets.new_path(".tar.gz"), endpoints=targets.endpoint, progress=progress, **BACKUP_TIMEOUTS
         ),
         "restore": lambda: api.restore(targets.db, data_dir=targets.new_path(), progress=progress),
         "status": lambda: api.status(targets.archive, progress=progress),
         "verify": lambda: api.verify(targets.archive, progress=progress),
         "PutBackPlan.apply": lambda: apply(targets.plan, progress=progress),
-        "Repository.backup": lambda: repository.backup(endpoints=targets.endpoint, progress=progress, **TIMEOUTS),
+        "Repository.backup": lambda: repository.backup(
+            endpoints=targets.endpoint, progress=progress, **BACKUP_TIMEOUTS
+        ),
         "Repository.restore": lambda: repository.restore(data_dir=targets.new_path(), progress=progress),
     }
 
@@ -161,7 +169,7 @@ def list_blocking_functions_with_progress(targets: CallTargets, progress: Progre
         "open": lambda: dcos_etcd.open(targets.compressed, progress=progress).close(),
         "Repository.drill": lambda: targets.copy_repository().drill(members=1, progress=progress),
         "dcos.backup": lambda: dcos.backup(
-            targets.new_path(".tar.gz"), root=targets.make_master(), progress=progress, **TIMEOUTS
+            targets.new_path(".tar.gz"), root=targets.make_master(), progress=progress, **BACKUP_TIMEOUTS
         ),
         "dcos.restore": lambda: dcos.restore(
             targets.archive, masters="127.0.0.1", root=targets.make_master(), progress=progress
@@ -173,14 +181,14 @@ def list_blocking_functions_with_progress(targets: CallTargets, progress: Progre
 def list_functions_without_progress(targets: CallTargets) -> Calls:
     repository = dcos_etcd.Repository(targets.repository)
     return {
-        "diagnose": lambda: dcos_etcd.diagnose(targets.endpoint),
-        "member_list": lambda: dcos_etcd.member_list(targets.endpoint),
+        "diagnose": lambda: dcos_etcd.diagnose(targets.endpoint, **TIMEOUTS),
+        "member_list": lambda: dcos_etcd.member_list(targets.endpoint, **TIMEOUTS),
         "Repository.check": repository.check,
         "Repository.list": repository.list,
         "Repository.open": lambda: repository.open().close(),
         "Repository.prune": lambda: repository.prune(keep_last=1000),
-        "dcos.diagnostic": lambda: dcos.diagnostic(masters="127.0.0.1", root=targets.make_master()),
-        "dcos.member_list": lambda: dcos.member_list(root=targets.make_master()),
+        "dcos.diagnostic": lambda: dcos.diagnostic(masters="127.0.0.1", root=targets.make_master(), **TIMEOUTS),
+        "dcos.member_list": lambda: dcos.member_list(root=targets.make_master(), **TIMEOUTS),
     }
 
 
@@ -189,7 +197,7 @@ def list_recordings(targets: CallTargets, on_start: Callable[[], object] | None 
 
     def record() -> None:
         repository = dcos_etcd.Repository(targets.new_path())
-        with repository.archive_in_background(endpoints=targets.endpoint, on_start=on_start):
+        with repository.archive_in_background(endpoints=targets.endpoint, on_start=on_start, **BACKUP_TIMEOUTS):
             pass
 
     return {"Repository.archive_in_background": record}

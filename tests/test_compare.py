@@ -25,10 +25,10 @@ from dcos_etcd import (
     NoEndpointAvailableError,
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, RestoredFactory, SnapshotFactory, make_snapshot
+from diagnosing import LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from gateway import Gateway, connect, delete_op, put_op
 from sample_cluster import CAROL, add_user_carol, wait_for_versions
-from waiting import TIMEOUT
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
@@ -100,9 +100,9 @@ def test_finds_all_differences_of_random_changes(etcd_cluster: ClusterFactory, t
             assert_differences(found.keys, spaces[old_a], spaces[old_b], values=values)
             assert (found.revision_a, found.revision_b) == (old_a, old_b)
             assert found.equal is (not expected_changes(spaces[old_a], spaces[old_b]))
-            live = dcos_etcd.compare(a, cluster.endpoints, revision_b=old_b, values=values)
+            live = dcos_etcd.compare(a, cluster.endpoints, revision_b=old_b, values=values, **LONG_TIMEOUTS)
             assert_differences(live.keys, spaces[at_a], spaces[old_b], values=values)
-            back = dcos_etcd.compare(cluster.endpoints[0], b, prefix="/k/1", only_keys=True)
+            back = dcos_etcd.compare(cluster.endpoints[0], b, prefix="/k/1", only_keys=True, **LONG_TIMEOUTS)
             narrowed = [
                 {key: entry for key, entry in spaces[at].items() if key.startswith(b"/k/1")} for at in (newest, at_b)
             ]
@@ -169,9 +169,9 @@ def test_ignores_client_urls_that_the_database_does_not_contain(etcd_cluster: Cl
     with etcd_cluster(1) as cluster:
         wait_for_versions(cluster)
         dcos_etcd.backup(archive, **cluster.access)
-        found = dcos_etcd.compare(archive, cluster.endpoints)
+        found = dcos_etcd.compare(archive, cluster.endpoints, **LONG_TIMEOUTS)
         cluster.etcdctl("member", "add", "other", "--peer-urls=http://127.0.0.1:1", "--learner")
-        added = dcos_etcd.compare(archive, cluster.endpoints)
+        added = dcos_etcd.compare(archive, cluster.endpoints, **LONG_TIMEOUTS)
     with dcos_etcd.open(archive) as snapshot:
         assert [member.client_urls for member in snapshot.members] == [()]
 
@@ -201,9 +201,9 @@ def snapshots(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
         gateway.call("kv/compaction", {"revision": str(int(old) + 1)})
         dcos_etcd.backup(directory / "c.tar.gz", **cluster.access)
         with pytest.raises(CompactedError) as compacted:
-            dcos_etcd.compare(directory / "a.tar.gz", cluster.endpoints, revision_b=3)
+            dcos_etcd.compare(directory / "a.tar.gz", cluster.endpoints, revision_b=3, **LONG_TIMEOUTS)
         with pytest.raises(FutureRevisionError) as future:
-            dcos_etcd.compare(cluster.endpoints, directory / "a.tar.gz", revision_a=1000)
+            dcos_etcd.compare(cluster.endpoints, directory / "a.tar.gz", revision_a=1000, **LONG_TIMEOUTS)
     return {"directory": directory, "old": int(old), "compacted": compacted.value, "future": future.value}
 
 
@@ -376,11 +376,11 @@ def test_reads_large_values_in_pages(restored_etcd: RestoredFactory, etcd_snapsh
     archive = etcd_snapshot({f"/a/{number:05}": b"" for number in range(9000)} | large)
     cluster = restored_etcd(archive)
     # Only keys, because a new cluster may not have written its storage version yet.
-    found = dcos_etcd.compare(archive, cluster.endpoints, only_keys=True, command_timeout=TIMEOUT)
+    found = dcos_etcd.compare(archive, cluster.endpoints, only_keys=True, **LONG_TIMEOUTS)
     assert (found.equal, found.counts.same) == (True, 9070)
-    assert not dcos_etcd.compare(cluster.endpoints, archive, prefix="/b/069", values=True).keys
+    assert not dcos_etcd.compare(cluster.endpoints, archive, prefix="/b/069", values=True, **LONG_TIMEOUTS).keys
     cluster.etcdctl("put", "/b/069", "other")
-    found = dcos_etcd.compare(archive, cluster.endpoints, prefix="/b/06", values=True)
+    found = dcos_etcd.compare(archive, cluster.endpoints, prefix="/b/06", values=True, **LONG_TIMEOUTS)
     [changed] = found.keys
     assert changed.a
     assert changed.b

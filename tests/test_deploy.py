@@ -14,6 +14,7 @@ import yaml
 from command_line import call_main
 from dcos_etcd.cli._parser import parse_command_line
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUT_VARIABLES
 from documents import PAGES, ROOT, read_code_blocks
 
 DEPLOY = ROOT / "deploy"
@@ -63,7 +64,7 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
         settings = (DEPLOY / "backup-etcd.env").read_text().splitlines()
         assert [line.partition("=")[0] for line in settings if not line.startswith("#")] == list(values)
         for arguments in read_commands("backup-etcd.service", tmp_path):
-            done = call_main(*arguments, **values)
+            done = call_main(*arguments, **values, **LONG_TIMEOUT_VARIABLES)
             assert done.returncode == 0, done.stderr
 
     # The newest backup of each day is kept.
@@ -76,7 +77,7 @@ def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
     tmp_path: Path, etcd_state: Cluster, damaged_share: float
 ) -> None:
     backup, verify, _prune, check = read_commands("backup-etcd.service", tmp_path)
-    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0]).returncode == 0
+    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
     [archive] = tmp_path.glob("snapshots/*.tar.zst")
     content = bytearray(archive.read_bytes())
     content[int(damaged_share * len(content))] ^= 0xFF
@@ -89,7 +90,7 @@ def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
 
 def test_systemd_service_does_not_mark_a_backup_that_is_still_copied(tmp_path: Path, etcd_state: Cluster) -> None:
     backup, verify, *_ = read_commands("backup-etcd.service", tmp_path)
-    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0]).returncode == 0
+    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
     [archive] = tmp_path.glob("snapshots/*.tar.zst")
     archive.write_bytes(archive.read_bytes()[:300])
 

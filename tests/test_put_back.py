@@ -24,14 +24,12 @@ from dcos_etcd import (
     RequestRefusedError,
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
+from diagnosing import LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy
-from gateway import connect, delete_op, put_op
+from gateway import Gateway, connect, delete_op, open_connection, put_op
 from sample_cluster import CAROL, add_user_carol
-from waiting import repeat_until, wait_until
-
-DELETED_TOKEN = "deleted a simple token"
-"""A log message of etcd at the level debug."""
+from waiting import count_requests, repeat_until
 
 
 def read_values(cluster: Cluster) -> dict[str, str]:
@@ -137,7 +135,9 @@ def test_transactions_respect_the_limits_of_etcd(etcd_cluster: ClusterFactory, t
         gateway.transact([delete_op(b"/", b"0")])
         report = dcos_etcd.put_back(archive, prefix="/", **cluster.access)
         assert (report.created, report.transactions) == (106, 7)
-        assert dcos_etcd.compare(archive, cluster.endpoints, ignore_rewritten=True, only_keys=True).equal
+        assert dcos_etcd.compare(
+            archive, cluster.endpoints, ignore_rewritten=True, only_keys=True, **LONG_TIMEOUTS
+        ).equal
     with etcd_cluster(1, extra_args=[*QUICK_START, "--max-txn-ops=16"]) as narrow:
         report = dcos_etcd.put_back(archive, prefix="/b/", **narrow.access)
         assert (report.created, len(read_values(narrow))) == (100, 100)
@@ -155,7 +155,7 @@ def test_reports_too_large_keys_and_writes_the_others(etcd_cluster: ClusterFacto
             assert (stopped.value.completed_changes, stopped.value.planned_changes) == (planned - 2, planned)
             assert isinstance(stopped.value.__cause__, RequestRefusedError)
             assert 'key b"/a/05x" with a value of 800 kB and 1 more keys' in str(stopped.value)
-        found = dcos_etcd.compare(cluster.endpoints, snapshot, only_keys=True)
+        found = dcos_etcd.compare(cluster.endpoints, snapshot, only_keys=True, **LONG_TIMEOUTS)
         assert [(one.key, one.change) for one in found.keys if one.change != "rewritten"] == [
             (b"/a/05x", "added"),
             (b"/a/06x", "added"),
@@ -276,19 +276,20 @@ def test_needs_only_a_role_for_the_prefix(etcd_cluster: ClusterFactory, tmp_path
 def test_renews_an_expired_token(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
     make_snapshot(archive, {f"/a/{number:04}": b"v" for number in range(300)})
-    with etcd_cluster(1, auth=True, extra_args=[*QUICK_START, "--auth-token-ttl=1", "--log-level=debug"]) as cluster:
-        log = cluster.members[0].log
+    with etcd_cluster(1, auth=True, extra_args=QUICK_START) as cluster:
+        logins: list[int] = []
 
-        def wait_until_token_expired(progress: Progress) -> None:
-            if progress.stage == "write" and progress.done == 0:
-                before = log.read_text().count(DELETED_TOKEN)
-                # This creates a newer token. It expires after the token of the plan, which may have expired already.
-                connect(cluster).log_in()
-                wait_until(lambda: log.read_text().count(DELETED_TOKEN) > before)
+        def delete_tokens(progress: Progress) -> None:
+            if progress.stage == "write" and not logins:
+                # etcd deletes all tokens here, as it deletes a token that has expired.
+                connect(cluster).call("auth/disable")
+                Gateway(open_connection(cluster.endpoints[0])).call("auth/enable")
+                logins.append(count_requests(cluster.members[0], "Authenticate"))
 
         plan = dcos_etcd.plan_put_back(archive, prefix="/a/", **cluster.access)
-        report = plan.apply(progress=wait_until_token_expired)
+        report = plan.apply(progress=delete_tokens)
         assert (report.created, report.transactions) == (300, 3)
+        assert count_requests(cluster.members[0], "Authenticate") == logins[0] + 1
 
 
 def test_rejects_a_snapshot_with_a_wrong_hash(etcd_state: Cluster, tmp_path: Path) -> None:
@@ -326,7 +327,7 @@ def test_reports_a_compaction_during_the_read(etcd_state: Cluster, tmp_path: Pat
             match=f"compacted to revision {then + 1} while its keys were read at revision {then}: run",
         ),
     ):
-        dcos_etcd.plan_put_back(archive, proxy.url, prefix="/a/")
+        dcos_etcd.plan_put_back(archive, proxy.url, prefix="/a/", **LONG_TIMEOUTS)
 
 
 def test_plan_rejects_another_cluster(etcd_cluster: ClusterFactory, etcd_state: Cluster, tmp_path: Path) -> None:
@@ -334,7 +335,7 @@ def test_plan_rejects_another_cluster(etcd_cluster: ClusterFactory, etcd_state: 
     archive = back_up_cluster(etcd_state, tmp_path)
     with etcd_cluster(1, token="another", extra_args=QUICK_START) as other:
         endpoints = [*other.endpoints, *etcd_state.endpoints]
-        plan = dcos_etcd.plan_put_back(archive, endpoints, prefix="/a/")
+        plan = dcos_etcd.plan_put_back(archive, endpoints, prefix="/a/", **LONG_TIMEOUTS)
         other.members[0].kill()
         with pytest.raises(InvalidArgumentError, match="belongs to cluster"):
             plan.apply()

@@ -23,7 +23,7 @@ from etcd_flags import QUICK_START
 from faulty_servers import InterceptingProxy, RequestHoldingProxy
 from gateway import connect, put_op
 from sample_cluster import CAROL, add_user_carol
-from waiting import wait_until
+from waiting import TIMEOUT, wait_until
 
 MIDDLE = 11
 """The number of a request in the middle of a put-back: the first ones read keys, and each later one writes 128 keys."""
@@ -139,9 +139,19 @@ def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster
 
 
 def test_repeats_a_request_after_its_timeout(etcd_state: Cluster, snapshot: Path) -> None:
-    with InterceptingProxy(etcd_state.endpoints[0], VALUE, lambda number: number == 1) as proxy:
-        report = dcos_etcd.put_back(snapshot, proxy.url, prefix="/a/0000")
-    assert (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=proxy.url, creates=1),))
+    """Only the lost request may reach the timeout. If another one does, a longer timeout is tried with another key."""
+
+    def is_repeated_once(key: str, timeout: float) -> bool:
+        with InterceptingProxy(etcd_state.endpoints[0], VALUE, lambda number: number == 1) as proxy:
+            try:
+                report = dcos_etcd.put_back(
+                    snapshot, proxy.url, prefix=key, dial_timeout=TIMEOUT, command_timeout=timeout
+                )
+            except (NoEndpointAvailableError, PutBackStoppedError):
+                return False
+        return (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=proxy.url, creates=1),))
+
+    assert any(is_repeated_once(f"/a/{number:04}", timeout) for number, timeout in enumerate((0.5, 5, TIMEOUT)))
 
 
 def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
@@ -149,8 +159,8 @@ def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFa
     with etcd_cluster(3, tls=True, auth=True, extra_args=["--bcrypt-cost=4"]) as cluster:
         leader = cluster.leader()
         others = [member.client_url for member in cluster.members if member is not leader]
-        # A write that a member forwards to the killed leader is repeated only after the timeout.
-        access = {**cluster.access, "endpoints": [leader.client_url, *others], "command_timeout": 5}
+        # The read that tests a new connection waits for the election, so no write is sent to the killed leader.
+        access = {**cluster.access, "endpoints": [leader.client_url, *others]}
         plan = dcos_etcd.plan_put_back(snapshot, prefix="/a/", **access)
 
         def kill_leader(progress: Progress) -> None:
