@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
+import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +14,7 @@ import dcos_etcd
 from dcos_etcd.testing import ClusterFactory, NotReadyError
 from etcd_flags import QUICK_START
 from file_trees import read_tree
+from kill_points import TracedCommand
 from test_replace import FailingHooks, HookError
 
 UNFINISHED = ".restore-unfinished.wal"
@@ -147,3 +151,26 @@ def test_asks_for_replace_after_a_kill_before_the_last_rename(archive: Path, tmp
 
     dcos_etcd.restore(archive, existing="keep", **options)
     assert (list_names(data_dir), list_names(wal_dir)) == (["member"], [SEGMENT])
+
+
+@pytest.mark.parametrize("existing", [False, True], ids=["absent", "empty"])
+def test_repeated_restore_leaves_no_hidden_directory(archive: Path, tmp_path: Path, *, existing: bool) -> None:
+    wal_dir, data_dir = tmp_path / "wal", tmp_path / "data"
+    flags = [f"--data-dir={data_dir}", f"--wal-dir={wal_dir}", "--discard-old"]
+    command = TracedCommand(tmp_path, [sys.executable, "-m", "dcos_etcd", "restore", archive, *flags])
+
+    def reset() -> None:
+        for directory in (wal_dir, data_dir):
+            shutil.rmtree(directory, ignore_errors=True)
+            if existing:
+                directory.mkdir()
+
+    reset()
+    for points in command.kill_at_chosen_points():
+        # The restore is refused if the killed one was complete.
+        with suppress(dcos_etcd.RestoreDestinationNotEmptyError):
+            dcos_etcd.restore(archive, data_dir=data_dir, wal_dir=wal_dir, existing="discard")
+
+        names = [list_names(directory) for directory in (tmp_path, data_dir, wal_dir)]
+        assert names == [["data", "wal"], ["member"], [SEGMENT]], points[-1:]
+        reset()

@@ -5,7 +5,10 @@ use std::fs::{self, TryLockError};
 use std::io;
 use std::path::{self, Path, PathBuf};
 
+use rustix::process::geteuid;
+
 use super::pinned_dir::PinnedDir;
+use super::private_dir::remove_stale_temp_dirs;
 use super::proc_tables::{find_exclusive_flock_holder_pid, find_mount_point_at_or_below};
 use super::temp_files::{build_temp_name_prefix, is_temp_name, is_temp_name_with_tag};
 use crate::error::{Error, Result};
@@ -158,6 +161,20 @@ impl DirDestination {
     fn data_dir_not_empty_error(&self, message_after_path: &str) -> Error {
         let message = format!("{} \"{}\" {message_after_path}", self.label_in_errors, self.requested_path.display());
         Error::DataDirNotEmpty { path: self.requested_path.clone(), message }
+    }
+}
+
+/// Deletes the temporary directories that killed restores left in the existing directory `path`, and next to it.
+///
+/// Both places are searched, because the killed restore may have created or filled the directory.
+pub fn remove_restore_leftovers(path: &Path) {
+    let Ok(dir) = PinnedDir::open(path) else { return };
+    let owner = geteuid().as_raw();
+    remove_stale_temp_dirs(&dir, PREFIX_IN_EMPTY_DIR.as_ref(), owner);
+    if let Some((parent, name)) = dir.real_path().parent().zip(dir.real_path().file_name())
+        && let Ok(parent) = PinnedDir::open(parent)
+    {
+        remove_stale_temp_dirs(&parent, &build_temp_name_prefix(name, RESTORE_TAG), owner);
     }
 }
 

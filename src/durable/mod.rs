@@ -31,7 +31,9 @@ mod staged_dir;
 mod sync;
 mod temp_files;
 
-pub use dir_destination::{DirDestination, is_in_restore_temp_dir, list_names_without_restore_leftovers};
+pub use dir_destination::{
+    DirDestination, is_in_restore_temp_dir, list_names_without_restore_leftovers, remove_restore_leftovers,
+};
 pub use new_file::NewFile;
 #[cfg(feature = "client")]
 pub(crate) use pinned_dir::proc_fd_path;
@@ -43,6 +45,6 @@ pub(crate) use proc_tables::tests::rerun_test_with_mounted_dir;
 #[cfg(feature = "client")]
 pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
-pub use staged_dir::{OldDirDeletionError, StagedDir};
+pub use staged_dir::{OldDirDeletionError, StagedDir, is_old_dir_name};
 pub use sync::{WritebackWriter, run_while_repeatedly_syncing_file, sync_dir};
 pub use temp_files::{create_unnamed_file, read_free_bytes};

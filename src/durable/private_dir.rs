@@ -65,16 +65,21 @@ pub(super) struct PrivateTempDir {
 pub(super) fn create_private_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<PrivateTempDir> {
     let create = |path: &Path| create_private_dir(parent, path.file_name().unwrap_or_default());
     let (_, outer_dir) = create_and_lock_at_temp_path(&parent.proc_fd_path(), prefix, create)?;
-    let owner = outer_dir.file().metadata()?.uid();
-    for name in parent.list_entry_names()?.iter().filter(|name| is_temp_name(name, prefix)) {
-        // An error of the deletion is ignored, because a stale directory does not prevent the restore.
-        let _ = remove_temp_dir_if_stale(parent, name, owner);
-    }
+    remove_stale_temp_dirs(parent, prefix, outer_dir.file().metadata()?.uid());
     let inner_dir = create_private_dir(&outer_dir, INNER_DIR.as_ref())?;
     // The lock stays on the inner directory when it becomes the new data directory. On a file system without locks, the
     // error is ignored.
     let _ = inner_dir.file().try_lock();
     Ok(PrivateTempDir { outer_dir, inner_dir })
+}
+
+/// Deletes the private temporary directories of `owner` with this `prefix` that killed processes left in `parent`.
+///
+/// Errors are ignored, because a stale directory does not prevent a restore.
+pub(super) fn remove_stale_temp_dirs(parent: &PinnedDir, prefix: &OsStr, owner: u32) {
+    for name in parent.list_entry_names().iter().flatten().filter(|name| is_temp_name(name, prefix)) {
+        let _ = remove_temp_dir_if_stale(parent, name, owner);
+    }
 }
 
 /// Deletes the directory `name` in `parent` if it is a private temporary directory of `owner`, and if no process has

@@ -10,13 +10,18 @@ use rustix::fs::{AtFlags, RenameFlags, renameat, renameat_with, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::dir_destination::{DestinationState, DirDestination, list_names_without_restore_leftovers};
+use super::dir_destination::{
+    DestinationState, DirDestination, list_names_without_restore_leftovers, remove_restore_leftovers,
+};
 use super::pinned_dir::PinnedDir;
 use super::private_dir::{CreatedParentsGuard, INNER_DIR, create_private_temp_dir, remove_dir_content};
 use super::proc_tables::find_mount_point_at_or_below;
 use super::sync::{OwnerIds, set_owner_and_sync_tree, set_owner_if_given, sync_dir};
 use crate::clock::{current_unix_seconds, format_file_name_timestamp};
 use crate::error::{Error, Result};
+
+/// The text between the name of a replaced directory and the date.
+const OLD_DIR_INFIX: &str = ".old-";
 
 /// A new directory that appears at its destination only when it is complete and synced.
 ///
@@ -87,6 +92,7 @@ impl StagedDir {
     /// has no file name. [`Error::Io`] otherwise.
     pub fn create(destination: DirDestination, owner_override: Option<OwnerIds>) -> Result<Self> {
         let existing = destination.open_and_lock_dir_if_exists()?;
+        remove_restore_leftovers(destination.absolute_path());
         let (new_owner, new_mode) = match &existing {
             Some(existing) if owner_override.is_none() => {
                 let found = existing.file().metadata().map_err(Error::io("accessing", existing.real_path()))?;
@@ -361,11 +367,18 @@ fn read_device_and_inode(directory: &PinnedDir, name: &OsStr) -> io::Result<File
     Ok((found.st_dev, found.st_ino))
 }
 
+/// Returns true if `name` is a name that a replaced directory `dir_name` gets.
+#[must_use]
+pub fn is_old_dir_name(name: &OsStr, dir_name: &OsStr) -> bool {
+    let rest = name.as_encoded_bytes().strip_prefix(dir_name.as_encoded_bytes());
+    rest.is_some_and(|rest| rest.starts_with(OLD_DIR_INFIX.as_bytes()))
+}
+
 /// Returns an unused name `NAME.old-20261123T015900Z` in the directory `parent`. If this name exists, a number is
 /// appended to it.
 fn choose_unused_old_dir_name(parent: &Path, name: &OsStr) -> OsString {
     let mut dated = name.to_owned();
-    dated.push(format!(".old-{}", format_file_name_timestamp(current_unix_seconds())));
+    dated.push(format!("{OLD_DIR_INFIX}{}", format_file_name_timestamp(current_unix_seconds())));
     let mut unused = dated.clone();
     let mut number = 1;
     while fs::symlink_metadata(parent.join(&unused)).is_ok() {
