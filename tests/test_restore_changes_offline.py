@@ -150,7 +150,7 @@ def test_accepts_a_prefix_of_an_empty_snapshot(tmp_path: Path, keys: dict[str, A
 
     assert report.rewritten is not None
     assert report.rewritten.keys == 0
-    assert report.warnings == ('--prefix "/b" matches no key',)
+    assert report.warnings == (*dcos_etcd.verify(report.path).warnings, '--prefix "/b" matches no key')
 
 
 # Free space

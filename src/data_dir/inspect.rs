@@ -18,7 +18,7 @@ use crate::hex::hex_id;
 use crate::progress::Progress;
 use crate::raft::wal::{self, WalSummary};
 use crate::raft::{ConfChange, snap};
-use crate::schema::{MetaBucketContents, StoredMember, buckets};
+use crate::schema::{MetaBucketContents, StoredMember, buckets, open_key_bucket_and_read_meta};
 use crate::snapshot::DatabaseSummary;
 
 /// A member of the cluster, as recorded in the data directory.
@@ -78,6 +78,10 @@ pub struct MemberInspection {
     /// Revision of the key space in the database. The revision can increase when etcd starts, because etcd then applies
     /// later entries in the WAL.
     pub revision: Option<i64>,
+    /// Highest revision that the member can have after it has applied its whole WAL. It is also known without a check of
+    /// all pages.
+    #[serde(skip)]
+    pub revision_with_wal: Option<i64>,
     /// Number of live keys in the database. Deleted keys are not counted.
     pub total_key: Option<u64>,
     /// Size of the database file in bytes.
@@ -152,6 +156,8 @@ impl MemberInspection {
         let mut meta = MetaBucketContents::default();
         entries(buckets::META).for_each(|(key, value)| drop(meta.parse_and_set_field(&key, &value)));
         self.applied_index = meta.consistent_index;
+        let key_bucket = open_key_bucket_and_read_meta(&database).ok();
+        self.revision_with_wal = key_bucket.map(|found| meta.revision_after_server_start(found.last_key_revision));
         self.storage_version = meta.storage_version;
         Ok(())
     }
@@ -185,6 +191,8 @@ impl MemberInspection {
         self.term = wal.hard_state.map(|state| state.term);
         self.commit = wal.hard_state.map(|state| state.commit);
         self.last_index = (wal.entries > 0).then_some(wal.last_index);
+        let later_writes = wal.count_writes_after(self.applied_index.unwrap_or_default());
+        self.revision_with_wal = self.revision_with_wal.map(|revision| revision.saturating_add_unsigned(later_writes));
         self.defects.append(&mut wal.defects);
         self.repaired_at_start.extend(wal.torn_write.take());
         if let Some(applied) = self.applied_index.filter(|applied| *applied > wal.end_index) {

@@ -60,6 +60,7 @@ impl RestoreOptionsFromPython {
             derive_token: self.derive_token,
             bump_revision: self.bump_revision,
             mark_compacted: self.mark_compacted,
+            repository_revision: None,
             skip_hash_check: self.skip_hash_check,
             identities: self.identities.0,
             rewrite: RewriteOptions {

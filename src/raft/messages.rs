@@ -8,6 +8,8 @@
 
 use prost::Message;
 
+use crate::proto::parse_fields;
+
 /// One record of a WAL (`walpb.Record`).
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct WalRecord {
@@ -81,6 +83,18 @@ impl RaftEntry {
     pub const NORMAL: u64 = 0;
     /// Entry type of a membership change. The data of the entry is a [`ConfChange`].
     pub const CONF_CHANGE: u64 = 1;
+
+    /// Returns true if the entry is a request that can change keys, leases, users or roles. Such a request raises the
+    /// revision by at most 1.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        // The fields of `InternalRaftRequest`. Field 1 is its id and field 100 its header; one more is the request. A
+        // request of the v2 API starts with field 2.
+        let request =
+            parse_fields(&self.data).flatten().map(|(number, _)| number).find(|number| ![1, 100].contains(number));
+        self.entry_type == Self::NORMAL
+            && matches!(request, Some(4..=6 | 8 | 9 | 1000 | 1011 | 1100 | 1102..=1105 | 1200 | 1201 | 1203 | 1204))
+    }
 }
 
 /// A change of the cluster membership (`raftpb.ConfChange`). It is the data of a raft entry.

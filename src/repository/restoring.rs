@@ -5,14 +5,16 @@ use std::fs::File;
 use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
-use super::{RecordedRevisionRange, Repository, StoredBackup};
+use super::{RecordedRevisionRange, Repository, SNAPSHOT_DIR, StoredBackup};
 use crate::archive::SnapshotFile;
-use crate::change_log::BackupWithChanges;
+use crate::change_log::{BackupWithChanges, ChangeLog};
 use crate::clock::format_rfc3339;
+use crate::durable::{is_in_restore_temp_dir, remove_restore_leftovers};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
+use crate::raft::derive_membership;
 use crate::restore::{
-    DatabaseWithChanges, MoveHooks, RestoreDestination, RestoreOptions, RestoreReport, RestoreSource,
+    DatabaseWithChanges, MoveHooks, RestoreDestination, RestoreOptions, RestoreReport, RestoreSource, SeenRevision,
     restore_to_destination,
 };
 
@@ -32,10 +34,23 @@ pub fn restore_from_file_or_repository(
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let destination = RestoreDestination::check_options_and_dirs(options)?;
+    let destination = RestoreDestination::check_options_and_dirs(options).inspect_err(|error| {
+        // A restore that was killed after its last rename is complete, and only its temporary directories are left.
+        let is_source_kept = !is_in_restore_temp_dir(&path.canonicalize().unwrap_or_default());
+        if matches!(error, Error::DataDirNotEmpty { .. }) && !options.dry_run && is_source_kept {
+            options.wal_dir.iter().chain([&options.data_dir]).for_each(|dir| remove_restore_leftovers(dir));
+        }
+    })?;
     if path.is_dir() {
         destination.fail_if_restore_would_delete(path, options)?;
     }
+    let (repository_revision, unlisted) = match options.bump_revision.map(|_| find_highest_revision(path)) {
+        Some(Err(Error::Interrupted)) => return Err(Error::Interrupted),
+        Some(Err(error)) => (None, Some(error)),
+        Some(Ok(found)) => (found, None),
+        None => (None, None),
+    };
+    let options = &RestoreOptions { repository_revision, ..options.clone() };
     let restore = |source: RestoreSource<'_>, options: &RestoreOptions| {
         restore_to_destination(source, &destination, options, progress, move_hooks)
     };
@@ -47,16 +62,39 @@ pub fn restore_from_file_or_repository(
     let mut report = match found {
         ExistingOrBuilt::Built(report) => report,
         ExistingOrBuilt::Existing(snapshot) => {
-            let Some(backup) = &snapshot.backup else {
-                return restore(RestoreSource::File(&SnapshotFile::open(path, identities)?), options);
-            };
-            let mut options = options.clone();
-            options.rewrite.revision = snapshot.revision;
-            Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, &restore)?
+            if let Some(backup) = &snapshot.backup {
+                let mut options = options.clone();
+                options.rewrite.revision = snapshot.revision;
+                Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, &restore)?
+            } else {
+                restore(RestoreSource::File(&SnapshotFile::open(path, identities)?), options)?
+            }
         }
     };
     report.warnings.extend(warning);
+    report.warnings.extend(unlisted.map(|error| {
+        format!(
+            "the new revision was not compared with the revisions in the repository, which can't be listed: {error}"
+        )
+    }));
     Ok(report)
+}
+
+/// Returns the highest revision of all backups and recorded changes in a repository. `path` is the repository, or one
+/// of its backups. Returns `None` for other files.
+fn find_highest_revision(path: &Path) -> Result<Option<SeenRevision>> {
+    let real_path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let root = real_path.parent().filter(|dir| dir.ends_with(SNAPSHOT_DIR)).and_then(Path::parent);
+    let repository = match (Repository::at_path_if_repository(path)?, root) {
+        (Some(repository), _) => repository,
+        (None, Some(root)) => Repository::at_path_or_url(&root.join(""))?,
+        (None, None) => return Ok(None),
+    };
+    let backups = repository.list_unchecked_backups()?;
+    let change_files = ChangeLog::at_path_or_url(&repository.path)?.list_files()?;
+    let revisions =
+        backups.iter().map(|backup| backup.revision).chain(change_files.iter().map(|file| file.last_revision));
+    Ok(revisions.max().map(|revision| SeenRevision { revision, path: repository.path }))
 }
 
 impl Repository {
@@ -78,7 +116,7 @@ impl Repository {
         // derived from the data prevents this, but a token from the user does not.
         if !options.derive_token && has_several_members(options) {
             return Err(Error::invalid_argument(format!(
-                "restore all members from the same backup: with --initial-cluster-token, pass the path of one backup, \
+                "restore all members from the same backup: omit --initial-cluster-token, or pass the path of one backup, \
                  such as {}",
                 backup.path.display()
             )));
@@ -142,7 +180,7 @@ fn add_source_of_data(report: &mut RestoreReport, source: &str) {
 }
 
 fn has_several_members(options: &RestoreOptions) -> bool {
-    options.bootstrap.initial_cluster.contains(',')
+    derive_membership(&options.bootstrap).is_ok_and(|membership| membership.members.len() > 1)
 }
 
 fn warn_about_bad_backup(backup: &StoredBackup, problem: &str) -> String {

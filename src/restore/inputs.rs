@@ -6,10 +6,12 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use bbolt::Defect;
 
+use super::old_revisions::{SeenRevision, find_highest_local_revision};
 use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
-use crate::data_dir::find_member_lock;
+use crate::data_dir::{MemberInspection, find_member_lock, inspect_member_dir};
 use crate::durable::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 use crate::error::{Error, Result};
+use crate::progress::NoProgress;
 use crate::raft::derive_membership;
 
 /// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with
@@ -108,6 +110,10 @@ pub(super) struct CheckedRestoreInputs<'o> {
     pub(super) options: &'o RestoreOptions,
     /// Path of the source relative to the old data directory, if the source is in this directory.
     pub(super) snapshot_in_old_dir: Option<PathBuf>,
+    /// The member in the directory that is replaced. `None` if nothing is replaced, or if the files can't be read.
+    pub(super) replaced_member: Option<MemberInspection>,
+    /// The highest revision of the old data on this machine. It is searched only with `--bump-revision`.
+    pub(super) local_revision: Option<SeenRevision>,
 }
 
 impl<'o> CheckedRestoreInputs<'o> {
@@ -120,7 +126,13 @@ impl<'o> CheckedRestoreInputs<'o> {
         destination.fail_if_restore_would_delete(source.snapshot_file_path(), options)?;
         let real_path = source.requested_path().canonicalize().unwrap_or_default();
         let snapshot_in_old_dir = real_path.strip_prefix(destination.data_dir.absolute_path()).ok().map(Path::to_owned);
-        Ok(Self { source, destination, options, snapshot_in_old_dir })
+        // Old data that can't be read must not prevent its replacement.
+        let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
+        let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
+        let local_revision = options
+            .bump_revision
+            .and_then(|_| find_highest_local_revision(destination.data_dir.absolute_path(), replaced_member.as_ref()));
+        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, local_revision })
     }
 
     /// Returns an error if `defects`, the defects in the files of the new member, is not empty.
@@ -174,7 +186,7 @@ fn get_wal_path_inside_data_dir(options: &RestoreOptions) -> Result<Option<PathB
 }
 
 /// Returns `path` as an absolute path without symbolic links and `..`. The end of the path may not exist yet.
-fn resolve_possibly_missing_path(path: &Path) -> PathBuf {
+pub(super) fn resolve_possibly_missing_path(path: &Path) -> PathBuf {
     let mut real = PathBuf::new();
     for component in absolute(path).unwrap_or_else(|_| path.to_owned()).components() {
         match component {

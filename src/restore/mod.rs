@@ -17,6 +17,9 @@ pub mod database_patch;
 mod extras;
 mod free_space;
 mod inputs;
+mod live_versions;
+mod member_warnings;
+mod old_revisions;
 mod options;
 mod plan;
 mod report;
@@ -26,6 +29,7 @@ mod source;
 mod staged_member;
 
 pub use inputs::RestoreDestination;
+pub use old_revisions::SeenRevision;
 pub use options::{
     AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource, RewriteOptions,
 };

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
+use super::old_revisions::SeenRevision;
 use crate::archive::SnapshotFile;
 use crate::encryption::Identities;
 use crate::error::{Error, Result};
@@ -59,6 +60,8 @@ pub struct RestoreOptions {
     /// `--mark-compacted`: marks all revisions up to the one of `--bump-revision` as compacted, so that etcd cancels
     /// old watches.
     pub mark_compacted: bool,
+    /// The highest revision in the repository of the snapshot. A restore warns if `--bump-revision` does not exceed it.
+    pub repository_revision: Option<SeenRevision>,
     /// `--skip-hash-check`: accepts a database that has no SHA-256 at its end, or a wrong one.
     pub skip_hash_check: bool,
     /// `--identity`: private keys for an encrypted snapshot.
@@ -120,6 +123,7 @@ impl RestoreOptions {
             derive_token: false,
             bump_revision: None,
             mark_compacted: false,
+            repository_revision: None,
             skip_hash_check: false,
             identities: Identities::default(),
             rewrite: RewriteOptions::default(),
@@ -167,7 +171,7 @@ pub struct RewriteOptions {
     pub prefixes: Vec<Vec<u8>>,
     /// `--exclude-prefix`: drops keys that begin with one of these prefixes.
     pub exclude_prefixes: Vec<Vec<u8>>,
-    /// `--compact`: writes a database without free pages.
+    /// `--compact`: writes a database without free pages. With `--mark-compacted`, it has no old versions either.
     pub compact: bool,
     /// `--disable-auth` and `--drop-leases`.
     pub removals: AuthAndLeaseOptions,

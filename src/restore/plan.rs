@@ -101,6 +101,7 @@ impl<'p> RestorePlan<'p> {
             from: self.inputs.source.requested_path(),
             rewrite: options,
             revision: self.revision,
+            is_history_compacted: self.bumped_revision.is_some(),
             changes: &self.changes,
             to: path_in_errors,
         };
@@ -123,7 +124,7 @@ impl<'p> RestorePlan<'p> {
     fn fail_if_no_live_key_matches(&self, outcome: &RewriteOutcome) -> Result<()> {
         let options = &self.inputs.options.rewrite;
         let is_empty = outcome.counts.excluded_versions_dropped == 0
-            || (options.revision.is_none() && self.snapshot.contents().total_key == 0);
+            || (options.revision.is_none() && self.snapshot.contents().client_key_count() == 0);
         if options.prefixes.is_empty() || outcome.live_key_count() > 0 || is_empty {
             return Ok(());
         }

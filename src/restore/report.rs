@@ -6,9 +6,11 @@ use serde::Serialize;
 
 use crate::hex::hex_id;
 use crate::raft::snap;
-use crate::schema::{DEFAULT_QUOTA, Revision, StoredMember};
+use crate::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember};
 use crate::size::format_size;
 
+use super::member_warnings::warn_about_members;
+use super::old_revisions::{USUAL_BUMP, warn_about_bump, warn_about_missing_bump};
 use super::options::{
     NonEmptyDataDirPolicy, RestoreSource, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
 };
@@ -82,6 +84,8 @@ pub struct RestoreReport {
     pub changes: Vec<String>,
     /// Warnings about the restored data or the old data directory. The restore is successful in spite of them.
     pub warnings: Vec<String>,
+    /// True if recorded changes were added to a backup. Then `path` is the repository.
+    pub has_recorded_changes: bool,
 }
 
 /// Describes the database that a restore has rebuilt, for example because of `--prefix`.
@@ -101,11 +105,14 @@ pub struct NewDatabaseReport {
 
 impl NewDatabaseReport {
     fn new(revision: i64, outcome: &RewriteOutcome) -> Self {
+        let counts = &outcome.counts;
         Self {
             revision,
             keys: outcome.live_key_count(),
-            versions: outcome.contents.revisions,
-            versions_dropped: outcome.counts.later_versions_dropped + outcome.counts.excluded_versions_dropped,
+            versions: counts.key_versions_written,
+            versions_dropped: counts.later_versions_dropped
+                + counts.excluded_versions_dropped
+                + counts.old_versions_dropped,
             database_size: outcome.size,
         }
     }
@@ -121,7 +128,10 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
     let mut warnings = verified.warnings;
     warnings.retain(|warning| !content_warnings.contains(warning));
     warnings.extend(collect_content_warnings(plan, rewritten));
-    warnings.extend(warn_if_revision_bump_too_small(plan));
+    warnings.extend(warn_about_members(plan));
+    warnings.extend(warn_about_bump(plan));
+    warnings.extend(warn_about_missing_bump(plan, rewritten.map_or(snapshot.contents(), |outcome| &outcome.contents)));
+    warnings.extend(rewritten.and_then(warn_about_old_versions));
     warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
     RestoreReport {
         path: inputs.source.requested_path().to_owned(),
@@ -143,6 +153,7 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
         steps: describe_restore_steps(plan, rewritten),
         changes: describe_content_changes(plan, rewritten),
         warnings,
+        has_recorded_changes: matches!(inputs.source, RestoreSource::BackupWithChanges(_)),
     }
 }
 
@@ -157,11 +168,29 @@ fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutc
     contents.leases = outcome.contents.leases;
     contents.overlong_leases = outcome.contents.overlong_leases;
     contents.wrong_mod_revisions = outcome.contents.wrong_mod_revisions;
-    let mut warnings = contents.warnings();
+    if outcome.live_key_count() > 0 {
+        (contents.total_key, contents.has_live_empty_key) = (outcome.live_key_count(), false);
+    }
+    let mut warnings = Vec::new();
+    if options.compact && plan.bumped_revision.is_some() {
+        // The usual advice for this alarm is to pass these flags.
+        let is_full = |alarm: &mut StoredAlarm| alarm.alarm_type_name() == "NOSPACE";
+        if contents.alarms.extract_if(.., is_full).count() > 0 {
+            warnings.push(format!(
+                "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
+                 close to the quota, start etcd with a larger --quota-backend-bytes",
+                format_size(outcome.size)
+            ));
+        }
+    }
+    warnings.extend(contents.warnings());
     for IncludedPrefixWithoutLiveKeys { prefix, versions } in &outcome.prefixes_without_live_keys {
         let prefix = quote_prefix(prefix);
         warnings.push(match versions {
-            0 => format!("--prefix {prefix} matches no key"),
+            0 if outcome.counts.old_versions_dropped == 0 => format!("--prefix {prefix} matches no key"),
+            _ if plan.bumped_revision.is_some() => {
+                format!("--prefix {prefix} matches no live key at revision {revision}")
+            }
             _ => format!(
                 "--prefix {prefix} matches only keys that are deleted at revision {revision}: their {versions} old \
                  versions are restored"
@@ -175,17 +204,17 @@ fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutc
     warnings
 }
 
-/// Returns a warning if the revision after `--bump-revision` is not higher than the revision of the snapshot. Clients
-/// of the old cluster have seen the revision of the snapshot, and would not notice that the restored data is older.
-fn warn_if_revision_bump_too_small(plan: &RestorePlan<'_>) -> Option<String> {
-    let seen = plan.snapshot.contents().current_revision();
-    let to = plan.bumped_revision.filter(|to| *to <= seen)?;
-    let least = seen.saturating_sub(plan.revision);
-    Some(format!(
-        "--bump-revision raises the revision from {} to {to}, but clients have seen revision {seen}: they won't \
-         notice that the data is older. Use a value above {least}, such as 1000000000",
-        plan.revision
-    ))
+/// Returns a warning if old versions of keys use most of a database that `--compact` should make small.
+fn warn_about_old_versions(outcome: &RewriteOutcome) -> Option<String> {
+    let old_bytes = outcome.counts.old_version_bytes;
+    (old_bytes > outcome.size / 2).then(|| {
+        format!(
+            "old versions of keys still use {} of the {} of the new database. To drop them, add --bump-revision \
+             {USUAL_BUMP} --mark-compacted on every member",
+            format_size(old_bytes),
+            format_size(outcome.size)
+        )
+    })
 }
 
 /// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all
@@ -236,10 +265,20 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
         membership.cluster_id
     ));
     steps.push(format!("verify and sync the new files, and move them to {}", options.data_dir.display()));
-    if options.existing != NonEmptyDataDirPolicy::Refuse && options.dry_run {
-        steps.push("keep an existing data directory as DIR.old-DATE, or delete it with --discard-old".to_owned());
+    if options.dry_run && inputs.destination.data_dir.has_content() {
+        let old_dir = inputs.destination.data_dir.absolute_path();
+        let copied = options.copy_entries.iter().filter(|name| old_dir.join(name).symlink_metadata().is_ok());
+        steps.extend(copied.map(|name| describe_copied_entry(name)));
+        steps.push(match options.existing {
+            NonEmptyDataDirPolicy::Discard => "delete the old data directory".to_owned(),
+            _ => format!("keep the old data directory as {}.old-DATE", old_dir.display()),
+        });
     }
     steps
+}
+
+pub(super) fn describe_copied_entry(name: &str) -> String {
+    format!("copy {name} from the old data directory")
 }
 
 /// Describes the steps of the restore that change the restored content, for example "drop all leases".
@@ -282,6 +321,9 @@ fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) 
         }
         steps.push(format!("{} (dropped versions: {})", which.join(", "), counts.excluded_versions_dropped));
     }
+    if counts.old_versions_dropped > 0 {
+        steps.push(format!("drop old versions of keys (dropped versions: {})", counts.old_versions_dropped));
+    }
     if options.removals.drop_leases {
         steps.push(format!(
             "drop all leases (leases: {}, versions with a lease: {})",
@@ -293,7 +335,8 @@ fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) 
 
 /// Returns the step of the restore report about the content and the size of the new database.
 fn describe_written_database(outcome: &RewriteOutcome) -> String {
-    let (versions, keys, size) = (outcome.contents.revisions, outcome.live_key_count(), format_size(outcome.size));
+    let (versions, keys, size) =
+        (outcome.counts.key_versions_written, outcome.live_key_count(), format_size(outcome.size));
     format!("write a new database of {size} with {versions} versions and {keys} live keys")
 }
 

@@ -1,7 +1,7 @@
 //! Writes a new database that contains only some keys of a snapshot, or an earlier revision.
 //!
 //! The verified database is read once, in key order. The selected entries go to a [`NewDatabaseWriter`], together with
-//! the changes that every restore makes ([`DatabasePatch`]). Memory use is constant.
+//! the changes that every restore makes ([`DatabasePatch`]). Memory use is constant, except with `--compact`.
 //!
 //! - `--revision R`: the bucket `key` is sorted by revision, so the first entries, up to revision R, are the state
 //!   at R. R can't be below the revision of a compaction. So if a compaction was in progress, it can continue after the
@@ -12,7 +12,8 @@
 //!   space hash differs from the old cluster, but is the same on all members that are restored with the same options.
 //! - `--exclude-prefix`: the same, but the versions of keys with the prefix are dropped.
 //! - `--drop-leases`: all leases are dropped. Their keys are kept without a lease.
-//! - `--compact`: the new database has no free pages.
+//! - `--compact`: the new database has no free pages. With `--mark-compacted`, no client can read old versions and
+//!   deletions, and etcd would remove them at its start without shrinking the file. So they are dropped here.
 //!
 //! Only keys have revisions. So `--revision` does not change leases, users and roles: they are restored as they are in
 //! the snapshot.
@@ -30,6 +31,7 @@ use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, MetaBucketContents, Revision, RevisionKey, buckets};
 use crate::snapshot::{DatabaseSummary, count_matching_live_keys};
 
+use super::live_versions::LiveVersions;
 use super::options::RewriteOptions;
 
 /// Number of bytes that are read between two progress reports.
@@ -61,7 +63,7 @@ pub(super) struct RewriteOutcome {
 impl RewriteOutcome {
     /// Returns the number of live keys in the new database. The empty key that `--bump-revision` writes doesn't count.
     pub(super) fn live_key_count(&self) -> u64 {
-        self.contents.total_key.saturating_sub(self.counts.has_live_empty_key.into())
+        self.contents.client_key_count()
     }
 }
 
@@ -73,17 +75,20 @@ pub(super) struct WrittenAndDroppedCounts {
     pub(super) later_versions_dropped: u64,
     /// Number of versions that were dropped because `--prefix` or `--exclude-prefix` excludes their key.
     pub(super) excluded_versions_dropped: u64,
+    /// Number of versions that were dropped because of `--compact` with `--mark-compacted`.
+    pub(super) old_versions_dropped: u64,
+    /// Size in bytes of the old versions and deletions that were written in spite of `--compact`.
+    pub(super) old_version_bytes: u64,
     /// Number of versions that were written without their lease (`--drop-leases`).
     pub(super) versions_written_without_lease: u64,
     /// Number of leases that were dropped.
     pub(super) leases_dropped: u64,
-    /// Number of versions that were written.
+    /// Number of written versions of the keys of clients. The entries that only set the revision don't count.
+    pub(super) key_versions_written: u64,
+    /// Number of all versions that were written.
     versions_written: u64,
     /// Statistics about the written versions, for each value of `--prefix` in order.
     by_prefix: Vec<IncludedPrefixStats>,
-    /// True if the new database has a live entry with an empty key. Clients can't create an empty key, but
-    /// `--bump-revision` does.
-    has_live_empty_key: bool,
 }
 
 /// The number of written versions of the keys that begin with one value of `--prefix`, and an example of a live key.
@@ -130,6 +135,8 @@ pub(super) struct DatabaseRewriteInputs<'j, R> {
     pub(super) rewrite: &'j RewriteOptions,
     /// The restored revision. Entries with a higher revision are dropped.
     pub(super) revision: i64,
+    /// True if all restored revisions are marked as compacted.
+    pub(super) is_history_compacted: bool,
     /// Changes that every restore makes to the database, for example the list of new members.
     pub(super) changes: &'j DatabasePatch,
     /// Path of the new database or of its directory, for error messages.
@@ -143,12 +150,17 @@ pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
     progress: &dyn Progress,
 ) -> Result<ExpectedSizeAndHash> {
     let DatabaseRewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
+    let live_versions = rewrite.compact.then(|| LiveVersions::read(inputs, progress)).transpose()?;
+    let old_version_bytes =
+        live_versions.as_ref().filter(|_| !inputs.is_history_compacted).map_or(0, |live| live.old_bytes);
     let mut rewriter = DatabaseRewriter {
         inputs,
+        only_versions: live_versions.filter(|_| inputs.is_history_compacted),
         progress,
         writer: NewDatabaseWriter::new(empty_file, database.meta().page_size),
         counts: WrittenAndDroppedCounts {
             by_prefix: vec![IncludedPrefixStats::default(); rewrite.prefixes.len()],
+            old_version_bytes,
             ..WrittenAndDroppedCounts::default()
         },
         read_hash: 0,
@@ -247,6 +259,8 @@ pub(super) fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Er
 
 struct DatabaseRewriter<'p, R, W> {
     inputs: &'p DatabaseRewriteInputs<'p, R>,
+    /// The versions to write, or `None` if old versions are written too.
+    only_versions: Option<LiveVersions>,
     progress: &'p dyn Progress,
     writer: NewDatabaseWriter<W>,
     counts: WrittenAndDroppedCounts,
@@ -300,8 +314,6 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
         }
         if let Some(AppendedEntry { key, value, .. }) = append {
             self.counts.versions_written += u64::from(is_key);
-            // The entry that `--bump-revision` adds has no key name, so etcd reads it as the empty key.
-            self.counts.has_live_empty_key |= is_key;
             self.write_entry_and_update_hash(key, value)?;
         }
         Ok(())
@@ -331,20 +343,20 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
             return Ok(());
         }
         let kv = KeyValue::parse_message(entry.value).map_err(malformed)?;
-        if rewrite.has_key_filter() {
-            if !rewrite.should_restore_key(kv.key) {
-                self.counts.excluded_versions_dropped += 1;
-                return Ok(());
-            }
-            for (prefix, stats) in rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
-                if kv.key.starts_with(prefix) {
-                    stats.record_key_version(kv.key, at.tombstone);
-                }
+        if !rewrite.should_restore_key(kv.key) {
+            self.counts.excluded_versions_dropped += 1;
+            return Ok(());
+        }
+        if self.only_versions.as_ref().is_some_and(|live| !live.contains(kv.key, at.revision)) {
+            self.counts.old_versions_dropped += 1;
+            return Ok(());
+        }
+        for (prefix, stats) in rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
+            if kv.key.starts_with(prefix) {
+                stats.record_key_version(kv.key, at.tombstone);
             }
         }
-        if kv.key.is_empty() {
-            self.counts.has_live_empty_key = !at.tombstone;
-        }
+        self.counts.key_versions_written += u64::from(!kv.key.is_empty());
         self.last_written_revision = at.revision.main;
         self.counts.versions_written += 1;
         if rewrite.removals.drop_leases && kv.lease != 0 {
@@ -372,7 +384,6 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
         }
         let key = RevisionKey { revision: Revision { main: self.inputs.revision, sub: 0 }, tombstone: true }.to_bytes();
         self.counts.versions_written += 1;
-        self.counts.has_live_empty_key = false;
         self.write_entry_and_update_hash(&key, &[])
     }
 

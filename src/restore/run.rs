@@ -6,7 +6,7 @@ use super::free_space::check_free_space;
 use super::inputs::{CheckedRestoreInputs, RestoreDestination};
 use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
 use super::plan::RestorePlan;
-use super::report::{RestoreReport, build_restore_report};
+use super::report::{RestoreReport, build_restore_report, describe_copied_entry};
 use super::rewrite::RewriteOutcome;
 use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
 use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
@@ -107,7 +107,7 @@ fn move_member_and_handle_old_dir(
     let size = report.rewritten.as_ref().map_or(report.database_size, |rewritten| rewritten.database_size);
     progress.report_progress(ProgressStage::Sync, 0, Some(size))?;
     let copied = staged.prepare_dirs_for_move()?;
-    report.steps.extend(copied.iter().map(|name| format!("copy {name} from the old data directory")));
+    report.steps.extend(copied.iter().map(|name| describe_copied_entry(name)));
     let should_continue = || progress.should_continue_after_report(ProgressStage::Sync, size, Some(size));
     let new_dir = staged.move_dirs_into_place(move_hooks, &should_continue)?;
 
@@ -192,8 +192,11 @@ mod tests {
             fs::create_dir_all(data_dir.join("member/wal")).unwrap();
             fs::write(data_dir.join("member/wal/precious"), b"").unwrap();
         }
-        let options =
-            RestoreOptions { existing, ..RestoreOptions::new(data_dir.clone(), create_single_member_config()) };
+        let options = RestoreOptions {
+            existing,
+            derive_token: true,
+            ..RestoreOptions::new(data_dir.clone(), create_single_member_config())
+        };
         let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
 
         let report = restore(&snapshot, &options, &progress).unwrap();

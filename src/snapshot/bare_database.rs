@@ -6,6 +6,8 @@ use std::path::Path;
 use bbolt::{Database, ReadAt};
 
 use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
+use crate::raft::wal::read_wal_dir;
+use crate::schema::open_key_bucket_and_read_meta;
 
 /// Path of the database file in the data directory of a member.
 const PATH_IN_DATA_DIR: &str = "member/snap/db";
@@ -23,7 +25,8 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
     if has_hash_trailer {
         return None;
     }
-    warn_if_member_database(path).or_else(|| {
+    let applied_index = open_key_bucket_and_read_meta(database).ok().and_then(|found| found.meta.consistent_index);
+    warn_if_member_database(path, applied_index).or_else(|| {
         database.has_metas_that_differ_beyond_txid().then(|| {
             format!(
                 "{} is not a snapshot but a copy of a member's database: writes that are only in the member's WAL are \
@@ -47,7 +50,7 @@ pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Da
 }
 
 /// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.
-fn warn_if_member_database(path: &Path) -> Option<String> {
+fn warn_if_member_database(path: &Path, applied_index: Option<u64>) -> Option<String> {
     if open_regular_file_unless_untrusted_symlink(path)
         .is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
     {
@@ -59,10 +62,30 @@ fn warn_if_member_database(path: &Path) -> Option<String> {
     }
     let resolved = path.canonicalize().ok()?;
     resolved.ends_with(PATH_IN_DATA_DIR).then(|| {
-        format!(
-            "{} is not a snapshot but the database file of a member: writes that are only in its WAL are missing",
-            path.display()
-        )
+        let wal_dir = resolved.ancestors().nth(2).unwrap_or(&resolved).join("wal");
+        let missing = applied_index.and_then(|index| describe_writes_in_wal(&wal_dir, index));
+        let missing = missing.as_deref().unwrap_or("writes that are only in its WAL are missing");
+        format!("{} is not a snapshot but the database file of a member: {missing}", path.display())
+    })
+}
+
+/// Describes the writes in a WAL that come after `applied_index`. Returns `None` if the WAL can't be read completely.
+fn describe_writes_in_wal(wal_dir: &Path, applied_index: u64) -> Option<String> {
+    let wal = read_wal_dir(wal_dir).ok()?;
+    let commit = wal.hard_state.map_or(0, |state| state.commit);
+    let uncommitted = wal.count_writes_after(commit.max(applied_index));
+    Some(match (wal.count_writes_after(applied_index) - uncommitted, uncommitted) {
+        (0, 0) if !wal.defects.is_empty() => return None,
+        (0, 0) => "it has all writes of its WAL".to_owned(),
+        // etcd saves the commit index later than it answers the client.
+        (0, _) => format!(
+            "it lacks the last writes of its WAL ({uncommitted}), which may have been acknowledged. They are not \
+             marked as committed, so etcd applies them only with a quorum. Another member may have them"
+        ),
+        (committed, _) => format!(
+            "it lacks committed writes that are in its WAL ({committed}), and a restore from it loses them. To apply \
+             them, start etcd on this member, wait some seconds, and stop it; this needs no quorum"
+        ),
     })
 }
 
@@ -79,7 +102,7 @@ mod tests {
         fs::create_dir_all(&snap).unwrap();
         for (path, warned) in [(snap.join("db"), true), (directory.path().join("db"), false)] {
             fs::write(&path, b"x").unwrap();
-            let warning = warn_if_member_database(&path);
+            let warning = warn_if_member_database(&path, None);
             assert_eq!(warning.is_some_and(|text| text.contains("is not a snapshot")), warned, "{}", path.display());
         }
     }

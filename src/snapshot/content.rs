@@ -21,8 +21,13 @@ const MAX_DEFECTS: usize = 10_000;
 /// that the check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
 
+/// Warning about a snapshot without live keys.
+pub const NO_KEYS_WARNING: &str = "the snapshot has no keys, so a restore gives an empty cluster. Check that it is from \
+                                   the right cluster. Keys of etcd's old v2 API are in no snapshot";
+
 /// Counts and metadata of the entries in an etcd database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct DatabaseSummary {
     /// CRC-32C of all buckets, the same value as [`SnapshotStatus::hash`](super::SnapshotStatus::hash).
     pub hash: u32,
@@ -30,6 +35,10 @@ pub struct DatabaseSummary {
     pub last_revision: i64,
     /// Number of live user keys.
     pub total_key: u64,
+    /// True if `total_key` includes the empty key, which `--bump-revision` writes and clients can't see.
+    pub has_live_empty_key: bool,
+    /// True if a version of a key has the prefix or the value format of Kubernetes.
+    pub has_kubernetes_keys: bool,
     /// Number of entries in bucket `key`: versions of keys, and deletions.
     pub revisions: u64,
     /// Content of the bucket `meta`.
@@ -63,6 +72,12 @@ impl DatabaseSummary {
         self.meta.revision_after_server_start(self.last_revision)
     }
 
+    /// Returns the number of live keys that clients can read.
+    #[must_use]
+    pub fn client_key_count(&self) -> u64 {
+        self.total_key.saturating_sub(self.has_live_empty_key.into())
+    }
+
     /// Returns the revision of an unfinished compaction that has already removed the last entry of bucket `key`. The
     /// revision of such a compaction is higher than all revisions that remain in the bucket.
     ///
@@ -78,12 +93,13 @@ impl DatabaseSummary {
     /// Returns warnings about the database that an operator should read before a restore.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter((self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
         for alarm in &self.alarms {
             let (alarm_type, id) = (alarm.alarm_type_name(), alarm.member_id);
             let advice = match alarm_type {
                 "NOSPACE" => {
-                    ". If the database is still too large, restore with --compact, or start etcd with a larger \
+                    ". To get space, restore with --compact --bump-revision 1000000000 --mark-compacted, which drops \
+                     free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
                      --quota-backend-bytes"
                 }
                 "CORRUPT" => {
@@ -212,6 +228,8 @@ impl EntryChecker {
         self.contents.last_revision = self.key_bucket.last.map_or(0, |last| last.main);
         self.contents.revisions = self.key_bucket.revisions;
         self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
+        self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
+        self.contents.has_kubernetes_keys = self.key_bucket.has_kubernetes_keys;
         self.contents.total_key = self.counter.live_key_count();
         self.contents.keys_with_missing_lease = self.counter.keys_with_missing_lease_count();
         self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
@@ -326,7 +344,14 @@ impl DatabaseVisitor for EntryChecker {
         &mut self,
         accumulator: KeyEntryBatchChecker,
     ) -> std::result::Result<(), BatchRejectedError> {
-        let KeyBucketChecker { first: Some(first), last, revisions, wrong_mod_revisions } = accumulator.key_bucket
+        let KeyBucketChecker {
+            first: Some(first),
+            last,
+            revisions,
+            wrong_mod_revisions,
+            is_empty_key_live,
+            has_kubernetes_keys,
+        } = accumulator.key_bucket
         else {
             return Ok(());
         };
@@ -335,6 +360,8 @@ impl DatabaseVisitor for EntryChecker {
         }
         self.key_bucket.last = last;
         self.key_bucket.revisions += revisions;
+        self.key_bucket.is_empty_key_live = is_empty_key_live.or(self.key_bucket.is_empty_key_live);
+        self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
         self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
         self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
         accumulator.operations.into_iter().for_each(|operation| self.counter.apply_operation(operation));
@@ -376,6 +403,9 @@ struct KeyBucketChecker {
     last: Option<Revision>,
     revisions: u64,
     wrong_mod_revisions: u64,
+    /// True if the last entry of the empty key is a put. `None` if this key has no entry.
+    is_empty_key_live: Option<bool>,
+    has_kubernetes_keys: bool,
 }
 
 impl KeyBucketChecker {
@@ -393,7 +423,7 @@ impl KeyBucketChecker {
         if self.last.replace(revision) == Some(revision) {
             return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
         }
-        let KeyValue { key, mod_revision, lease, .. } =
+        let KeyValue { key, value, mod_revision, lease, .. } =
             KeyValue::parse_message(element.value).map_err(|error| ("value-malformed", error))?;
         // A `mod_revision` that is greater than the revision in the database key makes etcd panic, because a watcher
         // continues after the last `mod_revision` that it received (mvcc `watcher_group.go: chooseAll`). Deletions are
@@ -406,6 +436,11 @@ impl KeyBucketChecker {
         // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
         // that `--bump-revision` adds.
         self.wrong_mod_revisions += u64::from(!tombstone && mod_revision != main && !element.value.is_empty());
+        if key.is_empty() {
+            self.is_empty_key_live = Some(!tombstone);
+        }
+        // The API server can have another prefix (`--etcd-prefix`).
+        self.has_kubernetes_keys |= key.starts_with(b"/registry/") || value.starts_with(b"k8s\0");
         Ok(hasher.hash_key_and_check_lease(key, lease, tombstone))
     }
 }

@@ -23,8 +23,8 @@ mod tests;
 mod verified_snapshot;
 
 pub(crate) use bare_database::{warn_if_meta_page_is_damaged, warn_if_not_a_snapshot};
-pub use content::DatabaseSummary;
 pub(crate) use content::misnamed_bucket_defect;
+pub use content::{DatabaseSummary, NO_KEYS_WARNING};
 pub(crate) use live_key_counter::count_matching_live_keys;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use verified_snapshot::{

@@ -74,7 +74,7 @@ def restore(
             error if the archive is in this directory.
         dry_run: Check everything and write nothing.
         root: A prefix for all DC/OS paths.
-        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefixes`, `initial_cluster_token` and
+        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefixes`, `bump_revision` and
             `progress`. Use the same values on all masters. Names, URLs, directories and the owner can't be changed.
 
     Raises:
@@ -104,7 +104,6 @@ def restore(
             )
         initial_cluster = _local_master.build_initial_cluster(master_list.addresses)
         hooks = _StartFileWriter(master, initial_cluster, _local_master.find_etcd_user_and_group_ids(master), lock)
-        old_data = _masters.inspect_data_dir_if_readable(master)
         restore_data_dir = partial(
             api.restore,
             path,
@@ -121,8 +120,6 @@ def restore(
         else:
             report = hooks.restore_with_file_rollback(partial(restore_data_dir, move_hooks=hooks))
         warnings = (*master_list.warnings, *report.warnings)
-        if old_data is not None and old_data.cluster_id == report.cluster_id:
-            warnings = (*warnings, _build_same_cluster_id_warning(report))
         if report.snapshot_members > len(master_list.addresses):
             warnings = (*warnings, _build_member_count_warning(report, master_list))
         last_step = f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script"
@@ -134,14 +131,6 @@ def _build_member_count_warning(report: RestoreReport, master_list: _masters.Mas
         f"the snapshot is from a cluster with {report.snapshot_members} members, but was restored for "
         f"{len(master_list.addresses)}: {', '.join(master_list.addresses)} (from {master_list.source}); if there are "
         "more masters, restore again with --masters IP,... before you start etcd"
-    )
-
-
-def _build_same_cluster_id_warning(report: RestoreReport) -> str:
-    return (
-        f"the old data belongs to the same cluster {report.cluster_id}, because this archive was restored here before. "
-        "Restore it on every master before you start etcd: a master that you skip would join this cluster with its "
-        "newer data. A new --initial-cluster-token, the same on every master, prevents this"
     )
 
 

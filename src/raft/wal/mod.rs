@@ -7,7 +7,7 @@
 //!
 //! Damaged segments are safe to read, even if their checksums are correct. The functions of this module never panic,
 //! and they read every segment once, from start to end. They keep only this data in memory: one record of at most 64
-//! MiB, the membership changes, the snapshot records, and at most 1,000 defects.
+//! MiB, the membership changes, the snapshot records, the index ranges of writes, and at most 1,000 defects.
 //!
 //! Source: etcd `server/storage/wal`: `wal.go`, `encoder.go`, `decoder.go`, `util.go`.
 

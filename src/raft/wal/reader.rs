@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -74,6 +75,9 @@ pub struct WalSummary {
     /// Entries that change the membership, sorted by index. Entries that were replaced by a later record are not
     /// included.
     pub conf_changes: Vec<ConfChangeEntry>,
+    /// Raft indexes of the writes of clients ([`RaftEntry::is_write`]), as sorted ranges. Entries that were replaced by
+    /// a later record are not included.
+    pub writes: Vec<Range<u64>>,
     /// The last hard state in the log.
     pub hard_state: Option<HardState>,
     /// Snapshot records in the order in which they were written.
@@ -89,6 +93,23 @@ pub struct WalSummary {
 }
 
 impl WalSummary {
+    /// Returns the number of writes of clients with a raft index above `index`.
+    #[must_use]
+    pub fn count_writes_after(&self, index: u64) -> u64 {
+        self.writes.iter().map(|range| range.end.saturating_sub(range.start.max(index.saturating_add(1)))).sum()
+    }
+
+    /// Records whether an entry is a write, and forgets the writes that the entry replaces.
+    fn update_writes(&mut self, entry: &RaftEntry) {
+        self.writes.truncate(self.writes.partition_point(|range| range.start < entry.index));
+        let end = entry.index.saturating_add(entry.is_write().into());
+        match self.writes.last_mut() {
+            Some(last) if last.end >= entry.index => last.end = end,
+            _ if end > entry.index => self.writes.push(entry.index..end),
+            _ => {}
+        }
+    }
+
     /// Returns the snapshot records that etcd can start from. Their raft index is not higher than the commit index in
     /// the last hard state.
     ///
@@ -470,6 +491,7 @@ impl WalReader {
         let previous_index = wal.end_index;
         // In raft, a new entry replaces all earlier entries with the same or a higher index.
         wal.conf_changes.truncate(wal.conf_changes.partition_point(|change| change.index < entry.index));
+        wal.update_writes(entry);
         if wal.entries == 0 || entry.index < wal.first_index {
             wal.first_index = entry.index;
         }

@@ -124,7 +124,16 @@ fn rewrite_with_bump(
     };
     let database = Database::open(bytes).unwrap();
     let (from, to) = (Path::new("from"), Path::new("to"));
-    let job = DatabaseRewriteInputs { database: &database, hash, from, rewrite: how, revision, changes: &changes, to };
+    let job = DatabaseRewriteInputs {
+        database: &database,
+        hash,
+        from,
+        rewrite: how,
+        revision,
+        is_history_compacted: false,
+        changes: &changes,
+        to,
+    };
     let mut file = tempfile::tempfile().unwrap();
     let written = write_new_database(&job, &file, progress)?;
     let (outcome, defects) = read_back_and_check_database(&file, written, how, to, progress)?;
@@ -276,6 +285,7 @@ fn reports_the_offset_of_unreadable_pages() {
     let (from, hash) = (Path::new("from"), read_contents(&bytes).hash);
     let changes = DatabasePatch { replace: BTreeMap::new(), append: None };
     let job = DatabaseRewriteInputs {
+        is_history_compacted: false,
         database: &database,
         hash,
         from,
