@@ -16,7 +16,7 @@ GUIDE = ROOT / "docs" / "guide"
 EMERGENCY = group_code_blocks(GUIDE / "emergency.md")
 KUBERNETES = group_code_blocks(GUIDE / "kubernetes.md")
 
-[FIRST_STEP] = EMERGENCY["etcd is down: what now?"]
+START, FIRST_STEP = EMERGENCY["etcd is down: what now?"]
 EXPORTS = "\n".join(re.findall(r"^export .*", FIRST_STEP.text, re.MULTILINE)) + "\n"
 KUBERNETES_EXPORTS = """
 export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/kubernetes/pki/etcd/ca.crt
@@ -64,6 +64,11 @@ def restore_all_machines(machines: ManagedMachines, backup: str = BACKUP, flags:
         run_step(machines, block, backup=f"{backup} {flags}")
 
 
+def reinstall(machines: ManagedMachines, lost: list[ManagedMachine]) -> None:
+    """Leaves machines with their old settings, but without data."""
+    machines.run("systemctl stop etcd; rm -rf /var/lib/etcd; install -d -m 700 -o etcd -g etcd /var/lib/etcd", lost)
+
+
 def read_key_on(machines: list[ManagedMachine], exports: str = EXPORTS, key: str = "/app/owner") -> None:
     """Checks that each member has the key. A member answers only when it has a leader and has applied all changes."""
     for machine in machines:
@@ -90,7 +95,7 @@ def test_replace_a_lost_member(cluster: ManagedMachines) -> None:
 
 
 def test_restore_after_quorum_loss(cluster: ManagedMachines) -> None:
-    cluster.run("systemctl stop etcd; rm -rf /var/lib/etcd", cluster.machines[1:])
+    reinstall(cluster, cluster.machines[1:])
 
     for block in EMERGENCY["The quorum is lost"]:
         # Without a quorum, a backup waits for this timeout.
@@ -100,16 +105,31 @@ def test_restore_after_quorum_loss(cluster: ManagedMachines) -> None:
     check_cluster(cluster)
 
 
-def test_restore_without_a_backup(cluster: ManagedMachines) -> None:
-    # etcd writes its database later than its log.
-    wait_until(lambda: b"alice" in cluster.machines[0].host_path("/var/lib/etcd/member/snap/db").read_bytes())
-    cluster.run("systemctl stop etcd; rm -rf /var/lib/etcd", cluster.machines[1:])
+def test_restore_from_the_disk_of_a_crashed_member(cluster: ManagedMachines) -> None:
+    """The database of the survivor lacks an acknowledged write, and two reinstalled machines have the old settings."""
+    survivor, *lost = cluster.machines
+    database = survivor.host_path("/var/lib/etcd/member/snap/db")
+    survivor.run("systemctl stop etcd")
+    old_database = database.read_bytes()
+    survivor.run("systemctl start etcd")
+    cluster.wait()
+    survivor.run(f"{EXPORTS} etcdctl put /app/late alice")
+    read_key_on([survivor], key="/app/late")
+    reinstall(cluster, lost)
+    survivor.run("systemctl stop etcd")
+    database.write_bytes(old_database)
+    status, copy = EMERGENCY["Only a disk is left"]
+    assert "lacks committed writes" in survivor.run(f"exec 2>&1\n{status.text}")
 
-    for block in EMERGENCY["There is no backup"]:
-        run_step(cluster, block)
+    run_step(cluster, START)
+    assert [machine.host_path("/run/etcd/pid").exists() for machine in cluster.machines] == [True, False, False]
+    wait_until(lambda: b"/app/late" in database.read_bytes())
+    assert "has all writes of its WAL" in survivor.run(f"exec 2>&1\n{status.text}")
+    run_step(cluster, copy)
     restore_all_machines(cluster, "/root/etcd.db", "--skip-hash-check")
 
     check_cluster(cluster)
+    read_key_on(cluster.machines, key="/app/late")
 
 
 def test_back_up_and_restore_kubernetes(tmp_path: Path) -> None:
@@ -130,6 +150,16 @@ def test_back_up_and_restore_kubernetes(tmp_path: Path) -> None:
 
         read_key_on(machines.machines, KUBERNETES_EXPORTS, key)
         run_step(machines, diagnostic, "")
+
+        [copy] = KUBERNETES["Two control-plane nodes are lost"]
+        stop, restore, start = steps
+        run_step(machines, stop, "")
+        run_step(machines, copy, "")
+        machines.copy_to_all(f"{HOME}/etcd.db")
+        run_step(machines, restore, "", "/root/etcd.db --skip-hash-check")
+        run_step(machines, start, "")
+        machines.wait()
+        read_key_on(machines.machines, KUBERNETES_EXPORTS, key)
 
         [find] = KUBERNETES["Find an object in a backup"]
         run_step(machines, find, "")

@@ -92,13 +92,14 @@ def check_cluster(bed: DcosTestBed, state: ClusterState) -> None:
     """
     for found in bed.run_on_each(Master.read_state):
         assert found == state
-    hashes = bed.run_on_each(lambda master: master.hash_kv(state.revision))
-    assert len(set(hashes)) == 1
     check_members(bed.masters)
     for master in bed.masters:
         master.connect().put(master.ip.encode(), b"written")
     for master in bed.masters:
         assert {other.ip.encode() for other in bed.masters} <= master.connect().read_keys().keys()
+    # The hash is compared after a write, because etcd 3.4 can't hash a revision that is marked as compacted.
+    hashes = bed.run_on_each(lambda master: master.hash_kv(state.revision + 1))
+    assert len(set(hashes)) == 1
 
 
 def check_members(masters: list[Master]) -> None:

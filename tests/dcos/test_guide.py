@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -45,6 +46,7 @@ def prepare_installation(master: Master) -> None:
 def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
     bed.start()
     state = bed.leader.read_state()
+    state = dataclasses.replace(state, revision=state.revision + 1_000_000_000)
     bed.run_on_each(prepare_installation)
     # No Python starts with the libraries of this shell. Our command must not use them.
     assert bed.leader.machine.run(DCOS_SHELL, sys.executable, "-c", "").returncode != 0
