@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from dcos_etcd import _core, api, reader
 from dcos_etcd._arguments import (
+    ClusterAccess,
     check_integer,
     convert_snapshot_path,
     get_local_path,
@@ -156,7 +157,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
 
     The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
-    searched as described in `dcos_etcd.testing.EtcdBinaries.find`.
+    searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed.
 
     With `at` or `revision`, the data that `archive` has recorded is tested instead, as it was at this moment.
 
@@ -396,6 +397,9 @@ async def _find_tested_revision(drill: Drill, source: _DrillSource) -> int:
 
 def _summarize_error_with_log(error: Exception) -> str:
     """Return the first line of an error, and the reason in the log of the server, if the error contains a log."""
+    if isinstance(error, MissingHashError):
+        # Its message names a flag of `restore` that `drill` does not have.
+        return f"{error.path} has no hash, like a database file from a data directory: take a backup, and test that"
     first_line, *log = str(error).splitlines()
     # Reports and alarms begin with the same words, so the stored failure contains only the reason after them.
     first_line = re.sub(r"^revision \d+ can't be restored: ", "", first_line)
@@ -415,9 +419,10 @@ def _summarize_error_with_log(error: Exception) -> str:
 async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
+    from dcos_etcd.testing._binaries import find_server  # noqa: PLC0415
 
     try:
-        with closing(Cluster(drill.members)) as cluster:
+        with closing(Cluster(drill.members, binaries=find_server())) as cluster:
             await drill.start_cluster(cluster)
     except NotReadyError as error:
         reason = _summarize_error_with_log(error)
@@ -442,6 +447,7 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
         _RestoredClusterError: The cluster has other keys than the source, or rejects requests.
     """
     from dcos_etcd.testing import BinariesNotFoundError, Cluster  # noqa: PLC0415
+    from dcos_etcd.testing._binaries import find_server  # noqa: PLC0415
 
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
@@ -451,7 +457,8 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
         try:
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
-            cluster = stack.enter_context(closing(Cluster(drill.members, directory=directory, extra_args=flags)))
+            cluster = Cluster(drill.members, binaries=find_server(), directory=directory, extra_args=flags)
+            stack.enter_context(closing(cluster))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
             await drill.run_task(restore(data_dir=Path(directory, "m1")))
@@ -507,8 +514,6 @@ async def _check_members_have_snapshot_keys(drill: Drill, cluster: Cluster, snap
 
 async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
     """Raise `_RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
-    from dcos_etcd.testing import CommandFailedError  # noqa: PLC0415
-
     skipped = "the hash of the key space was not compared"
     if snapshot.compact_revision >= snapshot.revision:
         # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
@@ -516,25 +521,23 @@ async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snap
         return
     core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
     expected = await drill.run_task(make_model_task(HashKv, core_task))
-    # The request names the revision, because the newest revision changes as soon as a lease expires.
-    command = ("endpoint", "hashkv", f"--rev={snapshot.revision}", f"--command-timeout={_HASH_TIMEOUT}s")
     for member in cluster.members:
-        request_hash = partial(cluster.etcdctl_json, *command, endpoints=[member.client_url])
+        access = ClusterAccess([member.client_url], None, None, _HASH_TIMEOUT, _HASH_TIMEOUT)
+        # The request names the revision, because the newest revision changes as soon as a lease expires.
+        request = _core.request_hash_kv(access=access, revision=snapshot.revision)
         try:
-            [answer] = await drill.run_blocking_function(request_hash)
-        except CommandFailedError as error:
+            found = await drill.run_task(make_model_task(HashKv, request))
+        except EtcdError as error:
             drill.warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
             continue
-        # etcdctl omits fields whose value is 0.
-        found_hash, compact_revision = (answer["HashKV"].get(name, 0) for name in ("hash", "compact_revision"))
-        if compact_revision != expected.compact_revision:
+        if found.compact_revision != expected.compact_revision:
             drill.warnings.append(
-                f"{skipped}, because {member.name} is compacted at revision {compact_revision}, and the backup at "
-                f"{expected.compact_revision}"
+                f"{skipped}, because {member.name} is compacted at revision {found.compact_revision}, and the backup "
+                f"at {expected.compact_revision}"
             )
-        elif found_hash != expected.hash:
+        elif found.hash != expected.hash:
             raise _RestoredClusterError(
-                f"the key space of {member.name} has the hash {found_hash}, but that of the backup has {expected.hash}"
+                f"the key space of {member.name} has the hash {found.hash}, but that of the backup has {expected.hash}"
             )
 
 

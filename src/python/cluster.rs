@@ -11,6 +11,7 @@ use super::access::{ClusterAccessFromPython, seconds_to_duration};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::backup::BackupOptions;
 use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
+use crate::client::EndpointConnector;
 use crate::diagnose::DiagnoseOptions;
 use crate::error::Result;
 
@@ -86,6 +87,19 @@ pub(super) fn diagnose_cluster(
 pub(super) fn request_member_list(access: ClusterAccessFromPython) -> Result<PyStartableTask> {
     let access = access.into_cluster_access()?;
     let work = |_| async move { crate::client::member_list(&access).await };
+    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+}
+
+/// Creates a task that requests the hash of the key space from the first endpoint.
+#[pyfunction]
+#[pyo3(signature = (*, access, revision))]
+pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) -> Result<PyStartableTask> {
+    let connector = EndpointConnector::new(&access.into_cluster_access()?)?;
+    let work = move |_| async move {
+        let endpoint = &connector.endpoints()[0];
+        let request = async { connector.connect(endpoint).await?.hash_kv(revision).await };
+        Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
+    };
     Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }
 

@@ -31,7 +31,8 @@ mod _core {
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
     use super::cluster::{
-        back_up_cluster, diagnose_cluster, record_changes_and_back_up, report_result, request_member_list,
+        back_up_cluster, diagnose_cluster, record_changes_and_back_up, report_result, request_hash_kv,
+        request_member_list,
     };
     #[pymodule_export]
     use super::compare::compare_key_spaces;

@@ -15,7 +15,7 @@ use crate::client::ClusterMetadata;
 use crate::compare::{KeyDiffCounts, KeyDifference};
 use crate::data_dir::{MemberInspection, MemberLockHolder};
 use crate::diagnose::Diagnosis;
-use crate::facts::{Alarm, Member, MemberList};
+use crate::facts::{Alarm, HashKv, Member, MemberList};
 use crate::history::{KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey};
 use crate::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
 use crate::repository::{DrillResult, PruneDecision, PruneReport, RecordedRevisionRange, StoredBackup};
@@ -94,7 +94,7 @@ into_python!(PruneReport, |py, report| {
 
 // Members, alarms, leases, users and roles.
 
-into_python!(Alarm, Diagnosis, Member, MemberList);
+into_python!(Alarm, Diagnosis, HashKv, Member, MemberList);
 into_python!(LeaseWithKeys, |py, found| {
     dict!(py, id: found.lease.id, ttl: found.lease.ttl, remaining_ttl: found.lease.remaining_ttl, keys: found.keys)
 });
