@@ -14,6 +14,8 @@ spec:
       labels: {app: archive-etcd}
     spec:
       automountServiceAccountToken: false
+      # Saving the last changes takes up to a minute if the repository fails.
+      terminationGracePeriodSeconds: 90
       # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
       hostNetwork: true
       nodeSelector:
@@ -37,6 +39,7 @@ spec:
           volumeMounts:
             - {name: pki, mountPath: /pki, readOnly: true}
             - {name: backups, mountPath: /backups}
+            - {name: tmp, mountPath: /tmp}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
@@ -46,3 +49,5 @@ spec:
           hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
         - name: backups
           hostPath: {path: /var/backups/etcd, type: DirectoryOrCreate}
+        - name: tmp
+          emptyDir: {}

@@ -7,13 +7,17 @@ metadata:
 spec:
   schedule: "17 * * * *"
   concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 1800
   jobTemplate:
     spec:
+      # No backup starts while a job is active. So a job that hangs, or can't get its image, must fail.
+      activeDeadlineSeconds: 3000
       backoffLimit: 2
       template:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
+          terminationGracePeriodSeconds: 90
           # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
           hostNetwork: true
           nodeSelector:
@@ -46,6 +50,7 @@ spec:
               volumeMounts:
                 - {name: pki, mountPath: /pki, readOnly: true}
                 - {name: backups, mountPath: /backups}
+                - {name: tmp, mountPath: /tmp}
               securityContext: &restricted
                 allowPrivilegeEscalation: false
                 capabilities: {drop: [ALL]}
@@ -55,11 +60,17 @@ spec:
               args: [verify, /backups/, --mark-bad]
               volumeMounts: &backups
                 - {name: backups, mountPath: /backups}
+                - {name: tmp, mountPath: /tmp}
               securityContext: *restricted
-          containers:
             - name: prune
               image: localhost/dcos-etcd:0.1.0
               args: [prune, /backups/, --keep-within, 2d, --keep-daily, "14", --yes]
+              volumeMounts: *backups
+              securityContext: *restricted
+          containers:
+            - name: check
+              image: localhost/dcos-etcd:0.1.0
+              args: [check, /backups/, --max-age, 2h]
               volumeMounts: *backups
               securityContext: *restricted
           volumes:
@@ -67,3 +78,6 @@ spec:
               hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
             - name: backups
               hostPath: {path: /var/backups/etcd, type: DirectoryOrCreate}
+            # The image has no /tmp. `verify` extracts a backup from a bucket there.
+            - name: tmp
+              emptyDir: {}

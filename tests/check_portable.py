@@ -146,7 +146,7 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Any
             with tarfile.open(fileobj=read_blob(layer["digest"])) as files:
                 files.extractall(root, filter="tar")
         # A container runtime creates the directories for its mounts.
-        for name in ("dev", "proc", "pki", "backups"):
+        for name in ("dev", "proc", "pki", "backups", "tmp"):
             (root / name).mkdir()
         return root, json.load(read_blob(manifest["config"]["digest"]))["config"]
 
@@ -193,7 +193,11 @@ def test_image_runs_as_kubernetes_job(image: tuple[Path, dict[str, Any]], tmp_pa
             path.mkdir()
         for source, name in ((tls.cacert, "ca.crt"), (tls.cert, "server.crt"), (tls.key, "server.key")):
             shutil.copy(source, tmp_path / "pki" / name)
-        volumes = {volume["name"]: host_paths[volume["hostPath"]["path"]] for volume in pod["volumes"]}
+        (tmp_path / "empty").mkdir()
+        volumes = {
+            volume["name"]: tmp_path / "empty" if "emptyDir" in volume else host_paths[volume["hostPath"]["path"]]
+            for volume in pod["volumes"]
+        }
         for container in [*pod["initContainers"], *pod["containers"]]:
             assert container["image"] == f"localhost/dcos-etcd:{dcos_etcd.__version__}"
             options = []

@@ -105,6 +105,38 @@ def test_a_rule_fires_if_the_systemd_service_fails() -> None:
     # systemd ignores the failure of a command whose path has the prefix "-".
     commands = re.findall(r"^ExecStart=/\S+ (\w+)", (DEPLOY / unit).read_text(), re.MULTILINE)
     assert commands == ["backup", "verify", "prune"]
+    assert re.search(r"^ExecStopPost=/\S+ check ", (DEPLOY / unit).read_text(), re.MULTILINE)
+
+
+def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
+    cron_job = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]
+    job = cron_job["jobTemplate"]["spec"]
+    [minutes] = re.findall(r"^TimeoutStartSec=(\d+)min", (DEPLOY / "backup-etcd.service").read_text(), re.MULTILINE)
+
+    assert cron_job["schedule"].endswith(" * * * *")
+    assert job["activeDeadlineSeconds"] + job["template"]["spec"]["terminationGracePeriodSeconds"] < 3600
+    assert int(minutes) < 60
+
+
+def test_commands_of_the_cron_job_work(tmp_path: Path, etcd_state: Cluster) -> None:
+    pod = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    containers = [*pod["initContainers"], *pod["containers"]]
+
+    assert [container["args"][0] for container in containers] == ["backup", "verify", "prune", "check"]
+    for container in containers:
+        assert "/tmp" in [mount["mountPath"] for mount in container["volumeMounts"]]  # noqa: S108 - in the container
+        arguments = [argument.replace("/backups", str(tmp_path)) for argument in container["args"]]
+        done = call_main(*arguments, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES)
+        assert done.returncode == 0, done.stderr
+
+
+def test_the_recorder_is_not_killed_while_it_stops() -> None:
+    pod = yaml.safe_load((DEPLOY / "archive-etcd.yaml").read_text())["spec"]["template"]["spec"]
+    [seconds] = re.findall(r"^TimeoutStopSec=(\d+)$", (DEPLOY / "archive-etcd.service").read_text(), re.MULTILINE)
+    source = (ROOT / "src" / "change_recorder" / "recorder" / "stop.rs").read_text()
+    [minutes] = re.findall(r"MAX_STOP_TIME: Duration = Duration::from_mins\((\d+)\)", source)
+
+    assert min(pod["terminationGracePeriodSeconds"], int(seconds)) > 60 * int(minutes)
 
 
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
