@@ -68,8 +68,9 @@ def test_tries_again_after_an_outage(tmp_path: Path) -> None:
     assert (checked.stderr, len(service.requests)) == ("", 2)
 
 
-@pytest.mark.parametrize(("location", "is_followed"), [(f"/moved/{TOKEN}/fail", True), (f"/{TOKEN}", False)])
-def test_a_redirect_never_turns_a_failure_into_a_success(tmp_path: Path, location: str, is_followed: bool) -> None:
+@pytest.mark.parametrize("location", [f"/moved/{TOKEN}/fail", f"/{TOKEN}"])
+def test_a_redirect_never_turns_a_failure_into_a_success(tmp_path: Path, location: str) -> None:
+    is_followed = location.endswith("/fail")
     with FixedAnswerServer("OK") as service:
         service.first_answers = [f"HTTP/1.0 302 Found\r\nLocation: {location}\r\n\r\n".encode()]
         checked = call_main("check", tmp_path, "--ping-url", f"{service.url}/{TOKEN}")
@@ -77,6 +78,16 @@ def test_a_redirect_never_turns_a_failure_into_a_success(tmp_path: Path, locatio
     (_, _, message), *later = service.requests
     assert later == ([("POST", location, message)] if is_followed else [])
     assert ("it redirects to another page" in checked.stderr) != is_followed
+
+
+def test_reports_a_usage_error_without_its_text(tmp_path: Path) -> None:
+    with FixedAnswerServer() as service:
+        url = f"{service.url}/{TOKEN}"
+        assert call_main("check", tmp_path, "--max-age=soon", "--ping-url", url).returncode == 2
+        assert call_main("backup", f"--ping-url={url}", "x.tar", "misplaced-password").returncode == 2
+
+    message = "the command line is invalid: the log of the job has the error"
+    assert service.requests == [("POST", f"/{TOKEN}/fail", message)] * 2
 
 
 def test_reports_a_signal(tmp_path: Path) -> None:

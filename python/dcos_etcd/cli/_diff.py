@@ -3,7 +3,8 @@
 import argparse
 import os
 import sys
-from contextlib import ExitStack
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from dcos_etcd import comparing, display
@@ -14,6 +15,7 @@ from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings_unless_quiet
 from dcos_etcd.cli._reading import build_entry_json_without_value
 from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet
+from dcos_etcd.exceptions import CompactedError, FutureRevisionError, InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
 
 _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
@@ -55,6 +57,18 @@ def _read_connection_arguments_for_clusters(flags: argparse.Namespace) -> dict[s
     return connection
 
 
+@contextmanager
+def _explain_moment_flags(flags: argparse.Namespace) -> Generator[None]:
+    """Add a hint to errors about a revision or a time, because their advice has the flags of the other commands."""
+    try:
+        yield
+    except (CompactedError, FutureRevisionError, InvalidArgumentError) as error:
+        if not (flags.revision_a or flags.revision_b or flags.at_a or flags.at_b):
+            raise
+        hint = "in 'diff', write --revision-a or --revision-b for --revision, and --at-a or --at-b for --at"
+        raise UsageError(error.message, "; ".join(filter(None, (error._shell_hint, hint)))) from error
+
+
 def run_diff(flags: argparse.Namespace) -> int:
     connection = _read_connection_arguments_for_clusters(flags)
     as_json = flags.write_out == "json"
@@ -77,7 +91,7 @@ def run_diff(flags: argparse.Namespace) -> int:
                 _print_both_values(difference)
         has_printed = True
 
-    with hide_snapshot_warnings(), ExitStack() as progress_bar:
+    with _explain_moment_flags(flags), hide_snapshot_warnings(), ExitStack() as progress_bar:
         update_bar = progress_bar.enter_context(open_progress_callback(flags.progress))
         result = comparing.compare(
             flags.a,

@@ -1,5 +1,6 @@
 """Runs one command of `dcos-etcdctl`, and turns errors and signals into an exit status."""
 
+import argparse
 import codecs
 import signal
 import sys
@@ -15,6 +16,7 @@ from dcos_etcd.cli._output import (
     FAILED,
     INTERRUPTED,
     IS_QUIET,
+    UsageError,
     print_error_and_get_exit_status,
     print_to_stderr,
     redirect_to_devnull,
@@ -84,7 +86,7 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
     failure_status = FAILED
     try:
         try:
-            flags = parse_command_line(arguments)
+            flags = _parse_or_report_to_ping_url(arguments)
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
             for identity in getattr(flags, "identity", None) or ():
@@ -110,6 +112,16 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
         return max(failure_status, print_error_and_get_exit_status(error))
     else:
         return status
+
+
+def _parse_or_report_to_ping_url(arguments: Sequence[str]) -> argparse.Namespace:
+    try:
+        return parse_command_line(arguments)
+    except UsageError:
+        from dcos_etcd.cli._ping import report_invalid_command_line  # noqa: PLC0415 - imports the Rust core
+
+        report_invalid_command_line(arguments)
+        raise
 
 
 @contextmanager
