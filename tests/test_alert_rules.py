@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from command_line import run
 from documents import ROOT
 
 pytestmark = pytest.mark.skipif(not shutil.which("promtool"), reason="promtool of Prometheus is not installed")
@@ -55,3 +56,13 @@ def test_rules_fire(tmp_path: Path, series: list[dict[str, str]], alerts_by_hour
     (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests))
 
     subprocess.run(["promtool", "test", "rules", tmp_path / "tests.yaml"], check=True)
+
+
+def test_prometheus_reads_the_metrics_of_any_path(tmp_path: Path) -> None:
+    repository, metrics = tmp_path / 'a\x1b\t\n"\\ä\udcff', tmp_path / "etcd.prom"
+    repository.mkdir()
+
+    assert run("check", repository, "--textfile", metrics).returncode == 1
+
+    subprocess.run(["promtool", "check", "metrics"], input=metrics.read_bytes(), check=True)
+    assert '/a\x1b\t\\n\\"\\\\ä\\\\udcff/"} 1\n' in metrics.read_text(encoding="utf-8")

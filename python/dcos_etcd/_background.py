@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from dcos_etcd._notes import add_note
 from dcos_etcd._tasks import StartableTask, run_task
-from dcos_etcd.exceptions import EtcdError
 
 
 class _TaskThread:
@@ -28,7 +27,7 @@ class _TaskThread:
         # Python waits for all other threads before it calls `atexit` handlers.
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
-        atexit.register(self.stop)
+        atexit.register(self._stop_at_exit)
 
     def _run(self) -> None:
         try:
@@ -47,19 +46,22 @@ class _TaskThread:
         """Cancel the task, and wait until it has ended."""
         self._task.core_task.cancel()
         self._thread.join()
-        atexit.unregister(self.stop)
+        atexit.unregister(self._stop_at_exit)
+
+    def _stop_at_exit(self) -> None:
+        """Stop the task, and raise its exception, which Python then prints."""
+        self._task.core_task.cancel()
+        self._thread.join()
+        if self.error is not None:
+            raise self.error
 
 
 @contextmanager
-def run_task_in_background(task: StartableTask[None], *, message_if_not_finished_in_time: str) -> Generator[None]:
+def run_task_in_background(task: StartableTask[None]) -> Generator[None]:
     """Run a task on another thread during a `with` block.
 
     The block begins after the task has sent the event `started`. Leaving the block cancels the task, and raises the
     task's exception if it has failed. If the block fails too, the block's exception is raised, with a note on the task.
-
-    Raises:
-        EtcdError: The cancelled task could not complete its work in time. The message is
-            `message_if_not_finished_in_time`.
     """
     thread = _TaskThread(task)
     try:
@@ -69,11 +71,8 @@ def run_task_in_background(task: StartableTask[None], *, message_if_not_finished
     except BaseException as error:
         thread.stop()
         if thread.error is not None:
-            add_note(error, f"the task in the background has failed too: {thread.error!r}")
+            add_note(error, f"the task in the background has failed too: {type(thread.error).__name__}: {thread.error}")
         raise
     thread.stop()
-    if isinstance(thread.error, KeyboardInterrupt):
-        # The Rust core raises `KeyboardInterrupt` for a cancelled task.
-        raise EtcdError(message_if_not_finished_in_time)
     if thread.error is not None:
         raise thread.error

@@ -9,6 +9,7 @@ from dcos_etcd import models
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
 from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd.models._restorable import (
+    list_failed_revision_drills,
     list_parts_without_backup,
     list_recorded_ranges,
     list_restorable_ranges,
@@ -27,6 +28,14 @@ _GAP_DESCRIPTIONS = {
     "server-skipped-revisions": "a server left out revisions",
     "files-deleted": "deleted, for example by 'prune'",
     "unknown": "changes were not recorded",
+}
+
+_UNCHECKED_DESCRIPTIONS = {
+    "age": "the age of the backups (no --max-age)",
+    "drill-age": "the age of the last test restore (no --max-drill-age)",
+    "backup-data": "the data in the newest backup ('drill' tests it)",
+    "change-data": "the data in the recorded changes ('drill --at random' tests it)",
+    "recording": "whether changes are still recorded (there is no recording status)",
 }
 
 _NOTES_BY_PROBLEM = {
@@ -92,7 +101,7 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
     rows = (
         (
             backup.name,
-            format_age(now - backup.created_at),
+            None if backup.problem == "from-future" else format_age(now - backup.created_at),
             format_size(backup.size),
             _format_backup_notes(backup, last_drills.get(backup.name)),
         )
@@ -111,10 +120,12 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
         for one in list_parts_without_backup(backups)
     ]
     gap_rows = ((to_json_value(start), to_json_value(end), reason) for start, end, reason in sorted(gaps))
+    failed = ((drill.tested_data, drill.failure) for drill in list_failed_revision_drills(backups))
     tables = (
         ReportTable("backups", columns, rows, right_aligned=["AGE", "SIZE"]),
         ReportTable("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes),
         ReportTable("gaps", ("GAP FROM", "TO", "REASON"), gap_rows),
+        ReportTable("failed test restores", ("NOT RESTORABLE", "REASON"), failed),
     )
     return PrintableReport("Backups", tuple(table for table in tables if table.rows))
 
@@ -136,10 +147,14 @@ def _build_printable_repository_check(check: models.RepositoryCheck) -> Printabl
     pairs = [
         ("backups", f"{check.backups} ({format_size(check.total_size)})"),
         ("newest good backup", newest and newest.name),
-        ("last test restore", drill and f"{to_json_value(drill.finished_at)} ({drill.tested_data})"),
+        ("last good test restore", drill and f"{to_json_value(drill.finished_at)} ({drill.tested_data})"),
         ("changes recorded until", check.changes_saved_until and to_json_value(check.changes_saved_until)),
+        *(("not checked", _UNCHECKED_DESCRIPTIONS[name]) for name in check.not_checked),
     ]
-    blocks = alarms or [FieldList((), "healthy", "good")]
+    verdict = FieldList((), "healthy", "good")
+    if "age" in check.not_checked:
+        verdict = FieldList((), "healthy, but the age of the backups was not checked: add --max-age", "warning")
+    blocks = alarms or [verdict]
     return PrintableReport("Repository", (*blocks, FieldList(pairs)))
 
 
@@ -169,11 +184,12 @@ def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport
     # A terminal table wraps only its last column. The keep rules go there, so that backup names stay on one line.
     columns = ("NAME", "SIZE", "KEPT BY")
     deleted = [decision.backup.size for decision in report.decisions if not decision.keep]
+    fate = "to delete" if report.dry_run else "deleted"
     summary = [
         ("kept", len(report.decisions) - len(deleted)),
-        ("to delete" if report.dry_run else "deleted", f"{len(deleted)} ({format_size(sum(deleted))})"),
-        *(("manifest without archive", name) for name in report.incomplete),
-        *([("files with changes", report.change_files)] if report.change_files else []),
+        (fate, f"{len(deleted)} ({format_size(sum(deleted))})"),
+        *(("manifest without archive", f"{name} ({fate})") for name in report.incomplete),
+        *([("files with changes", f"{report.change_files} ({fate})")] if report.change_files else []),
     ]
     table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
     return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)))

@@ -33,7 +33,7 @@ from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, mak
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._restorable import find_end_of_last_range
+from dcos_etcd.models._restorable import find_end_of_last_range, list_failed_revision_drills
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -67,6 +67,9 @@ _MAX_FIRST_BACKUP_TIME = timedelta(minutes=10)
 
 _MAX_TIME_WITHOUT_BACKUP = timedelta(days=1)
 """The time for which recorded changes count instead of a new backup. They contain no users and roles."""
+
+_MAX_AGE_SECONDS = 10**12
+"""An age that no backup reaches. Longer limits mean the same, but do not fit into a `timedelta`."""
 
 _RECORDING_STATUS_FILE = "changes/recording-status.json"
 """The file in a repository that a recorder replaces every minute."""
@@ -115,13 +118,15 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
 ) -> StartableTask[RepositoryCheck]:
     """Check the age of the backups, the results of test restores, and whether changes are still recorded.
 
+    The data in the backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
+
     Args:
         max_age: The maximum age of the newest saved data, in seconds or as `timedelta`. This data is the newest good
             backup, with the changes that were recorded after it without a gap. `None` means no limit.
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
     """
     max_ages = [
-        None if age is None else timedelta(seconds=convert_timeout_to_seconds(name, age))
+        None if age is None else timedelta(seconds=min(convert_timeout_to_seconds(name, age), _MAX_AGE_SECONDS))
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
     ]
 
@@ -134,15 +139,12 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
 
 def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[RepositoryAlarm]:
     """Return an alarm for each revision whose last test restore has failed, if its changes were not deleted."""
-    last_drills = {drill.revision: drill for drill in listed.drills if drill.backup is None and drill.revision}
     return [
         RepositoryAlarm(
             id="changes-not-restorable",
-            message=f"revision {revision} can't be restored from the recorded changes: {drill.failure}",
+            message=f"revision {drill.revision} can't be restored from the recorded changes: {drill.failure}",
         )
-        for revision, drill in last_drills.items()
-        if drill.failure
-        and any(changes.first_revision <= revision <= changes.last_revision for changes in listed.spans)
+        for drill in list_failed_revision_drills(listed)
     ]
 
 
@@ -174,6 +176,21 @@ def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) ->
         # No change was recorded after the backup. So the cluster was idle from the backup to `changes_saved_until`.
         saved_until = listed.changes_saved_until or backup.created_at
     return min(max(backup.created_at, saved_until), backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
+
+
+def _list_unchecked_properties(
+    listed: BackupList, newest: StoredBackup | None, max_age: timedelta | None, max_drill_age: timedelta | None
+) -> tuple[str, ...]:
+    """Return the value of `RepositoryCheck.not_checked`."""
+    tested = {drill.backup for drill in listed.drills if not drill.failure}
+    is_unchecked = {
+        "age": max_age is None,
+        "drill-age": max_drill_age is None,
+        "backup-data": newest is not None and newest.name not in tested,
+        "change-data": bool(listed.spans),
+        "recording": bool(listed.spans) and listed.changes_saved_until is None,
+    }
+    return tuple(name for name, applies in is_unchecked.items() if applies)
 
 
 def _build_repository_check(
@@ -222,6 +239,7 @@ def _build_repository_check(
         newest=newest,
         last_drill=last_drill,
         changes_saved_until=saved_until,
+        not_checked=_list_unchecked_properties(listed, newest, max_age, max_drill_age),
     )
 
 
@@ -266,7 +284,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
         "monthly": keep_monthly,
     }
     rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-    rules["within_seconds"] = int(convert_timeout_to_seconds("keep_within", keep_within)) if keep_within else 0
+    within = convert_timeout_to_seconds("keep_within", keep_within) if keep_within else 0
+    rules["within_seconds"] = min(int(within), _MAX_AGE_SECONDS)
     return make_model_task(PruneReport, _core.prune_backups(convert_snapshot_path(path), rules, dry_run=dry_run))
 
 
@@ -297,9 +316,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     With the recorded changes, `restore` and `open` can go back to any revision.
 
     The call ends for example after Ctrl-C, or if another signal handler or `progress` raises an exception. The changes
-    that the cluster already has are saved first, which takes a few seconds at most. Then the exception has a note
-    (`__notes__`) that says so. If they can't be restored, for example because there is no backup after the last gap,
-    the note is missing, and `archive_in_background` raises `OSError`.
+    that the cluster already has are saved first. This takes a few seconds, or up to a minute if the repository fails.
+    Then the exception is raised, with a note (`__notes__`) that says so.
 
     If a server or the repository fails, the call continues when it works again. Only errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
@@ -314,6 +332,11 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         on_start: A function that is called once, without arguments. All changes after this call are recorded.
         on_notice: A function that is called with each message for a log, for example after a server has failed.
         progress: See `dcos_etcd.api`.
+
+    Raises:
+        UnsavedChangesError: The call was stopped, but it is not certain that all changes are saved and have a backup.
+            For example, the cluster does not answer, or the repository can't be written. The exception that has
+            stopped the call is the `__cause__`.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.record_changes_and_back_up(
@@ -327,7 +350,9 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         backup_interval=convert_timeout_to_seconds("backup_every", backup_every),
     )
     handlers = {"started": on_start, "notice": on_notice}
-    return StartableTask(core_task, lambda _: None, progress, handlers=handlers, completion_note=CHANGES_SAVED_NOTE)
+    return StartableTask(
+        core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
+    )
 
 
 def make_background_recorder(
@@ -339,10 +364,7 @@ def make_background_recorder(
     def archive_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
         from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
-        message = f"the last changes were not saved, because {path} could not be written for a minute"
-        return run_task_in_background(
-            get_task_creator(archive)(path, *args, **kwargs), message_if_not_finished_in_time=message
-        )
+        return run_task_in_background(get_task_creator(archive)(path, *args, **kwargs))
 
     # Copy the signature of `archive`, so that the documentation shows its arguments.
     signature = inspect.signature(archive).replace(return_annotation="AbstractContextManager[None]")
@@ -368,7 +390,8 @@ changes are saved, and the recording stops. Then `open` and `restore` can go bac
 in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
 
 `on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
-stops, and the end of the block raises the exception.
+stops, and the end of the block raises the exception. It raises `UnsavedChangesError` if the last changes can't be
+saved. So the cluster must still run at the end of the block.
 
 Ten minutes after the block, `check` reports that changes are no longer recorded. To prevent this, delete the file
 `changes/recording-status.json` in the repository.

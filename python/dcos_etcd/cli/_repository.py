@@ -1,9 +1,7 @@
 """The commands `dcos-etcdctl list`, `prune`, `check` and `drill`, which manage the backups in a repository."""
 
 import argparse
-import json
 import time
-from contextlib import suppress
 from datetime import datetime
 from typing import Literal
 
@@ -64,8 +62,10 @@ def run_prune(flags: argparse.Namespace) -> int:
     rules = {name: value for name, value in vars(flags).items() if name.startswith("keep_")}
     report = Repository(flags.path).prune(**rules, dry_run=not flags.yes)
     print_report_or_json(report, flags.write_out)
-    if report.dry_run and not flags.quiet and not all(decision.keep for decision in report.decisions):
-        print_to_stderr("hint", "nothing was deleted; add --yes to delete these backups")
+    has_old_backups = not all(decision.keep for decision in report.decisions)
+    if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):
+        deleted = "backups" if has_old_backups else "files"
+        print_to_stderr("hint", f"nothing was deleted; add --yes to delete these {deleted}")
     return DONE
 
 
@@ -87,14 +87,19 @@ def run_check(flags: argparse.Namespace) -> str | None:
         check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
     except Exception:
         # A failed check writes metrics too. Otherwise the old metrics would still say that there is no problem.
-        with suppress(OSError):
+        try:
             _write_metrics_if_requested(flags.textfile, repository.path, None)
+        except OSError as error:
+            print_to_stderr("error", f"--textfile {flags.textfile} was not written: {error.strerror}")
         raise
-    print_report_or_json(check, flags.write_out)
     failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
-    if failure:
-        print_failure_if_quiet(failure)
-    _write_metrics_if_requested(flags.textfile, repository.path, check)
+    try:
+        print_report_or_json(check, flags.write_out)
+        if failure:
+            print_failure_if_quiet(failure)
+    finally:
+        # The metrics do not depend on a report that can be printed.
+        _write_metrics_if_requested(flags.textfile, repository.path, check)
     return failure or None
 
 
@@ -103,6 +108,13 @@ def _write_metrics_if_requested(textfile: str | None, repository_path: str, chec
         metrics = format_metrics(repository_path, check, time.time())
         # All users can read the file, because the Prometheus exporter usually runs as another user.
         _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
+
+
+def _quote_label_value(text: str) -> str:
+    """Quote text for Prometheus, which needs valid UTF-8 and knows only three escapes."""
+    valid = text.encode(errors="backslashreplace").decode()
+    escaped = valid.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return f'"{escaped}"'
 
 
 def format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
@@ -116,13 +128,13 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, now: flo
         drill_time = check.last_drill.finished_at if check.last_drill else None
         saved_until = check.changes_saved_until
         metrics += [
-            ("backups", "Number of complete backups.", check.backups),
+            ("backups", "Number of backups, including bad ones.", check.backups),
             ("size_bytes", "Size of all backups.", check.total_size),
             ("newest_backup_timestamp_seconds", "Time of the newest good backup.", backup_time),
             ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
             ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
         ]
-    label = json.dumps(repository_path, ensure_ascii=False)
+    label = _quote_label_value(repository_path)
     lines: list[str] = []
     for name, description, value in metrics:
         if value is not None:

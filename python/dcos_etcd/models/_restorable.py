@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from dcos_etcd.models.repository import BackupList, RecordedRevisionRange, StoredBackup
+from dcos_etcd.models.repository import BackupList, DrillResult, RecordedRevisionRange, StoredBackup
 
 _MAX_OVERLAP = timedelta(minutes=30)
 """Changes of this time before the first backup of a range are no gap. `archive` and `prune` keep such changes on
@@ -26,6 +26,17 @@ def find_restorable_part(listed: BackupList, changes: RecordedRevisionRange) -> 
         started_at=max(changes.started_at, oldest.created_at),
         ended_at=max(changes.ended_at, oldest.created_at),
     )
+
+
+def list_failed_revision_drills(listed: BackupList) -> list[DrillResult]:
+    """Return the last test restore of each revision that is still recorded, if it has failed."""
+    last_drills = {drill.revision: drill for drill in listed.drills if drill.backup is None and drill.revision}
+    return [
+        drill
+        for revision, drill in last_drills.items()
+        if drill.failure
+        and any(changes.first_revision <= revision <= changes.last_revision for changes in listed.spans)
+    ]
 
 
 def list_backups_after_recording(listed: BackupList) -> list[StoredBackup]:

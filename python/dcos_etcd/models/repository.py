@@ -123,14 +123,18 @@ class RepositoryCheck(ReportDisplay):
     """The result of checking a repository.
 
     Attributes:
-        healthy: True if there is no alarm.
+        healthy: True if there is no alarm. This says nothing about what is in `not_checked`.
         alarms: All problems.
-        backups: The number of complete backups.
+        backups: The number of backups, including bad ones.
         total_size: The size of all archives in bytes.
         newest: The newest good backup, or `None`. A backup is bad if its time is in the future, if its archive is
             incomplete, or if its last test restore has failed. A backup that can't be read does not count either.
         last_drill: The last successful test restore, or `None` if there is none.
         changes_saved_until: As in `BackupList`.
+        not_checked: What was not checked. `age`: the age of the newest data, because `max_age` was not given.
+            `drill-age`: the same for `max_drill_age`. `backup-data`: the data in the newest good backup, which has had
+            no test restore. `change-data`: the data in the recorded changes. `recording`: whether changes are still
+            recorded, because the repository has no recording status.
     """
 
     healthy: bool
@@ -140,6 +144,7 @@ class RepositoryCheck(ReportDisplay):
     newest: StoredBackup | None
     last_drill: DrillResult | None
     changes_saved_until: datetime | None
+    not_checked: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

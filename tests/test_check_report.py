@@ -1,0 +1,55 @@
+"""Tests that the reports about a repository claim only what was checked."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+from pathlib import Path
+
+import dcos_etcd
+from command_line import call_main
+from http_server import FixedAnswerServer
+from test_repository import add_fake_backup
+
+
+def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(days=400))
+
+    checked = call_main("check", tmp_path)
+
+    assert checked.returncode == 0
+    assert checked.stdout.startswith("healthy, but the age of the backups was not checked: add --max-age\n")
+    assert json.loads(call_main("check", tmp_path, "-w", "json").stdout)["not_checked"] == [
+        "age",
+        "drill-age",
+        "backup-data",
+    ]
+    assert call_main("check", tmp_path, "--max-age=500d").stdout.startswith("healthy\n")
+    assert dcos_etcd.Repository(tmp_path).check(max_age=1, max_drill_age=1).not_checked == ("backup-data",)
+
+
+def test_huge_ages_mean_no_limit(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(days=400))
+    add_fake_backup(tmp_path, timedelta(days=1))
+    repository = dcos_etcd.Repository(tmp_path)
+
+    assert [alarm.id for alarm in repository.check(max_age=1e30, max_drill_age=1e30).alarms] == ["drill-too-old"]
+    assert all("within" in decision.keep for decision in repository.prune(keep_within=1e30).decisions)
+
+
+def test_metrics_that_cannot_be_written_are_a_failure(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    textfile = tmp_path / "absent" / "etcd.prom"
+
+    with FixedAnswerServer() as service:
+        assert call_main("check", tmp_path, "--textfile", textfile, "--ping-url", f"{service.url}/id").returncode == 1
+
+    assert [path for _, path, _ in service.requests] == ["/id/fail"]
+    assert f"{textfile} was not written" in call_main("check", tmp_path / "no", "--textfile", textfile).stderr
+
+
+def test_diff_explains_the_flags_in_its_advice(archive: Path) -> None:
+    failed = call_main("diff", archive, archive, "--at-a=1h")
+
+    assert failed.returncode == 2
+    assert "--at-a or --at-b for --at" in failed.stderr
