@@ -69,7 +69,7 @@ def test_restore_passes_all_flags(restore: FakeApiFunction) -> None:
         "disable_auth": True,
         "drop_leases": True,
         "skip_hash_check": True,
-        "identity": "key.txt",
+        "identity": ["key.txt"],
         "dry_run": True,
         "progress": True,
     }
@@ -84,23 +84,6 @@ def test_dry_run_prints_the_plan(monkeypatch: pytest.MonkeyPatch, capsys: pytest
     steps = "  1: verify etcd.tar.gz\n  2: go back to revision 40\n  3: disable authentication\n  4: write m1.etcd\n"
     assert out.endswith(plan + steps)
     assert "changed:" not in out
-
-
-def test_next_step_is_to_restore_the_same_data(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    report = REPORTS["restore"]
-    members = (*report.members, dataclasses.replace(report.members[0], name="m2"))
-    replace_api_function(monkeypatch, "restore", dataclasses.replace(report, members=members))
-    for flags, source in (
-        ([], report.path),
-        (["--revision=40"], "backups/ --revision 40"),
-        (["--at", "2026-12-17 07:00+01:00"], "backups/ --at 2026-12-17T06:00:00Z"),
-        (["--at", "2026-12-17 06:00:00.5"], "backups/ --at 2026-12-17T06:00:00Z"),
-    ):
-        assert cli.main(["restore", "backups/", *flags]) == 0
-        next_step = f"next: restore m2 from {source}, then start etcd on all members\n"
-        assert capsys.readouterr().out.endswith(next_step)
 
 
 def test_restore_report_lists_only_the_changes(

@@ -4,18 +4,17 @@ import argparse
 import grp
 import os
 import pwd
+import shlex
 from contextlib import nullcontext
-from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
 from dcos_etcd import api
 from dcos_etcd._arguments import get_local_path
-from dcos_etcd._formats import dump_json, to_json_value
-from dcos_etcd._printable import FieldList
+from dcos_etcd._formats import dump_json, escape_to_one_line, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
-from dcos_etcd.cli._output import DONE, UsageError, add_note_on_failure, print_warnings_unless_quiet
+from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, add_note_on_failure, print_warnings_unless_quiet
 from dcos_etcd.cli._report import print_report_unless_quiet
 from dcos_etcd.models import RestoreReport
 
@@ -27,6 +26,12 @@ _MEMBER_FLAGS = ("data_dir", "wal_dir", "name", "initial_cluster", "initial_adve
 _DATA_FLAGS = (
     "at", "initial_cluster_token", "bump_revision", "mark_compacted", "revision", "prefixes", "exclude_prefixes",
     "compact", "disable_auth", "drop_leases", "skip_hash_check", "identity", "dry_run",
+)  # fmt: skip
+
+# Flags that the other members need with the same value.
+_REPEATED_FLAGS = (
+    "drop_leases", "disable_auth", "compact", "bump_revision", "mark_compacted", "initial_cluster_token",
+    "skip_hash_check", "identity",
 )  # fmt: skip
 
 
@@ -54,7 +59,7 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add(
         "--initial-cluster-token",
         metavar="TOKEN",
-        help="token of the new cluster, the same on all members (default: derived from the snapshot and these flags)",
+        help="token of the new cluster (default: derived from the data, so that members with other data can't join)",
     )
     add(
         "--bump-revision",
@@ -71,7 +76,11 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add_prefix(
         "--exclude-prefix", dest="exclude_prefixes", help="do not restore keys that start with P; can be repeated"
     )
-    add("--compact", action="store_true", help="write a smaller database file, without free pages")
+    add(
+        "--compact",
+        action="store_true",
+        help="write a database without free pages; with --mark-compacted, also without old versions",
+    )
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
     add("--drop-leases", action="store_true", help="do not restore leases; their keys are kept and never expire")
     _flags.add_skip_hash_check_flag(parser)
@@ -136,23 +145,47 @@ def run_restore(flags: argparse.Namespace) -> int:
         if flags.write_out == "json":
             print(dump_json(report))
         else:
-            printable = report._build_printable_report()
-            next_step = () if flags.dry_run else (FieldList((), _describe_next_step(report, flags)),)
-            print_report_unless_quiet(replace(printable, blocks=printable.blocks + next_step))
+            print_report_unless_quiet(report._build_printable_report())
+            if not flags.dry_run and not IS_QUIET.get():
+                # This line is not wrapped, because the user would copy the line breaks with the flags.
+                print(f"\n{escape_to_one_line(_describe_next_step(report, flags))}")
     return DONE
 
 
 def _describe_next_step(report: RestoreReport, flags: argparse.Namespace) -> str:
-    """Say that the restore succeeded, and what the user does next.
-
-    All members must be restored from the same data. So the text names the restored backup instead of its repository, or
-    contains a fixed time instead of an age such as `--at 10m`.
-    """
+    """Say that the restore succeeded, and what the user does next."""
     others = sorted(member.name for member in report.members if member.name != report.name)
-    source = str(report.path) if flags.at is None and flags.revision is None else flags.path
-    if isinstance(flags.at, datetime):
-        source += f" --at {to_json_value(flags.at)}"
-    if flags.revision is not None:
-        source += f" --revision {flags.revision}"
+    source = " ".join(map(_quote_for_shell, _list_data_arguments(report, flags)))
     next_step = f"restore {', '.join(others)} from {source}, then start etcd on all members"
     return f"restored {report.name} to {report.data_dir}; next: {next_step if others else 'start etcd'}"
+
+
+def _list_data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[str]:
+    """Return the path and the flags with which another member gets the same data, even if the repository grows."""
+    revision = report.rewritten.revision if report.rewritten else report.revision
+    values: dict[str, object] = {
+        # After a restore of the cluster, a repository can have one revision twice. The time selects the history.
+        "--at": to_json_value(flags.at) if report.has_recorded_changes and isinstance(flags.at, datetime) else None,
+        "--revision": revision if report.has_recorded_changes or revision != report.revision else None,
+        "--prefix": flags.prefixes,
+        "--exclude-prefix": flags.exclude_prefixes,
+        "--masters": getattr(flags, "masters", None),
+    }
+    values |= {f"--{name.replace('_', '-')}": getattr(flags, name) for name in _REPEATED_FLAGS}
+    path = str(flags.path if report.has_recorded_changes else report.path)
+    arguments = [f"./{path}" if path.startswith("-") else path]
+    for flag, value in values.items():
+        for one in value if isinstance(value, list) else [value]:
+            if one is True:
+                arguments.append(flag)
+            elif one is not None and one is not False:
+                text = os.fsdecode(one) if isinstance(one, bytes) else str(one)
+                arguments += [f"{flag}={text}"] if text.startswith("-") else [flag, text]
+    return arguments
+
+
+def _quote_for_shell(argument: str) -> str:
+    """Quote an argument for bash. Control characters and bytes that are not text become escapes."""
+    if argument.isprintable():
+        return shlex.quote(argument)
+    return "$'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(argument)) + "'"

@@ -12,8 +12,8 @@ from dcos_etcd.models.cluster import Member
 class RewrittenDatabase:
     """The size and content of a database that a restore has rewritten.
 
-    A restore rewrites the snapshot's database instead of copying it in three cases: only some prefixes are restored,
-    an older revision is restored, or `compact` is set.
+    A restore rewrites the snapshot's database instead of copying it if only some prefixes or an older revision are
+    restored, or if `compact` or `drop_leases` is set.
 
     Attributes:
         revision: The revision of the database, before `bump_revision` raises it.
@@ -55,6 +55,7 @@ class RestoreReport(ReportDisplay):
         steps: The steps of the restore, in order.
         changes: Only the steps that change the content of the snapshot.
         warnings: The warnings. Read them before you start the member.
+        has_recorded_changes: True if recorded changes were added to a backup.
     """
 
     path: Path
@@ -76,6 +77,7 @@ class RestoreReport(ReportDisplay):
     steps: tuple[str, ...]
     changes: tuple[str, ...]
     warnings: tuple[str, ...]
+    has_recorded_changes: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
