@@ -224,7 +224,7 @@ def restore(
         initial_advertise_peer_urls: The peer URLs of this member. `None` takes them from `initial_cluster`.
         initial_cluster_token: The token of the new cluster. etcd calculates all ids from the token and the peer URLs.
             `None` derives the token from the restored data, so all members that are restored with the same data get the
-            same new cluster id. If you restore the same data a second time, use a new token on all members.
+            same new cluster id. A given token lets members with different data form one cluster, and causes a warning.
         wal_dir: The directory for the write-ahead log, which must be empty or not exist. `None` uses `member/wal` in
             the data directory.
         existing: What to do if the data directory is not empty. `refuse` raises an error. `keep` swaps the old and the
@@ -243,7 +243,7 @@ def restore(
         prefixes: Restore only keys that begin with one of these prefixes, with their history. If the snapshot has live
             keys, but none of them matches, an error is raised.
         exclude_prefixes: Do not restore keys that begin with one of these prefixes.
-        compact: Write the database without free pages.
+        compact: Write the database without free pages. With `mark_compacted`, also drop the old versions of keys.
         disable_auth: Disable authentication. Users and roles are kept.
         drop_leases: Remove all leases. The keys are kept, but do not expire any more.
         skip_hash_check: Accept a snapshot without a SHA-256.
