@@ -196,9 +196,7 @@ impl KeySource {
             Self::Snapshot { store, revision, cursor } => {
                 *cursor = KeyCursor::new(Arc::clone(store), range, Some(*revision), None, false, progress)?;
             }
-            Self::Cluster { .. } => {
-                return Err(crate::Error::invalid_argument("a cluster is read with only one prefix"));
-            }
+            Self::Cluster { keys, .. } => keys.switch_range(range.start(), range.end_key()),
         }
         Ok(())
     }

@@ -86,6 +86,15 @@ impl ClusterKeyReader {
         }
     }
 
+    /// Continues with the keys from `start` to `end`, as in [`Self::open`], at the same revision and member.
+    pub fn switch_range(&mut self, start: &[u8], end: Option<&[u8]>) {
+        self.start = if start.is_empty() { SMALLEST_KEY } else { start }.to_vec();
+        self.next = Some(self.start.clone());
+        self.end = end.unwrap_or(SMALLEST_KEY).to_vec();
+        // The size of the keys in this range is not known.
+        self.limit = FIRST_PAGE_KEYS;
+    }
+
     /// Returns the revision at which this reader reads the keys.
     pub fn revision_of_read_keys(&self) -> i64 {
         self.revision
