@@ -93,7 +93,7 @@ class ManagedMachine(EtcdMachine):
                 f"{name}=https://10.0.0.{number}:2380" for number, name in self._cluster.names.items()
             ),
             "initial-cluster-state": "new",
-            "log-level": "warn",
+            "log-level": "info",  # `stop-etcd` reads the log
             # Without this setting, a cluster rejects new members in its first five seconds.
             "strict-reconfig-check": "false",
             "unsafe-no-fsync": "true",

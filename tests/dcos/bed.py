@@ -108,6 +108,7 @@ class Master(EtcdMachine):
         self.write("/opt/mesosphere/etc/expanded.config.json", json.dumps(config))
         self.write("/opt/mesosphere/bin/detect_ip", f"#!/bin/sh\necho {self.ip}\n", 0o755)
         self._copy(STAND_INS / "systemctl", "/opt/mesosphere/bin/systemctl")
+        self._copy(Path(__file__).parent.parent / "etcd_machine" / "stop-etcd", "/opt/mesosphere/bin/stop-etcd")
         self._copy(STAND_INS / "dcos-shell", DCOS_SHELL)
         self._write_libraries_of_dcos()
         self.write(
