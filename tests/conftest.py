@@ -72,7 +72,7 @@ def find_etcd(release_line: str) -> EtcdBinaries:
 
 @pytest.fixture(scope="session")
 def member() -> Iterator[Cluster]:
-    """A member with 40 MB of keys, so that calls take long enough to be interrupted. Tests must not write to it."""
+    """A member with 40 MB of keys: many messages, and more than a small disk holds. Tests must not write to it."""
     cluster = Cluster(members=1, version="3.5.1")
     cluster.restore({f"/{number}": random.Random(number).randbytes(500_000).hex() for number in range(40)})
     with cluster:

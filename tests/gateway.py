@@ -50,7 +50,6 @@ class Gateway:
     def __init__(self, connection: http.client.HTTPConnection, user: tuple[str, str] | None = None) -> None:
         self.connection = connection
         self.user = user
-        self.retries_left = 3
         self.headers = {"Content-Type": "application/json"}
 
     def __del__(self) -> None:
@@ -63,7 +62,7 @@ class Gateway:
             answer = self.call("auth/authenticate", {"name": name, "password": password})
             self.headers["Authorization"] = answer["token"]
 
-    def call(self, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
+    def call(self, path: str, body: dict[str, Any] | None = None, *, retries: int = 5) -> dict[str, Any]:
         """Sends a request to `/v3/<path>` and returns the response."""
         self.log_in()
         self.connection.request("POST", f"/v3/{path}", json.dumps(body or {}), self.headers)
@@ -71,9 +70,8 @@ class Gateway:
             answer = json.load(response)
         if response.status != http.HTTPStatus.OK:
             message = str(answer.get("error") or answer.get("message"))
-            if self.retries_left and message.startswith(ELECTION_ERRORS):
-                self.retries_left -= 1
-                return self.call(path, body)
+            if retries and message.startswith(ELECTION_ERRORS):
+                return self.call(path, body, retries=retries - 1)
             raise GatewayError(message)
         return dict(answer)
 

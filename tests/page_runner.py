@@ -27,9 +27,11 @@ from unittest import mock
 import tomllib
 import yaml
 
+from dcos_etcd._arguments import ClusterAccess
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parser import parse_command_line
 from dcos_etcd.testing import Certificates, Cluster, EtcdBinaries
+from diagnosing import LONG_TIMEOUT_VARIABLES
 from documents import ROOT, CodeBlock, page_name
 from etcd_flags import QUICK_START, STABLE_LEADER
 from object_stores import run_moto
@@ -55,6 +57,17 @@ PYTEST_TIMEOUT = 480
 """Time limit for all tests of a page, in seconds."""
 
 
+def use_long_timeouts() -> contextlib.AbstractContextManager[object]:
+    """Within the `with` block, all calls that connect to a cluster have long timeouts instead of the defaults."""
+    initialize = ClusterAccess.__init__
+
+    def initialize_with_long_timeouts(access: ClusterAccess, *args: Any, **options: Any) -> None:
+        initialize(access, *args, **options)
+        access.dial_timeout = access.command_timeout = TIMEOUT
+
+    return mock.patch.object(ClusterAccess, "__init__", initialize_with_long_timeouts)
+
+
 class PageRunner:
     """Runs the code blocks of one page."""
 
@@ -70,6 +83,7 @@ class PageRunner:
         path = os.pathsep.join([str(programs.etcd.parent), str(Path(sys.executable).parent), os.environ["PATH"]])
         python_path = os.pathsep.join(filter(None, [str(ROOT / "python"), os.environ.get("PYTHONPATH")]))
         self.environment = {"PATH": path, "PYTHONPATH": python_path, "HOME": str(directory), "LC_ALL": "C.UTF-8"}
+        self.environment |= LONG_TIMEOUT_VARIABLES
 
     def close(self) -> None:
         """Stops the servers."""
@@ -159,7 +173,12 @@ class PageRunner:
     def _run_python(self, block: CodeBlock) -> None:
         # Empty lines before the code make the line numbers of a traceback those of the page.
         code = compile("\n" * (block.line - 1) + self.insert_real_paths(block.text), page_name(block.page), "exec")
-        with contextlib.redirect_stdout(io.StringIO()) as printed, self._change_directory(), use_stable_leaders():
+        with (
+            contextlib.redirect_stdout(io.StringIO()) as printed,
+            self._change_directory(),
+            use_stable_leaders(),
+            use_long_timeouts(),
+        ):
             exec(code, self.names)  # noqa: S102 - runs the documented code
         self.printed = self.insert_documented_paths(printed.getvalue())
 

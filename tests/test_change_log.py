@@ -287,7 +287,7 @@ def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
         last = gateway.put(b"key", b"last")
     # `prune` also keeps the changes of the last ten minutes before a backup.
     for file in old_files:
-        file.rename(file.with_name(re.sub(r"\d{8}T", "20200101T", file.name)))
+        file.rename(file.with_name(re.sub(r"\d{8}T\d{6}", "20200101T000000", file.name)))
 
     assert repository.prune(keep_last=1).change_files == 1
 

@@ -300,7 +300,8 @@ def test_report_of_a_failed_test_contains_server_logs(pytester: Suite) -> None:
 
         def test_fails(etcd, etcd_cluster, etcd_state):
             compact(etcd)
-            with etcd_cluster(3) as cluster:
+            # An election would fail the compaction, or fill the end of the logs.
+            with etcd_cluster(3, extra_args=["--election-timeout=6000"]) as cluster:
                 compact(cluster)
             etcd.etcdctl("nonsense")
     """)

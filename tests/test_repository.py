@@ -82,9 +82,15 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
         repository.prune()
 
 
-def add_fake_backup(path: Path, age: timedelta, revision: int = 1) -> str:
+def format_time(time_or_age: datetime | timedelta) -> str:
+    """Returns the time for a file name. The same age can result in different times, because the clock advances."""
+    time = time_or_age if isinstance(time_or_age, datetime) else datetime.now(timezone.utc) - time_or_age
+    return f"{time:%Y%m%dT%H%M%SZ}"
+
+
+def add_fake_backup(path: Path, age: datetime | timedelta, revision: int = 1) -> str:
     """Adds a damaged backup with a manifest, and returns its name."""
-    name = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}-r{revision}-4f2a9c"
+    name = f"{format_time(age)}-r{revision}-4f2a9c"
     (path / "snapshots").mkdir(exist_ok=True)
     (path / "snapshots" / f"{name}.tar.zst").write_text("damaged")
     (path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
@@ -94,7 +100,7 @@ def add_fake_backup(path: Path, age: timedelta, revision: int = 1) -> str:
 def add_drill_result(path: Path, age: timedelta, backup: str, failure: str | None) -> None:
     (path / "drills").mkdir(exist_ok=True)
     result = {"backup": backup, "seconds": 1.5, "members": 3, "failure": failure}
-    file_name = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}-83d10e.json"
+    file_name = f"{format_time(age)}-83d10e.json"
     (path / "drills" / file_name).write_text(json.dumps(result))
 
 
@@ -144,10 +150,10 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     assert dcos_etcd.Repository(tmp_path).check().healthy
 
 
-def add_fake_changes(path: Path, age: timedelta, revisions: str, *, previous_id: int = 0) -> None:
+def add_fake_changes(path: Path, age: datetime | timedelta, revisions: str, *, previous_id: int = 0) -> None:
     """Adds an empty change file for revisions such as `r5-r9`."""
     (path / "changes").mkdir(exist_ok=True)
-    time, file_id = f"{datetime.now(timezone.utc) - age:%Y%m%dT%H%M%SZ}", len([*path.glob("changes/*.zst")]) + 1
+    time, file_id = format_time(age), len([*path.glob("changes/*.zst")]) + 1
     (path / "changes" / f"{time}-{time}.{revisions}.{previous_id:016x}-{file_id:016x}.zst").touch()
 
 
@@ -230,8 +236,9 @@ def test_finds_gap_before_a_history_without_changes(tmp_path: Path) -> None:
 
 def test_lists_changes_before_the_oldest_backup_as_gap(tmp_path: Path) -> None:
     add_fake_changes(tmp_path, timedelta(hours=1), "r5-r9")
-    add_fake_changes(tmp_path, timedelta(minutes=2), "r10-r20", previous_id=1)
-    add_fake_backup(tmp_path, timedelta(minutes=2), revision=12)
+    recently = datetime.now(timezone.utc) - timedelta(minutes=2)
+    add_fake_changes(tmp_path, recently, "r10-r20", previous_id=1)
+    add_fake_backup(tmp_path, recently, revision=12)
 
     assert list_ranges_and_gaps(tmp_path) == ["12 to 20", "no good backup for revisions 5 to 11"]
 
@@ -267,8 +274,7 @@ def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -
 
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     for hour, revision in ((1, 2), (3, 45), (8, 60)):
-        age = datetime.now(timezone.utc) - datetime(2020, 1, 1, hour, tzinfo=timezone.utc)
-        add_fake_backup(tmp_path, age, revision)
+        add_fake_backup(tmp_path, datetime(2020, 1, 1, hour, tzinfo=timezone.utc), revision)
     (tmp_path / "changes").mkdir()
     # A second recorder has run for less than a second at 05:00.
     ranges = [("01", "04", "r2-r50"), ("05", "05", "r70-r71"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95")]

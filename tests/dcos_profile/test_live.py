@@ -14,7 +14,7 @@ from dcos_etcd import Finding, cli, dcos
 from dcos_etcd.dcos import _diagnostic, _local_master
 from dcos_etcd.testing import Cluster
 from dcos_profile.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
-from diagnosing import LONG_TIMEOUTS
+from diagnosing import LONG_TIMEOUT_VARIABLES, LONG_TIMEOUTS
 from gateway import connect
 
 if TYPE_CHECKING:
@@ -55,6 +55,8 @@ def test_backs_up_to_a_bucket_on_one_master_and_restores_all_masters(
 ) -> None:
     machine, _ = master
     monkeypatch.delenv("http_proxy")
+    for name, value in LONG_TIMEOUT_VARIABLES.items():
+        monkeypatch.setenv(name, value)
     url = f"{object_store.url}/{tmp_path.name}/"
 
     def run_on_master(command: str, machine: FakeMaster) -> dict[str, object]:
