@@ -222,22 +222,24 @@ def _build_printable_verify_report(report: models.VerifyReport) -> PrintableRepo
 
 @build_printable_report.register
 def _build_printable_restore_report(report: models.RestoreReport) -> PrintableReport:
+    database = report.rewritten
+    revision = database.revision if database else report.revision
     raised = "" if report.bumped_revision is None else f", raised to {report.bumped_revision}"
     pairs = [
-        ("snapshot", report.path),
+        ("snapshot", f"{report.path}{' (a backup and recorded changes)' if report.has_recorded_changes else ''}"),
         ("data dir", report.data_dir),
         ("wal dir", report.wal_dir),
         *([("old data dir", report.replaced)] if report.replaced else []),
         ("member", f"{report.name} ({report.member_id})"),
         ("cluster", report.cluster_id),
         *_build_member_fields_with_same_label("added member", report.members),
-        ("revision", f"{report.revision}{raised}"),
-        ("database size", _format_byte_count(report.database_size)),
-        ("sha256", report.sha256),
+        ("revision", f"{revision}{raised}"),
+        *([("snapshot revision", report.revision)] if revision != report.revision else []),
+        ("snapshot size" if database else "database size", _format_byte_count(report.database_size)),
+        ("backup sha256" if report.has_recorded_changes else "sha256", report.sha256),
     ]
-    if database := report.rewritten:
+    if database:
         pairs += [
-            ("new revision", database.revision),
             ("restored keys", f"{database.keys} ({format_count(database.versions, 'version')})"),
             ("left out", format_count(database.versions_dropped, "version")),
             ("restored size", _format_byte_count(database.database_size)),
