@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
+from command_line import call_main
 from conftest import each_line
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from etcd_flags import QUICK_START
@@ -223,3 +224,11 @@ def test_warns_about_a_snapshot_without_keys(tmp_path: Path) -> None:
     assert restore(path, data_dir, revision=2, dry_run=True).warnings == ()
     assert restore(path, data_dir, BILLION).warnings == (warning,)
     assert warning in dcos_etcd.verify(data_dir / "member/snap/db", skip_hash_check=True).warnings
+
+
+def test_drill_warns_about_a_snapshot_without_keys(tmp_path: Path) -> None:
+    make_snapshot(tmp_path / "etcd.db", {"/gone": ["1", None]})
+
+    result = call_main("drill", tmp_path / "etcd.db")
+
+    assert (result.returncode, result.stderr.count("the tested data has no keys")) == (0, 1)

@@ -510,6 +510,8 @@ async def _check_members_have_snapshot_keys(drill: Drill, cluster: Cluster, snap
             raise _RestoredClusterError(
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
             )
+        if compared.counts.keys_a == 0 and member is cluster.members[0]:
+            drill.warnings.append("the tested data has no keys: check that the backup is from the right cluster")
 
 
 async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
