@@ -25,7 +25,7 @@ GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "archive.md")
 def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]:
     """Returns the arguments of each `dcos-etcdctl` command below a heading, after the replacements."""
     [block] = GUIDE[heading]
-    text = block.text
+    text = block.text.replace("\\\n", "")
     for documented, real in replacements.items():
         text = text.replace(documented, real)
     return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("dcos-etcdctl ")]
@@ -80,4 +80,6 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
                 assert restored.returncode == 0, restored.stderr
             cluster.start()
             assert cluster.get("/app/owner") == owner
+            # etcd 3.4 has no hash for a revision that is marked as compacted.
+            cluster.put("/app/next", "write")
             assert len(hash_members(cluster)) == 1
