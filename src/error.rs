@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bbolt::Defect;
+use bbolt::{Defect, ReadError};
 
 use crate::size::format_size;
 
@@ -321,10 +321,10 @@ impl Error {
 
 /// Converts an error while reading the file `path` to [`Error::Corrupt`] if it contains a [`Defect`], and else to
 /// [`Error::Io`].
-pub(crate) fn convert_read_error(error: io::Error, path: &Path) -> Error {
-    match error.downcast() {
-        Ok(defect) => Error::Corrupt { path: path.to_owned(), defects: vec![defect] },
-        Err(error) => Error::io("reading", path)(error),
+pub(crate) fn convert_read_error(error: impl Into<ReadError>, path: &Path) -> Error {
+    match error.into() {
+        ReadError::Damaged(defects) => Error::Corrupt { path: path.to_owned(), defects },
+        ReadError::Io(error) => Error::io("reading", path)(error),
     }
 }
 

@@ -50,31 +50,39 @@ fuzz_target!(|bytes: &[u8]| {
     assert!(seen.bytes <= bytes.len() as u64, "{} bytes were handed out of {}", seen.bytes, bytes.len());
     assert!(page_usage.pages_reachable <= page_usage.pages);
     let valid = seen.defects.is_empty();
-    let expect = |what: &str, outcome: Result<(), Defect>| {
+    let expect = |what: &str, outcome: Result<(), String>| {
         assert!(!valid || outcome.is_ok(), "{what} of a valid database: {outcome:?}");
     };
     let buckets = opened.buckets();
-    expect("buckets", buckets.as_ref().map(drop).map_err(Clone::clone));
+    expect("buckets", buckets.as_ref().map(drop).map_err(ToString::to_string));
     let mut entries = 0;
     for bucket in buckets.unwrap_or_default() {
         let found = opened.bucket(bucket.name());
-        expect("bucket", found.map(|found| assert!(!valid || found.as_ref() == Some(&bucket))));
+        expect(
+            "bucket",
+            found.map(|found| assert!(!valid || found.as_ref() == Some(&bucket))).map_err(|error| error.to_string()),
+        );
         let all = opened.entries(&bucket);
-        expect("entries", all.as_ref().map(drop).map_err(Clone::clone));
+        expect("entries", all.as_ref().map(drop).map_err(ToString::to_string));
         let all = all.unwrap_or_default();
         entries += all.len() as u64;
         let last = opened.last_entry(&bucket);
-        expect("last", last.map(|last| assert!(!valid || seen.nested > 0 || last.as_ref() == all.last())));
+        expect(
+            "last",
+            last.map(|last| assert!(!valid || seen.nested > 0 || last.as_ref() == all.last()))
+                .map_err(|error| error.to_string()),
+        );
         let step = all.len() / 8 + 1;
         for (at, (key, value)) in all.iter().enumerate().step_by(step) {
-            expect("get", opened.get(&bucket, key).map(|got| assert!(!valid || got.as_ref() == Some(value))));
+            let got = opened.get(&bucket, key).map_err(|error| error.to_string());
+            expect("get", got.map(|got| assert!(!valid || got.as_ref() == Some(value))));
             let mut rest = all[at..].iter();
             let visited = opened.for_each_entry_from(&bucket, key, &mut |element| {
                 let next = rest.next().map(|(key, value)| (key.as_slice(), value.as_slice()));
                 assert!(!valid || next == Some((element.key, element.value)));
                 ControlFlow::Continue(())
             });
-            expect("for_each_entry_from", visited);
+            expect("for_each_entry_from", visited.map_err(|error| error.to_string()));
         }
         let _ = opened.for_each_entry_from(&bucket, b"k", &mut |_| ControlFlow::Continue(()));
         let append = AppendedEntry { bucket: bucket.name().to_vec(), key: vec![0xff; 40], value: vec![1; 700] };
@@ -91,7 +99,8 @@ fn check_patch(bytes: &[u8], database: &Database<&Vec<u8>>, patch: DatabasePatch
         Ok(pages) => pages,
         // A valid database can still reject a patch: the appended key may not be the greatest, or the transaction id or
         // page number is at its limit.
-        Err(defect) => {
+        Err(error) => {
+            let defect = error.into_defects().expect("bytes in memory can be read").remove(0);
             let refused = ["append-order", "too-large"].contains(&defect.code);
             return assert!(!was_valid || refused, "patch of a valid database: {defect:?}");
         }

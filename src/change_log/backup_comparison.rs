@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use bbolt::{Defect, EntryMap};
+use bbolt::{EntryMap, ReadError};
 
 use super::change_file::RecordedRevision;
 use crate::schema::{KeyValue, buckets};
@@ -28,7 +28,7 @@ impl<'a> BackupComparison<'a> {
     /// Compares the next recorded revision with the backup. Each revision must be passed once, in ascending order.
     /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
     /// last compaction.
-    pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, Defect> {
+    pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, ReadError> {
         let mut backup_entries = self.read_entries_of_revision(recorded.revision)?;
         let compact_revision = self.backup.contents().meta.compact_revision();
         let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
@@ -53,7 +53,7 @@ impl<'a> BackupComparison<'a> {
     }
 
     /// Reads the entries of bucket `key` that have the main revision `revision`.
-    fn read_entries_of_revision(&self, revision: i64) -> Result<EntryMap, Defect> {
+    fn read_entries_of_revision(&self, revision: i64) -> Result<EntryMap, ReadError> {
         let (database, mut entries) = (self.backup.database(), EntryMap::new());
         let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(entries) };
         // Each database key begins with its main revision.

@@ -130,6 +130,11 @@ impl CompressedChangeFile {
         Ok(Self { header, path: path.to_owned(), revisions_offset: content.len() - rest.len(), content })
     }
 
+    /// Returns the length of the file in bytes, without its encryption.
+    pub(super) fn compressed_len(&self) -> u64 {
+        self.content.len() as u64
+    }
+
     /// Decompresses the revisions up to `last_revision`, and calls `visit` for each of them in order.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::io::{Seek, Write};
 use std::ops::ControlFlow;
 use std::thread;
 
-use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
+use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter, ReadError};
 use prost::Message;
 use zstd::zstd_safe::DCtx;
 
@@ -18,7 +18,7 @@ use super::key_states::LiveKeyTracker;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
 use crate::durable::proc_fd_path;
 use crate::encryption::Identities;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, convert_read_error};
 use crate::history::{HashKvVariant, SnapshotReader};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, Lease, Revision, RevisionKey, buckets};
@@ -210,7 +210,7 @@ impl BackupWithChanges<'_> {
                 ControlFlow::Break(())
             })
         });
-        visited.map_err(|defect| self.corrupt_backup_error(defect))?;
+        visited.map_err(|error| self.backup_read_error(error))?;
         failed.map_or(Ok(()), Err)
     }
 
@@ -235,11 +235,11 @@ impl BackupWithChanges<'_> {
         }
         let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
         let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
-        let (mut read_files, mut zstd_context) = (0, DCtx::create());
+        let (mut read_bytes, mut zstd_context) = (0, DCtx::create());
         let mut headers = ChangeHeaderSummary::default();
         self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
-            progress.report_progress(ProgressStage::Read, read_files, Some(needed_files.len() as u64))?;
-            read_files += 1;
+            read_bytes += file.compressed_len();
+            progress.report_progress(ProgressStage::Read, read_bytes, None)?;
             add_lease_ttls(&mut headers.lease_ttls, &file.header.leases);
             headers.hashes.extend_from_slice(&file.header.hashes);
             file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
@@ -260,10 +260,7 @@ impl BackupWithChanges<'_> {
                     for (at, stored_value) in recorded.key_bucket_entries() {
                         visit(&EntryWithSource { at, stored_value, change_file: Some(name) })?;
                     }
-                } else if !comparison
-                    .compare_next_revision(recorded)
-                    .map_err(|defect| self.corrupt_backup_error(defect))?
-                {
+                } else if !comparison.compare_next_revision(recorded).map_err(|error| self.backup_read_error(error))? {
                     return Err(other_history("the backup has another change with this revision"));
                 }
                 if revision >= last_compared && !comparison.has_same_history(&file.header.cluster_id) {
@@ -307,7 +304,7 @@ impl BackupWithChanges<'_> {
         let write_error = |error| Error::io("writing the database of", self.backup.path())(error);
         let database = self.backup.database();
         let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
-        let buckets = database.buckets().map_err(|defect| self.corrupt_backup_error(defect))?;
+        let buckets = database.buckets().map_err(|error| self.backup_read_error(error))?;
         let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
         names.extend([buckets::LEASE, buckets::META]);
         let (mut headers, mut leases_without_ttl) = (ChangeHeaderSummary::default(), Vec::new());
@@ -346,13 +343,13 @@ impl BackupWithChanges<'_> {
     }
 
     fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
-        self.backup.database().bucket(name).map_err(|defect| self.corrupt_backup_error(defect))
+        self.backup.database().bucket(name).map_err(|error| self.backup_read_error(error))
     }
 
     /// Reads all entries of a small bucket of the backup.
     fn read_backup_entries(&self, bucket_name: &[u8]) -> Result<EntryMap> {
         let Some(bucket) = self.find_backup_bucket(bucket_name)? else { return Ok(EntryMap::new()) };
-        let entries = self.backup.database().entries(&bucket).map_err(|defect| self.corrupt_backup_error(defect))?;
+        let entries = self.backup.database().entries(&bucket).map_err(|error| self.backup_read_error(error))?;
         Ok(entries.into_iter().collect())
     }
 
@@ -371,6 +368,10 @@ impl BackupWithChanges<'_> {
             found.hash
         );
         Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)))
+    }
+
+    fn backup_read_error(&self, error: ReadError) -> Error {
+        convert_read_error(error, self.backup.path())
     }
 
     fn corrupt_backup_error(&self, defect: Defect) -> Error {

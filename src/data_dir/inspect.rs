@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use bbolt::{Database, Defect, FileSource};
+use bbolt::{Database, Defect, FileSource, ReadError};
 use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
@@ -140,8 +140,8 @@ impl MemberInspection {
         self.database_size = Some(len);
         let database = match Database::open(FileSource::new(file, len)) {
             Ok(database) => database,
-            Err(defects) => {
-                self.defects.extend(defects);
+            Err(error) => {
+                self.defects.extend(error.into_defects().map_err(Error::io("reading", path))?);
                 return Ok(());
             }
         };
@@ -149,14 +149,20 @@ impl MemberInspection {
             self.check_database_pages(&database, path, progress)?;
         }
         // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
-        let entries = |name| buckets::read_entries_if_exists(&database, name).unwrap_or_default().into_iter();
-        let members = entries(buckets::MEMBERS).filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
+        let entries = |name| match buckets::read_entries_if_exists(&database, name) {
+            Err(ReadError::Io(error)) => Err(Error::io("reading", path)(error)),
+            entries => Ok(entries.unwrap_or_default().into_iter()),
+        };
+        let members = entries(buckets::MEMBERS)?.filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
         let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
         self.members = members_by_id.into_values().collect();
         let mut meta = MetaBucketContents::default();
-        entries(buckets::META).for_each(|(key, value)| drop(meta.parse_and_set_field(&key, &value)));
+        entries(buckets::META)?.for_each(|(key, value)| drop(meta.parse_and_set_field(&key, &value)));
         self.applied_index = meta.consistent_index;
-        let key_bucket = open_key_bucket_and_read_meta(&database).ok();
+        let key_bucket = match open_key_bucket_and_read_meta(&database) {
+            Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
+            found => found.ok(),
+        };
         self.revision_with_wal = key_bucket.map(|found| meta.revision_after_server_start(found.last_key_revision));
         self.storage_version = meta.storage_version;
         Ok(())

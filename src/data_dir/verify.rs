@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use bbolt::{Database, Defect, FileSource};
+use bbolt::{Database, Defect, FileSource, ReadError};
 
 use crate::durable;
 use crate::error::{Error, Result};
@@ -93,15 +93,15 @@ fn find_membership_defects(database_path: &Path, expected_membership: &InitialMe
         return Ok(vec![build_missing_file_defect(database_path)]);
     };
     let checked = Database::open(FileSource::new(file, len))
-        .and_then(|database| check_membership(&database, expected_membership).map_err(|defect| vec![defect]));
-    Ok(checked.err().unwrap_or_default())
+        .and_then(|database| check_membership(&database, expected_membership));
+    checked.map_or_else(ReadError::into_defects, |()| Ok(Vec::new())).map_err(Error::io("reading", database_path))
 }
 
 /// Returns a defect if the buckets that contain the cluster membership differ from those that a restore writes.
 fn check_membership(
     database: &Database<FileSource>,
     expected_membership: &InitialMembership,
-) -> std::result::Result<(), Defect> {
+) -> std::result::Result<(), ReadError> {
     let members = expected_membership
         .members
         .iter()
@@ -114,7 +114,7 @@ fn check_membership(
         if !buckets::read_entries_if_exists(database, name)?.into_iter().eq(entries) {
             let message =
                 format!("the bucket `{}` has other entries than a restore writes", String::from_utf8_lossy(name));
-            return Err(Defect::new("restored-membership", message));
+            return Err(Defect::new("restored-membership", message).into());
         }
     }
     let meta = open_key_bucket_and_read_meta(database)?.meta;
@@ -125,7 +125,7 @@ fn check_membership(
         return Ok(());
     }
     let message = format!("the raft state in bucket `meta` is {found:?}, but a restore writes {wanted:?}");
-    Err(Defect::new("restored-membership", message))
+    Err(Defect::new("restored-membership", message).into())
 }
 
 /// Opens the file at `path`, and returns it with its size in bytes. Returns `None` if there is no regular file at this

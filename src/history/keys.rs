@@ -357,7 +357,7 @@ fn read_entries_by_number<T: Clone + Default>(
         })?;
         if rest.first().is_some_and(|(next, _)| next == first) {
             let defect = Defect::new("revision-missing", "a revision is missing in the bucket `key`");
-            return Err(store.convert_to_corrupt_or_changed_error(defect));
+            return Err(store.convert_error(defect));
         }
     }
     store.fail_if_database_changed_since_open()?;

@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 use std::thread;
 use std::time::Duration;
 
-use bbolt::{Bucket, Database, Defect, EntryRef};
+use bbolt::{Bucket, Database, Defect, EntryRef, ReadError};
 
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
 use super::storage::{DatabaseStorage, ExtractingProgress, OpenedStorage};
 use crate::archive::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
 use crate::encryption::Identities;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{
     KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets,
@@ -107,14 +107,13 @@ impl SnapshotReader {
         let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
         let OpenedStorage { storage, has_hash_trailer, mut warnings } =
             DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;
-        let corrupt = |defects| Error::Corrupt { path: path.to_owned(), defects };
-        let database = Database::open(storage).map_err(corrupt)?;
+        let database = Database::open(storage).map_err(|error| convert_read_error(error, path))?;
         warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
         warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
         let read = open_key_bucket_and_read_meta(&database);
         fail_if_txid_changed(path, format, &database)?;
         let KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision } =
-            read.map_err(|defect| corrupt(vec![defect]))?;
+            read.map_err(|error| convert_read_error(error, path))?;
         if let Some(found) = meta.unsupported_storage_version() {
             let (path, found) = (path.to_owned(), found.to_owned());
             return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
@@ -300,13 +299,13 @@ impl SnapshotReader {
     /// Returns an error if another bucket has a damaged copy of `name`. Otherwise it would look like a missing
     /// bucket, and its entries would be left out silently.
     pub(super) fn find_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
-        let to_error = |defect| self.convert_to_corrupt_or_changed_error(defect);
+        let to_error = |error: ReadError| self.convert_error(error);
         if let Some(bucket) = self.database.bucket(name).map_err(to_error)? {
             return Ok(Some(bucket));
         }
         for bucket in self.database.buckets().map_err(to_error)? {
             if bucket.name() == name || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(name) {
-                return Err(to_error(snapshot::misnamed_bucket_defect(name, bucket.name())));
+                return Err(to_error(snapshot::misnamed_bucket_defect(name, bucket.name()).into()));
             }
         }
         self.fail_if_database_changed_since_open()?;
@@ -356,13 +355,13 @@ impl SnapshotReader {
             }
         };
         let visited = self.database.for_each_entry_from(bucket, first_key.unwrap_or_default(), each);
-        visited.map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))?;
+        visited.map_err(|error| self.convert_error(error))?;
         failed.map_or(Ok(()), Err)
     }
 
     /// Parses an entry of bucket `key`.
     pub(super) fn parse_key_entry<'a>(&self, element: &EntryRef<'a>) -> Result<KeyBucketEntry<'a>> {
-        KeyBucketEntry::parse_entry(element).map_err(|defect| self.convert_to_corrupt_or_changed_error(defect))
+        KeyBucketEntry::parse_entry(element).map_err(|defect| self.convert_error(defect))
     }
 
     /// Returns an error unless `revision` is greater than `last_revision`, the revision of the previous entry. Stores
@@ -382,14 +381,14 @@ impl SnapshotReader {
 
     /// Converts a defect to an error with the position of `element`.
     pub(super) fn damaged_entry_error(&self, element: &EntryRef<'_>, defect: Defect) -> Error {
-        self.convert_to_corrupt_or_changed_error(defect.on_page(element.page).at_offset(element.offset))
+        self.convert_error(defect.on_page(element.page).at_offset(element.offset))
     }
 
-    /// Converts a defect to an error. If another process wrote to the database, the error is [`Error::Changed`],
+    /// Converts a defect or a failed read. If another process wrote to the database, the error is [`Error::Changed`],
     /// because a concurrent write can cause any defect.
-    pub(super) fn convert_to_corrupt_or_changed_error(&self, defect: Defect) -> Error {
+    pub(super) fn convert_error(&self, error: impl Into<ReadError>) -> Error {
         match self.fail_if_database_changed_since_open() {
-            Ok(()) => Error::Corrupt { path: self.path.clone(), defects: vec![defect] },
+            Ok(()) => convert_read_error(error, &self.path),
             Err(changed) => changed,
         }
     }
@@ -413,7 +412,7 @@ fn fail_if_txid_changed(path: &Path, format: SnapshotFileFormat, database: &Data
     match database.read_newest_txid() {
         Ok(now) if now != before => Err(Error::Changed { path: path.to_owned(), before, now }),
         Ok(_) => Ok(()),
-        Err(defects) => Err(Error::Corrupt { path: path.to_owned(), defects }),
+        Err(error) => Err(convert_read_error(error, path)),
     }
 }
 

@@ -100,18 +100,20 @@ impl Repository {
         self.snapshots.check_readable(&backup.path.file_name().unwrap_or_default().to_string_lossy())
     }
 
-    /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed. Files that
-    /// can't be read are ignored, because they must not prevent a restore.
-    pub fn find_reason_not_to_restore(&self, backup: &StoredBackup) -> Option<&'static str> {
+    /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed.
+    ///
+    /// # Errors
+    /// A failed read, unless the other files show a reason. It must not prevent a restore, but needs a warning.
+    pub fn find_reason_not_to_restore(&self, backup: &StoredBackup) -> Result<Option<&'static str>> {
         let drills = self.read_drill_files_since(backup.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
         let mut checked = backup.clone();
         let results = drills.iter().flatten().map(|(_, result)| result);
         mark_future_and_unrestorable_backups(std::slice::from_mut(&mut checked), results);
-        let _ = self.set_problem_if_incomplete(&mut checked);
-        match checked.problem? {
-            BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
-            BackupProblem::NotRestorable => Some("its last test restore has failed"),
-            BackupProblem::FromFuture | BackupProblem::Unreadable => None,
+        let manifest = self.set_problem_if_incomplete(&mut checked);
+        match checked.problem {
+            Some(BackupProblem::Incomplete) => Ok(Some("its archive or its manifest is incomplete")),
+            Some(BackupProblem::NotRestorable) => Ok(Some("its last test restore has failed")),
+            _ => drills.and(manifest).map(|()| None),
         }
     }
 

@@ -109,7 +109,7 @@ impl Repository {
     ) -> Result<RestoreReport> {
         let has_revision = options.rewrite.revision.is_some();
         let problem = self.find_reason_not_to_restore(backup);
-        if let Some(problem) = problem.filter(|_| !has_revision) {
+        if let (Ok(Some(problem)), false) = (&problem, has_revision) {
             return Err(self.bad_backup_error(backup, problem, at));
         }
         // Members that restore different data from a repository must not form one cluster. A cluster token that is
@@ -126,7 +126,7 @@ impl Repository {
         let newest_changes = if has_revision { Ok(None) } else { self.find_newest_range_if_restorable(at) };
         let mut report =
             restore(RestoreSource::File(&SnapshotFile::open(&backup.path, &options.identities)?), options)?;
-        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+        report.warnings.extend(warn_about_bad_backup(backup, problem));
         report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
         if let Some(revision) = options.rewrite.revision {
             let source = format!(
@@ -159,7 +159,7 @@ impl Repository {
             DatabaseWithChanges { repository: &self.path, backup: changes.backup, write_database: &write_database };
         let mut report = restore(RestoreSource::BackupWithChanges(&database), &options)?;
         let facts = facts.into_inner();
-        report.warnings.extend(problem.map(|problem| warn_about_bad_backup(backup, problem)));
+        report.warnings.extend(warn_about_bad_backup(backup, problem));
         report
             .warnings
             .extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
@@ -183,8 +183,13 @@ fn has_several_members(options: &RestoreOptions) -> bool {
     derive_membership(&options.bootstrap).is_ok_and(|membership| membership.members.len() > 1)
 }
 
-fn warn_about_bad_backup(backup: &StoredBackup, problem: &str) -> String {
-    format!("the data comes from the backup {}, although {problem}; see 'dcos-etcdctl list'", backup.name)
+/// Returns the warning for a result of [`Repository::find_reason_not_to_restore`].
+fn warn_about_bad_backup(backup: &StoredBackup, problem: Result<Option<&str>>) -> Option<String> {
+    let name = &backup.name;
+    Some(match problem.transpose()? {
+        Ok(problem) => format!("the data comes from the backup {name}, although {problem}; see 'dcos-etcdctl list'"),
+        Err(error) => format!("can't check whether the backup {name} is marked as bad: {error}"),
+    })
 }
 
 /// Returns a warning if changes were recorded after the last revision of a restored backup.

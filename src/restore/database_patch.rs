@@ -21,7 +21,7 @@
 
 use std::collections::BTreeMap;
 
-use bbolt::{AppendedEntry, Database, DatabasePatch, Defect, EntryMap, ReadAt};
+use bbolt::{AppendedEntry, Database, DatabasePatch, EntryMap, ReadAt, ReadError};
 
 use crate::error::{Error, Result};
 use crate::hex::hex_id;
@@ -58,7 +58,7 @@ pub fn plan_bucket_changes<R: ReadAt>(
     membership: &InitialMembership,
     bumped_revision: Option<i64>,
     removals: AuthAndLeaseOptions,
-) -> std::result::Result<DatabasePatch, Defect> {
+) -> std::result::Result<DatabasePatch, ReadError> {
     let bump = bumped_revision.map(|main| Revision { main, sub: 0 });
     let members = membership.members.iter().map(|member| {
         // In the bucket `members`, the key of a member is its id in lower-case hex, without leading zeros.
@@ -92,7 +92,7 @@ fn plan_meta_bucket_entries<R: ReadAt>(
     membership: &InitialMembership,
     compaction_to_mark_finished: Option<Revision>,
     compaction_to_schedule: Option<Revision>,
-) -> std::result::Result<EntryMap, Defect> {
+) -> std::result::Result<EntryMap, ReadError> {
     let mut meta: EntryMap = buckets::read_entries_if_exists(database, buckets::META)?.into_iter().collect();
     meta.remove(buckets::META_STORAGE_VERSION);
     // The consistent index must be the index of the last WAL entry. If the consistent index is higher, etcd silently

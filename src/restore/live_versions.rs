@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use bbolt::{EntryRef, ReadAt};
 
-use super::rewrite::{DatabaseRewriteInputs, corrupt_snapshot_error};
-use crate::error::Result;
+use super::rewrite::DatabaseRewriteInputs;
+use crate::error::{Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 
@@ -26,7 +26,7 @@ impl LiveVersions {
     /// Reads the bucket `key` of the verified database.
     pub(super) fn read<R: ReadAt>(inputs: &DatabaseRewriteInputs<'_, R>, progress: &dyn Progress) -> Result<Self> {
         let DatabaseRewriteInputs { database, from, rewrite, revision, .. } = *inputs;
-        let corrupt = |defect| corrupt_snapshot_error(from, defect);
+        let corrupt = |error| convert_read_error(error, from);
         let (mut versions, mut entries, mut reported) = (Self::default(), 0, Ok(()));
         let Some(bucket) = database.bucket(buckets::KEY).map_err(corrupt)? else { return Ok(versions) };
         let visit = &mut |entry: EntryRef<'_>| {

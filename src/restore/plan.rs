@@ -8,7 +8,7 @@ use std::path::Path;
 use bbolt::{DatabasePatch, Defect};
 
 use crate::durable::run_while_repeatedly_syncing_file;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, convert_read_error};
 use crate::progress::Progress;
 use crate::raft::{BootstrapConfig, InitialMembership, derive_membership};
 use crate::snapshot::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
@@ -17,7 +17,7 @@ use super::cluster_token::build_cluster_token;
 use super::database_patch;
 use super::inputs::CheckedRestoreInputs;
 use super::options::quote_prefixes_and_join_with_or;
-use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome, corrupt_snapshot_error};
+use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome};
 
 /// The changes that turn a snapshot into the database of a restored member.
 pub(super) struct RestorePlan<'p> {
@@ -51,7 +51,7 @@ impl<'p> RestorePlan<'p> {
             bumped_revision,
             options.rewrite.removals,
         )
-        .map_err(|defect| corrupt_snapshot_error(inputs.source.requested_path(), defect))?;
+        .map_err(|error| convert_read_error(error, inputs.source.requested_path()))?;
         Ok(Self { inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
     }
 
@@ -148,7 +148,7 @@ impl<'p> RestorePlan<'p> {
         let pages = self
             .changes
             .create_pages_to_write(database)
-            .map_err(|defect| corrupt_snapshot_error(self.inputs.source.requested_path(), defect))?;
+            .map_err(|error| convert_read_error(error, self.inputs.source.requested_path()))?;
         let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
         let write = || -> io::Result<()> {
             // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot

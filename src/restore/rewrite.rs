@@ -26,7 +26,7 @@ use std::path::Path;
 
 use bbolt::{AppendedEntry, Bucket, Database, DatabasePatch, Defect, EntryRef, FileSource, NewDatabaseWriter, ReadAt};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, convert_read_error};
 use crate::progress::{Progress, ProgressStage};
 use crate::schema::{KeyValue, MetaBucketContents, Revision, RevisionKey, buckets};
 use crate::snapshot::{DatabaseSummary, count_matching_live_keys};
@@ -171,7 +171,7 @@ pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
     };
     let total = database.size_up_to_high_water_mark();
     progress.report_progress(ProgressStage::Write, 0, Some(total))?;
-    let buckets = database.buckets().map_err(|defect| corrupt_snapshot_error(from, defect))?;
+    let buckets = database.buckets().map_err(|error| convert_read_error(error, from))?;
     let mut all: BTreeMap<&[u8], Option<&Bucket>> =
         changes.replace.keys().map(|name| (name.as_slice(), None)).collect();
     all.extend(buckets.iter().map(|bucket| (bucket.name(), Some(bucket))));
@@ -204,7 +204,10 @@ pub(super) fn read_back_and_check_database(
     let new_file = new_file.try_clone().map_err(Error::io("reading", path_in_errors))?;
     let database = match Database::open(FileSource::new(new_file, size)) {
         Ok(database) => database,
-        Err(defects) => return Ok((RewriteOutcome { size, counts, ..RewriteOutcome::default() }, defects)),
+        Err(error) => {
+            let defects = error.into_defects().map_err(Error::io("reading", path_in_errors))?;
+            return Ok((RewriteOutcome { size, counts, ..RewriteOutcome::default() }, defects));
+        }
     };
     let (contents, page_usage, mut defects) = DatabaseSummary::read_and_check(&database, progress)
         .map_err(|error| error.replace_io_error_path(path_in_errors))?;
@@ -253,7 +256,7 @@ fn find_prefixes_without_live_keys<R: ReadAt>(
 }
 
 /// Returns the error for a defect that is found in a snapshot after its verification.
-pub(super) fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Error {
+fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Error {
     Error::Corrupt { path: snapshot_path.to_owned(), defects: vec![defect] }
 }
 
@@ -301,7 +304,7 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
                     }
                 }
             };
-            database.for_each_entry(old_bucket, visit).map_err(|defect| corrupt_snapshot_error(from, defect))?;
+            database.for_each_entry(old_bucket, visit).map_err(|error| convert_read_error(error, from))?;
             failed.map_or(Ok(()), Err)?;
         }
         for (key, value) in replaced.into_iter().flatten() {

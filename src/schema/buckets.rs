@@ -2,7 +2,7 @@
 //!
 //! The names are from `server/storage/schema/bucket.go` and `migration.go` in the etcd source.
 
-use bbolt::{BucketEntry, Database, Defect, ReadAt};
+use bbolt::{BucketEntry, Database, ReadAt, ReadError};
 
 /// Name of the bucket with the active alarms. Each key is an `AlarmMember` message, and the values are empty.
 pub const ALARM: &[u8] = b"alarm";
@@ -40,7 +40,7 @@ pub fn find_bucket_by_damaged_name(name: &[u8]) -> Option<&'static [u8]> {
 }
 
 /// Reads all entries of the small bucket `name` into memory. Returns no entries if the bucket doesn't exist.
-pub fn read_entries_if_exists<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Vec<BucketEntry>, Defect> {
+pub fn read_entries_if_exists<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Vec<BucketEntry>, ReadError> {
     let Some(bucket) = database.bucket(name)? else { return Ok(Vec::new()) };
     database.entries(&bucket)
 }

@@ -1,7 +1,7 @@
 //! Parses the bucket `meta` of an etcd database, which has the raft index, the raft term, the compaction revisions and
 //! the storage version.
 
-use bbolt::{Bucket, Database, Defect, ReadAt};
+use bbolt::{Bucket, Database, Defect, ReadAt, ReadError};
 
 use super::{MalformedEntryMessage, Revision, RevisionKey, buckets};
 use crate::version::EtcdVersion;
@@ -127,10 +127,10 @@ pub struct KeyBucketWithMetaAndRevision {
 /// not read.
 ///
 /// # Errors
-/// The first defect in the pages that are read.
+/// A failed read, or the first defect in the pages that are read.
 pub fn open_key_bucket_and_read_meta<R: ReadAt>(
     database: &Database<R>,
-) -> Result<KeyBucketWithMetaAndRevision, Defect> {
+) -> Result<KeyBucketWithMetaAndRevision, ReadError> {
     let key_bucket = open_required_bucket(database, buckets::KEY)?;
     let mut meta = MetaBucketContents::default();
     for (name, value) in database.entries(&open_required_bucket(database, buckets::META)?)? {
@@ -141,10 +141,10 @@ pub fn open_key_bucket_and_read_meta<R: ReadAt>(
     Ok(KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision: last.map_or(0, |last| last.revision.main) })
 }
 
-fn open_required_bucket<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Bucket, Defect> {
+fn open_required_bucket<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Bucket, ReadError> {
     database.bucket(name)?.ok_or_else(|| {
         let name = String::from_utf8_lossy(name);
-        Defect::new("bucket-missing", format!("the bucket `{name}` is missing, so this is not an etcd database"))
+        Defect::new("bucket-missing", format!("the bucket `{name}` is missing, so this is not an etcd database")).into()
     })
 }
 

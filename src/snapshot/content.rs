@@ -1,10 +1,13 @@
 //! Checks and counts the entries of an etcd database while its pages are read.
 
 use std::ops::ControlFlow;
+use std::path::Path;
 
-use bbolt::{BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt};
+use bbolt::{
+    BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt, ReadError,
+};
 
-use crate::error::{DefectCodeAndMessage, Result};
+use crate::error::{DefectCodeAndMessage, Error, Result};
 use crate::progress::{Progress, check_pages_with_progress};
 use crate::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
@@ -160,7 +163,13 @@ impl DatabaseSummary {
         database: &Database<R>,
         progress: &dyn Progress,
     ) -> Result<(Self, PageCounts, Vec<Defect>)> {
-        let mut checker = EntryChecker::new(LiveKeyCounter::new(try_read_lease_ids(database)));
+        let lease_ids = match read_lease_ids(database) {
+            Ok(lease_ids) => lease_ids,
+            // The check of all pages reports the damage.
+            Err(ReadError::Damaged(_)) => None,
+            Err(ReadError::Io(error)) => return Err(Error::io("reading", Path::new("database"))(error)),
+        };
+        let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids));
         let page_usage = check_pages_with_progress(database, &mut checker, progress)?;
         let (contents, defects) = checker.finish_checks();
         Ok((contents, page_usage, defects))
@@ -445,14 +454,13 @@ impl KeyBucketChecker {
     }
 }
 
-/// Returns the ids of the leases in the database. Returns `None` if the database has more than [`MAX_LEASES`] leases,
-/// or if the bucket `lease` is damaged. The check of all pages reports the damage.
-fn try_read_lease_ids<R: ReadAt>(database: &Database<R>) -> Option<Vec<i64>> {
-    let Some(bucket) = database.bucket(buckets::LEASE).ok()? else { return Some(Vec::new()) };
+/// Returns the ids of the leases in the database. Returns `None` if the database has more than [`MAX_LEASES`] leases.
+fn read_lease_ids<R: ReadAt>(database: &Database<R>) -> std::result::Result<Option<Vec<i64>>, ReadError> {
+    let Some(bucket) = database.bucket(buckets::LEASE)? else { return Ok(Some(Vec::new())) };
     let mut leases = Vec::new();
-    let read = database.for_each_entry(&bucket, &mut |element| {
+    database.for_each_entry(&bucket, &mut |element| {
         leases.extend(element.key.try_into().map(i64::from_be_bytes));
         if leases.len() > MAX_LEASES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    (read.is_ok() && leases.len() <= MAX_LEASES).then_some(leases)
+    })?;
+    Ok((leases.len() <= MAX_LEASES).then_some(leases))
 }

@@ -430,7 +430,10 @@ impl DatabaseAndDefects {
         let file = file.try_clone().map_err(Error::io("opening", path))?;
         let database = match Database::open(FileSource::new(file, database_len)) {
             Ok(database) => database,
-            Err(defects) => return Ok(Self { opened: None, defects }),
+            Err(error) => {
+                let defects = error.into_defects().map_err(Error::io("reading", path))?;
+                return Ok(Self { opened: None, defects });
+            }
         };
         let read = DatabaseSummary::read_and_check(&database, progress);
         let (contents, page_usage, defects) = read.map_err(|error| error.replace_io_error_path(path))?;

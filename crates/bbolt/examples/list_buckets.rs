@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let path = env::args_os().nth(1).ok_or("usage: list_buckets FILE")?;
     let file = File::open(path)?;
     let len = file.metadata()?.len();
-    let database = Database::open(FileSource::new(file, len)).map_err(|defects| join_defects_as_lines(&defects))?;
+    let database = Database::open(FileSource::new(file, len)).map_err(|error| error.to_string())?;
     let mut defects = DefectCollector::default();
     let pages = visit_entries_and_defects(&database, &mut defects, &|_, _| true)?;
     if !defects.0.is_empty() {

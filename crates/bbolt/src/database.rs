@@ -3,13 +3,13 @@
 use std::fmt;
 use std::ops::ControlFlow;
 
-use crate::Defect;
 use crate::ReadAt;
 use crate::encode::encode_bucket_header;
 use crate::layout::{BUCKET_HEADER_SIZE, MAX_COLLECTED, PAGE_HEADER_SIZE};
 use crate::meta::{self, Meta};
 use crate::page::{LeafElement, Page, PageKind, inline_page_bytes, parse_root_page_and_sequence};
 use crate::tree_traversal::{ElementCallback, ElementsToVisit, TreeTraversal, visit_leaf_elements};
+use crate::{Defect, ReadError};
 
 /// An opened bbolt database. At least one of its meta pages is valid, and the file is long enough for all pages. A page
 /// is checked when it is read.
@@ -150,8 +150,8 @@ impl<R: ReadAt> Database<R> {
     /// [`visit_entries_and_defects`](crate::visit_entries_and_defects) reports the defect of an invalid meta page.
     ///
     /// # Errors
-    /// All defects that were found: no valid meta, or a file shorter than `high water mark * page size`.
-    pub fn open(source: R) -> Result<Self, Vec<Defect>> {
+    /// A failed read, or all defects: no valid meta, or a file shorter than `high water mark * page size`.
+    pub fn open(source: R) -> Result<Self, ReadError> {
         let meta::NewestAndOtherMeta { meta, other } = meta::read_newest_and_other_meta(&source)?;
         let (length, page_size) = (source.len(), u64::from(meta.page_size));
         let needed = meta.high_water_mark.max(2).checked_mul(page_size);
@@ -161,11 +161,8 @@ impl<R: ReadAt> Database<R> {
                 meta.high_water_mark,
                 needed.map_or_else(|| "more than 2^64".to_owned(), |needed| needed.to_string())
             );
-            return Err(other
-                .err()
-                .into_iter()
-                .chain([Defect::new("database-truncated", message).at_offset(length)])
-                .collect());
+            let truncated = Defect::new("database-truncated", message).at_offset(length);
+            return Err(ReadError::Damaged(other.err().into_iter().chain([truncated]).collect()));
         }
         Ok(Self { source, meta, other_meta: other })
     }
@@ -173,8 +170,8 @@ impl<R: ReadAt> Database<R> {
     /// Reads both meta pages again and returns the newest valid transaction id. The length of the file is not checked.
     ///
     /// # Errors
-    /// The defects of both metas.
-    pub fn read_newest_txid(&self) -> Result<u64, Vec<Defect>> {
+    /// A failed read, or the defects of both metas.
+    pub fn read_newest_txid(&self) -> Result<u64, ReadError> {
         meta::read_newest_valid_meta(&self.source).map(|meta| meta.txid)
     }
 
@@ -214,16 +211,16 @@ impl<R: ReadAt> Database<R> {
     /// Returns all top-level buckets of the database, in key order.
     ///
     /// # Errors
-    /// The first defect that was found, or a defect if the inline buckets hold more than 64 MiB together.
-    pub fn buckets(&self) -> Result<Vec<Bucket>, Defect> {
+    /// A failed read, the first defect, or a defect if the inline buckets hold more than 64 MiB together.
+    pub fn buckets(&self) -> Result<Vec<Bucket>, ReadError> {
         self.nested_buckets(&self.root_bucket())
     }
 
     /// Returns the top-level bucket `name`, or `None` if the bucket does not exist.
     ///
     /// # Errors
-    /// The first defect that was found.
-    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket>, Defect> {
+    /// A failed read, or the first defect.
+    pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket>, ReadError> {
         self.nested_bucket(&self.root_bucket(), name)
     }
 
@@ -233,21 +230,21 @@ impl<R: ReadAt> Database<R> {
     ///
     /// # Errors
     /// The errors of [`Database::buckets`].
-    pub fn nested_buckets(&self, parent: &Bucket) -> Result<Vec<Bucket>, Defect> {
+    pub fn nested_buckets(&self, parent: &Bucket) -> Result<Vec<Bucket>, ReadError> {
         self.collect_elements(parent, true, Bucket::parse_bucket_element)
     }
 
     /// Returns the bucket `name` inside `parent`, or `None` if the bucket does not exist.
     ///
     /// # Errors
-    /// The first defect that was found.
-    pub fn nested_bucket(&self, parent: &Bucket, name: &[u8]) -> Result<Option<Bucket>, Defect> {
+    /// A failed read, or the first defect.
+    pub fn nested_bucket(&self, parent: &Bucket, name: &[u8]) -> Result<Option<Bucket>, ReadError> {
         let mut found = None;
         self.visit_elements(parent, ElementsToVisit::FromKey(name), &mut |page, element| {
             found = (element.key == name && element.is_bucket()).then(|| Bucket::parse_bucket_element(page, element));
             ControlFlow::Break(())
         })?;
-        found.transpose()
+        Ok(found.transpose()?)
     }
 
     /// Returns the root bucket, which contains the top-level buckets.
@@ -258,8 +255,8 @@ impl<R: ReadAt> Database<R> {
     /// Reads all keys and values of a small bucket into memory, in key order.
     ///
     /// # Errors
-    /// The first defect that was found, or a defect if the entries take more than 64 MiB.
-    pub fn entries(&self, small_bucket: &Bucket) -> Result<Vec<BucketEntry>, Defect> {
+    /// A failed read, the first defect, or a defect if the entries take more than 64 MiB.
+    pub fn entries(&self, small_bucket: &Bucket) -> Result<Vec<BucketEntry>, ReadError> {
         self.collect_elements(small_bucket, false, |_, element| Ok((element.key.to_vec(), element.value.to_vec())))
     }
 
@@ -267,13 +264,13 @@ impl<R: ReadAt> Database<R> {
     /// skipped.
     ///
     /// # Errors
-    /// The first defect that was found. The order of the keys is not checked;
+    /// A failed read, or the first defect. The order of the keys is not checked;
     /// [`visit_entries_and_defects`](crate::visit_entries_and_defects) checks it.
     pub fn for_each_entry(
         &self,
         bucket: &Bucket,
         visit: &mut dyn FnMut(EntryRef<'_>) -> ControlFlow<()>,
-    ) -> Result<(), Defect> {
+    ) -> Result<(), ReadError> {
         self.for_each_entry_from(bucket, &[], visit)
     }
 
@@ -281,13 +278,13 @@ impl<R: ReadAt> Database<R> {
     /// than `first_key`. Stops if `visit` returns `Break`.
     ///
     /// # Errors
-    /// The first defect that was found.
+    /// A failed read, or the first defect.
     pub fn for_each_entry_from(
         &self,
         bucket: &Bucket,
         first_key: &[u8],
         visit: &mut dyn FnMut(EntryRef<'_>) -> ControlFlow<()>,
-    ) -> Result<(), Defect> {
+    ) -> Result<(), ReadError> {
         self.visit_elements(bucket, ElementsToVisit::FromKey(first_key), &mut |page, element| {
             if element.is_bucket() { ControlFlow::Continue(()) } else { visit(EntryRef::new(page, element)) }
         })
@@ -297,8 +294,8 @@ impl<R: ReadAt> Database<R> {
     /// skipped.
     ///
     /// # Errors
-    /// The first defect that was found.
-    pub fn last_entry(&self, bucket: &Bucket) -> Result<Option<BucketEntry>, Defect> {
+    /// A failed read, or the first defect.
+    pub fn last_entry(&self, bucket: &Bucket) -> Result<Option<BucketEntry>, ReadError> {
         let mut last = None;
         self.visit_elements(bucket, ElementsToVisit::AllReversed, &mut |_, element| {
             if element.is_bucket() {
@@ -314,8 +311,8 @@ impl<R: ReadAt> Database<R> {
     /// bucket.
     ///
     /// # Errors
-    /// The first defect that was found.
-    pub fn get(&self, bucket: &Bucket, key: &[u8]) -> Result<Option<Vec<u8>>, Defect> {
+    /// A failed read, or the first defect.
+    pub fn get(&self, bucket: &Bucket, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         let mut found = None;
         self.visit_elements(bucket, ElementsToVisit::FromKey(key), &mut |_, element| {
             found = (element.key == key && !element.is_bucket()).then(|| element.value.to_vec());
@@ -336,7 +333,7 @@ impl<R: ReadAt> Database<R> {
         bucket: &Bucket,
         collects_buckets: bool,
         convert: impl Fn(&Page<'_>, &LeafElement<'_>) -> Result<T, Defect>,
-    ) -> Result<Vec<T>, Defect> {
+    ) -> Result<Vec<T>, ReadError> {
         let (mut collected, mut failed, mut remaining) = (Vec::new(), None, MAX_COLLECTED);
         self.visit_elements(bucket, ElementsToVisit::FromKey(&[]), &mut |page, element| {
             if element.is_bucket() == collects_buckets {
@@ -347,7 +344,7 @@ impl<R: ReadAt> Database<R> {
             }
             if failed.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        failed.map_or(Ok(collected), Err)
+        failed.map_or(Ok(collected), |defect| Err(defect.into()))
     }
 
     fn visit_elements(
@@ -355,7 +352,7 @@ impl<R: ReadAt> Database<R> {
         bucket: &Bucket,
         to_visit: ElementsToVisit<'_>,
         visit: &mut ElementCallback<'_>,
-    ) -> Result<(), Defect> {
+    ) -> Result<(), ReadError> {
         let visited = match bucket.content() {
             BucketContent::Tree(root) => self.new_tree_traversal().visit_tree(*root, to_visit, visit),
             BucketContent::Inline { page, offset, page_bytes } => {
@@ -363,7 +360,7 @@ impl<R: ReadAt> Database<R> {
                     .map(drop)
             }
         };
-        visited.map_err(Defect::from_io_error)
+        Ok(visited?)
     }
 }
 

@@ -28,13 +28,6 @@ impl Defect {
         Self { code, message: message.into(), page: None, offset: None }
     }
 
-    /// Returns the defect inside an I/O error. An I/O error without a defect becomes the defect `database-unreadable`.
-    pub(crate) fn from_io_error(error: io::Error) -> Self {
-        error
-            .downcast()
-            .unwrap_or_else(|error| Self::new("database-unreadable", format!("reading the database failed: {error}")))
-    }
-
     /// Sets the page id of the defect.
     #[must_use]
     pub fn on_page(mut self, page_id: u64) -> Self {

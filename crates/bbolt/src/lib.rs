@@ -11,7 +11,7 @@
 //! let fruits = EntryMap::from([(b"apple".to_vec(), b"red".to_vec())]);
 //! let file = build_database(4096, &BTreeMap::from([(b"fruits".to_vec(), fruits)]))?;
 //!
-//! let database = Database::open(file).map_err(|mut defects| defects.remove(0))?;
+//! let database = Database::open(file)?;
 //! let fruits = database.bucket(b"fruits")?.expect("the bucket exists");
 //! assert_eq!(database.get(&fruits, b"apple")?, Some(b"red".to_vec()));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -29,7 +29,7 @@
 //! # let logs = BTreeMap::from([(number(41), b"entry".to_vec()), (number(42), b"entry".to_vec())]);
 //! # let conf = BTreeMap::from([(b"CurrentTerm".to_vec(), number(3))]);
 //! # let raft_db = bbolt::build_database(4096, &BTreeMap::from([(b"conf".to_vec(), conf), (b"logs".to_vec(), logs)]))?;
-//! let database = bbolt::Database::open(raft_db).map_err(|mut defects| defects.remove(0))?;
+//! let database = bbolt::Database::open(raft_db)?;
 //! let logs = database.bucket(b"logs")?.expect("Consul creates this bucket");
 //! let conf = database.bucket(b"conf")?.expect("Consul creates this bucket");
 //! let (last_index, _) = database.last_entry(&logs)?.expect("the log has entries");
@@ -45,7 +45,7 @@
 //! # use std::collections::BTreeMap;
 //! # let data = BTreeMap::from([(b"core/keyring".to_vec(), vec![1]), (b"core/master".to_vec(), vec![2])]);
 //! # let vault_db = bbolt::build_database(4096, &BTreeMap::from([(b"data".to_vec(), data)]))?;
-//! let database = bbolt::Database::open(vault_db).map_err(|mut defects| defects.remove(0))?;
+//! let database = bbolt::Database::open(vault_db)?;
 //! let data = database.bucket(b"data")?.expect("Vault creates this bucket");
 //! let mut paths = Vec::new();
 //! database.for_each_entry(&data, &mut |entry| {
@@ -68,6 +68,7 @@
 //! The crate gives these guarantees for every input, including damaged and malicious files:
 //!
 //! - The code never panics. Recursion is limited to [`layout::MAX_DEPTH`] levels.
+//! - A failed read is never reported as a defect: see [`ReadError`].
 //! - The work is limited by the length of the file. [`Database::for_each_entry`] reads every page at most once.
 //!   [`visit_entries_and_defects`] reads every page at most twice, and only once if the file is valid.
 //! - The memory is limited. It holds one page, the branch pages above this page, and up to three bits for each page of
@@ -99,6 +100,7 @@ mod page_reader;
 mod page_set;
 mod patch;
 mod read_at;
+mod read_error;
 mod streamed_entries;
 mod subtree_threads;
 mod tree_shape;
@@ -115,5 +117,6 @@ pub use defect::Defect;
 pub use meta::{Meta, PGID_NO_FREELIST, read_newest_valid_meta};
 pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
+pub use read_error::ReadError;
 pub use streamed_entries::StreamedEntryFinder;
 pub use visitor::{BatchRejectedError, DatabaseVisitor, EntryAccumulator};

@@ -1,12 +1,14 @@
 //! Reads and writes the two meta pages of a bbolt database, and selects the newest valid one.
 
-use crate::Defect;
+use std::io;
+
 use crate::ReadAt;
 use crate::layout::{
     MAGIC, MAX_PAGE_SIZE, MAX_TXID, META, META_CHECKSUM, META_FREELIST, META_MAGIC, META_PAGE_FLAG, META_PAGE_SIZE,
     META_PGID, META_ROOT, META_SEQUENCE, META_SIZE, META_TXID, META_VERSION, MIN_PAGE_SIZE, PAGE_FLAGS, PAGE_ID,
     VERSION, read_u32_at, read_u64_at, write_field,
 };
+use crate::{Defect, ReadError};
 
 /// The value of [`Meta::freelist`] if the database has no stored freelist. Databases that etcd wrote on Linux never
 /// have one.
@@ -129,8 +131,8 @@ pub(crate) struct NewestAndOtherMeta {
 /// Reads the newest valid meta of a database. No page except the two meta pages is read.
 ///
 /// # Errors
-/// The defects of both metas.
-pub fn read_newest_valid_meta<R: ReadAt>(source: &R) -> Result<Meta, Vec<Defect>> {
+/// A failed read, or the defects of both metas.
+pub fn read_newest_valid_meta<R: ReadAt>(source: &R) -> Result<Meta, ReadError> {
     read_newest_and_other_meta(source).map(|chosen| chosen.meta)
 }
 
@@ -138,17 +140,22 @@ pub fn read_newest_valid_meta<R: ReadAt>(source: &R) -> Result<Meta, Vec<Defect>
 ///
 /// Meta page 1 begins at the offset `page size`. If meta page 0 is damaged, the page size is unknown, and meta page 1
 /// is searched at every allowed page size, as in bbolt's `DB.getPageSizeFromSecondMeta`.
-pub(crate) fn read_newest_and_other_meta<R: ReadAt>(source: &R) -> Result<NewestAndOtherMeta, Vec<Defect>> {
-    match read_meta(source, 0, 0) {
-        Ok(first) => Ok(match read_second_meta(source, first.page_size) {
-            Ok(second) if second.txid > first.txid => NewestAndOtherMeta { meta: second, other: Ok(first) },
-            other => NewestAndOtherMeta { meta: first, other },
-        }),
-        Err(defect) => match valid_page_sizes().find_map(|page_size| read_second_meta(source, page_size).ok()) {
-            Some(second) => Ok(NewestAndOtherMeta { meta: second, other: Err(defect) }),
-            None => Err(vec![defect, second_meta_missing_defect()]),
-        },
+pub(crate) fn read_newest_and_other_meta<R: ReadAt>(source: &R) -> Result<NewestAndOtherMeta, ReadError> {
+    let defect = match read_meta(source, 0, 0)? {
+        Ok(first) => {
+            return Ok(match read_second_meta(source, first.page_size)? {
+                Ok(second) if second.txid > first.txid => NewestAndOtherMeta { meta: second, other: Ok(first) },
+                other => NewestAndOtherMeta { meta: first, other },
+            });
+        }
+        Err(defect) => defect,
+    };
+    for page_size in valid_page_sizes() {
+        if let Ok(second) = read_second_meta(source, page_size)? {
+            return Ok(NewestAndOtherMeta { meta: second, other: Err(defect) });
+        }
     }
+    Err(ReadError::Damaged(vec![defect, second_meta_missing_defect()]))
 }
 
 fn valid_page_sizes() -> impl Iterator<Item = u32> {
@@ -160,31 +167,37 @@ fn second_meta_missing_defect() -> Defect {
     Defect::new("meta-missing", message).on_page(1)
 }
 
-fn read_second_meta<R: ReadAt>(source: &R, page_size: u32) -> Result<Meta, Defect> {
-    let meta = read_meta(source, u64::from(page_size), 1)?;
-    if meta.page_size == page_size {
-        return Ok(meta);
-    }
-    let message = format!("page 1: the meta has page size {}, but the file has page size {page_size}", meta.page_size);
-    Err(Defect::new("meta-page-size", message).on_page(1))
+fn read_second_meta<R: ReadAt>(source: &R, page_size: u32) -> io::Result<Result<Meta, Defect>> {
+    Ok(read_meta(source, u64::from(page_size), 1)?.and_then(|meta| {
+        if meta.page_size == page_size {
+            return Ok(meta);
+        }
+        let message =
+            format!("page 1: the meta has page size {}, but the file has page size {page_size}", meta.page_size);
+        Err(Defect::new("meta-page-size", message).on_page(1))
+    }))
 }
 
-fn read_meta<R: ReadAt>(source: &R, page_offset: u64, page_id: u64) -> Result<Meta, Defect> {
+/// Reads a meta, or finds its defect. A failed read is the outer error, because the other meta must not be used instead:
+/// it may belong to an older transaction.
+fn read_meta<R: ReadAt>(source: &R, page_offset: u64, page_id: u64) -> io::Result<Result<Meta, Defect>> {
     let end = page_offset.saturating_add(META_END as u64);
     if source.len() < end {
         let message = format!("page {page_id}: the file has {} bytes, but the meta ends at byte {end}", source.len());
-        return Err(Defect::new("database-too-small", message).on_page(page_id).at_offset(source.len()));
+        return Ok(Err(Defect::new("database-too-small", message).on_page(page_id).at_offset(source.len())));
     }
     let mut bytes = [0; META_END];
-    source
-        .read_exact_at(&mut bytes, page_offset)
-        .map_err(|error| Defect::from_io_error(error).on_page(page_id).at_offset(page_offset))?;
-    Meta::decode_meta(&bytes, page_id).map_err(|defect| defect.at_offset(page_offset))
+    let meta = match source.read_exact_at(&mut bytes, page_offset) {
+        Ok(()) => Meta::decode_meta(&bytes, page_id),
+        Err(error) => Err(error.downcast::<Defect>()?.on_page(page_id)),
+    };
+    Ok(meta.map_err(|defect| defect.at_offset(page_offset)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::error_codes;
 
     fn example(txid: u64) -> Meta {
         Meta { page_size: 4096, root: 4, sequence: 0, freelist: PGID_NO_FREELIST, high_water_mark: 5, txid }
@@ -259,11 +272,8 @@ mod tests {
 
     #[test]
     fn reports_the_defects_of_both_metas() {
-        let codes: Vec<_> =
-            read_newest_and_other_meta(&vec![0; 8192]).unwrap_err().into_iter().map(|defect| defect.code).collect();
-        assert_eq!(codes, ["meta-magic", "meta-missing"]);
-        let codes: Vec<_> =
-            read_newest_and_other_meta(&vec![0; 79]).unwrap_err().into_iter().map(|defect| defect.code).collect();
-        assert_eq!(codes, ["database-too-small", "meta-missing"]);
+        let codes = |len| error_codes(read_newest_and_other_meta(&vec![0; len]).unwrap_err());
+        assert_eq!(codes(8192), ["meta-magic", "meta-missing"]);
+        assert_eq!(codes(79), ["database-too-small", "meta-missing"]);
     }
 }

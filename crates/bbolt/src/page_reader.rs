@@ -237,7 +237,10 @@ mod tests {
         let source = counting(40);
         let mut pages = PageReader::new(&source, 4096, 39);
         assert_eq!(pages.read_unchecked_header(38, 1000).unwrap().id, 38);
-        assert_eq!(Defect::from_io_error(pages.read_unchecked_header(39, 1).unwrap_err()).code, "page-out-of-bounds");
+        assert_eq!(
+            crate::tests::error_codes(pages.read_unchecked_header(39, 1).unwrap_err().into()),
+            ["page-out-of-bounds"]
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::layout::MAX_TXID;
 use crate::meta::{Meta, PGID_NO_FREELIST};
 use crate::page::{LeafElement, Page};
 use crate::tree_shape::empty_branch_defect;
-use crate::{Defect, EntryMap, ReadAt};
+use crate::{Defect, EntryMap, ReadAt, ReadError};
 
 /// Changes that are applied to a database together: the complete new content of some buckets, and at most one entry
 /// that is appended to a bucket.
@@ -71,9 +71,9 @@ impl DatabasePatch {
     /// [`visit_entries_and_defects`](crate::visit_entries_and_defects).
     ///
     /// # Errors
-    /// A defect that was found in `db`; `append-order` if the appended key is not the greatest; `too-large` if the
+    /// A failed read or a defect of `db`; `append-order` if the appended key is not the greatest; `too-large` if the
     /// elements do not fit into a page.
-    pub fn create_pages_to_write<R: ReadAt>(&self, db: &Database<R>) -> Result<PagesToWrite, Defect> {
+    pub fn create_pages_to_write<R: ReadAt>(&self, db: &Database<R>) -> Result<PagesToWrite, ReadError> {
         let buckets = db.buckets()?.into_iter().map(|bucket| (bucket.name().to_vec(), bucket));
         let mut root: BTreeMap<Vec<u8>, Bucket> = buckets.collect();
         let mut tail = AppendedPages { pages: Vec::new(), next: db.meta().high_water_mark, page_size: db.page_size() };
@@ -101,7 +101,7 @@ impl AppendedEntry {
         db: &Database<R>,
         old_bucket: Option<&Bucket>,
         out: &mut AppendedPages,
-    ) -> Result<Bucket, Defect> {
+    ) -> Result<Bucket, ReadError> {
         let new_inline = |sequence, items: &[NewLeafElement<'_>]| {
             Ok(Bucket::new_inline_bucket(&self.bucket, sequence, encode_leaf_page(items)?))
         };
@@ -109,7 +109,7 @@ impl AppendedEntry {
             return new_inline(0, &[NewLeafElement::from_entry(&self.key, &self.value)]);
         };
         if db.last_entry(bucket)?.is_some_and(|(last, _)| last >= self.key) {
-            return Err(Defect::new("append-order", "the appended key is not greater than the last key"));
+            return Err(Defect::new("append-order", "the appended key is not greater than the last key").into());
         }
         match bucket.content() {
             BucketContent::Inline { page, offset, page_bytes } => {
@@ -130,15 +130,9 @@ impl AppendedEntry {
         db: &Database<R>,
         root_page: u64,
         out: &mut AppendedPages,
-    ) -> Result<u64, Defect> {
+    ) -> Result<u64, ReadError> {
         let mut child = None;
-        for bytes in db
-            .new_tree_traversal()
-            .copy_last_leaf_and_ancestors(root_page)
-            .map_err(Defect::from_io_error)?
-            .into_iter()
-            .rev()
-        {
+        for bytes in db.new_tree_traversal().copy_last_leaf_and_ancestors(root_page)?.into_iter().rev() {
             let page = Page::new(root_page, 0, &bytes)?;
             let page_bytes = match child {
                 None => encode_leaf_page(&self.leaf_elements_with_appended_entry(&page)?)?,
@@ -146,7 +140,7 @@ impl AppendedEntry {
             };
             child = Some(out.append_page_and_get_id(page_bytes)?);
         }
-        child.ok_or_else(|| Defect::new("database-unreadable", "a tree has no pages").on_page(root_page))
+        child.ok_or_else(|| Defect::new("database-unreadable", "a tree has no pages").on_page(root_page).into())
     }
 
     /// Returns all elements of a leaf page, followed by the appended entry.

@@ -93,7 +93,7 @@ fn rejects_a_file_without_a_valid_meta() {
 #[test]
 fn rejects_a_file_that_is_too_small_for_two_metas() {
     assert_eq!(defect_codes(&Vec::new()), ["database-too-small", "meta-missing"]);
-    let defects = Database::open(sample_database()[..560].to_vec()).unwrap_err();
+    let defects = Database::open(sample_database()[..560].to_vec()).unwrap_err().into_defects().unwrap();
     assert_eq!(defects[0].message, "page 1: the file has 560 bytes, but the meta ends at byte 592");
 }
 
@@ -101,7 +101,7 @@ fn rejects_a_file_that_is_too_small_for_two_metas() {
 fn rejects_a_file_that_ends_before_the_high_water_mark() {
     let bytes = sample_database();
     for length in [1024, bytes.len() / 2, bytes.len() - 1] {
-        let defects = Database::open(bytes[..length].to_vec()).unwrap_err();
+        let defects = Database::open(bytes[..length].to_vec()).unwrap_err().into_defects().unwrap();
         assert_eq!(defects[0].code, "database-truncated");
         assert!(defects[0].message.ends_with(&format!("need {} bytes, but the file has only {length}", bytes.len())));
     }

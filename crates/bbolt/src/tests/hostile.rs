@@ -142,7 +142,7 @@ fn checks_each_page_once_if_there_are_exponentially_many_paths() {
     survive(&bytes);
     let db = Database::open(&bytes).unwrap();
     let bucket = db.bucket(b"b").unwrap().unwrap();
-    assert_eq!(db.entries(&bucket).unwrap_err().code, "page-multiple-references");
+    assert_eq!(super::error_codes(db.entries(&bucket).unwrap_err()), ["page-multiple-references"]);
 }
 
 #[test]

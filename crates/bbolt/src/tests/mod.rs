@@ -3,6 +3,7 @@
 pub(crate) mod builder;
 mod bulk;
 mod defects;
+mod failed_reads;
 mod hostile;
 mod patching;
 mod properties;
@@ -18,7 +19,7 @@ use super::{
     BatchRejectedError, BucketEntry, Database, DatabasePatch, DatabaseVisitor, EntryAccumulator, EntryMap, EntryRef,
     Meta, PageCounts, PagesToWrite,
 };
-use crate::{Defect, ReadAt};
+use crate::{Defect, ReadAt, ReadError};
 
 pub(super) type TestBuckets = BTreeMap<Vec<u8>, EntryMap>;
 
@@ -152,7 +153,7 @@ impl CollectingVisitor {
 /// Checks a database with and without threads, and asserts that the results are equal.
 pub(super) fn check_with_and_without_threads(
     source: &impl ReadAt,
-) -> Result<(CollectingVisitor, PageCounts), Vec<Defect>> {
+) -> Result<(CollectingVisitor, PageCounts), ReadError> {
     let db = Database::open(source)?;
     let mut seen = CollectingVisitor::default();
     let page_usage = visit_entries_and_defects_with_threads(&db, &mut seen, &|_, _| true, 1).unwrap();
@@ -179,8 +180,13 @@ pub(super) fn check_valid_database(bytes: &Vec<u8>) -> BTreeMap<Vec<u8>, Vec<Buc
 pub(super) fn defect_codes(source: &impl ReadAt) -> Vec<&'static str> {
     match check_with_and_without_threads(source) {
         Ok((seen, _)) => seen.defect_codes(),
-        Err(defects) => defects.iter().map(|defect| defect.code).collect(),
+        Err(error) => error_codes(error),
     }
+}
+
+/// Returns the codes of the defects in an error. Panics for a failed read.
+pub(super) fn error_codes(error: ReadError) -> Vec<&'static str> {
+    error.into_defects().unwrap().iter().map(|defect| defect.code).collect()
 }
 
 pub(super) fn to_entry_lists(buckets: &TestBuckets) -> BTreeMap<Vec<u8>, Vec<BucketEntry>> {

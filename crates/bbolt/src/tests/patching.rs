@@ -154,8 +154,8 @@ fn rejects_an_appended_key_that_is_not_the_greatest() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
     let db = Database::open(&bytes).unwrap();
     for (bucket, key) in [("key", 399_u32.to_be_bytes().to_vec()), ("key", vec![0]), ("meta", b"a".to_vec())] {
-        let defect = append(bucket.as_bytes(), &key, b"").create_pages_to_write(&db).unwrap_err();
-        assert_eq!(defect.code, "append-order");
+        let error = append(bucket.as_bytes(), &key, b"").create_pages_to_write(&db).unwrap_err();
+        assert_eq!(super::error_codes(error), ["append-order"]);
     }
     assert!(append(b"key", &399_u32.to_be_bytes(), b"").create_pages_to_write(&db).is_err());
     assert!(append(b"key", &[0, 0, 1, 143, 0], b"").create_pages_to_write(&db).is_ok());
@@ -165,8 +165,14 @@ fn rejects_an_appended_key_that_is_not_the_greatest() {
 fn rejects_entries_that_do_not_fit_into_a_page() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
     let db = Database::open(&bytes).unwrap();
-    assert_eq!(append(b"key", &vec![0xff; 40_000], b"").create_pages_to_write(&db).unwrap_err().code, "too-large");
-    assert_eq!(replace(&[("meta", vec![entry("", "")])]).create_pages_to_write(&db).unwrap_err().code, "too-large");
+    assert_eq!(
+        super::error_codes(append(b"key", &vec![0xff; 40_000], b"").create_pages_to_write(&db).unwrap_err()),
+        ["too-large"]
+    );
+    assert_eq!(
+        super::error_codes(replace(&[("meta", vec![entry("", "")])]).create_pages_to_write(&db).unwrap_err()),
+        ["too-large"]
+    );
 }
 
 #[test]

@@ -143,7 +143,7 @@ pub(super) fn survive(bytes: &Vec<u8>) {
         let rendered = DatabasePatch { append, ..DatabasePatch::default() }.create_pages_to_write(&db);
         // A valid database can still reject the patch, because the key is not the greatest or the transaction id is at
         // its limit.
-        let refused = rendered.err().map_or("", |defect| defect.code);
+        let refused = rendered.err().map_or("", |error| super::error_codes(error)[0]);
         assert!(!before || ["", "append-order", "too-large"].contains(&refused), "{refused}");
     }
 }
