@@ -60,7 +60,8 @@ def test_report_describes_what_etcd_serves(
     assert "old data directory" not in plan
     cluster.start()
     client = connect(cluster)
-    assert (client.read_revision(), len(client.read_keys())) == (int(revision.split()[-1]), int(keys.split()[0]))
+    assert client.read_revision() == int(revision.rpartition(" ")[2])
+    assert keys.startswith(f"{len(client.read_keys())} (")
 
 
 def test_next_step_names_the_same_data_in_a_growing_repository(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
