@@ -200,7 +200,7 @@ mod tests {
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
         for (hour, cluster) in stored.iter().enumerate() {
-            add_backup(&snapshots, &format!("20261217T{hour:02}0000Z"), cluster);
+            add_backup(&snapshots, &format!("20201217T{hour:02}0000Z"), cluster);
         }
         let repository = Repository::at_path_or_url(dir.path()).unwrap();
         assert!(repository.check_new_backup(new, true).unwrap().is_empty());
@@ -256,7 +256,7 @@ mod tests {
         fs::create_dir(&snapshots).unwrap();
         let [old, new] = ["a1", "b2"].map(|id| cluster(id, &[&format!("{id}=https://{id}:2380")]));
         add_backup(&snapshots, "99990101T000000Z", &old);
-        add_backup(&snapshots, "20261217T000000Z", &new);
+        add_backup(&snapshots, "20201217T000000Z", &new);
 
         let warnings = Repository::at_path_or_url(dir.path()).unwrap().check_new_backup(&new, false).unwrap();
 
@@ -276,8 +276,8 @@ mod tests {
         assert_eq!(count_warnings(), 0);
 
         fs::create_dir_all(&snapshots).unwrap();
-        add_backup(&snapshots, "20261217T000000Z", &new);
-        fs::write(snapshots.join("20261217T000000Z-r10-4f2a9c.json"), "damaged").unwrap();
+        add_backup(&snapshots, "20201217T000000Z", &new);
+        fs::write(snapshots.join("20201217T000000Z-r10-4f2a9c.json"), "damaged").unwrap();
         assert_eq!(count_warnings(), 1);
 
         fs::remove_dir_all(&snapshots).unwrap();

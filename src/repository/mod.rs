@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn finds_the_newest_complete_backup_or_the_oldest_with_a_revision() {
         let dir = tempfile::tempdir().unwrap();
-        let names = ["20261217T060000Z-r10-4f2a9c", "20261217T070000Z-r20-4f2a9c", "20261217T080000Z-r30-4f2a9c"];
+        let names = ["20201217T060000Z-r10-4f2a9c", "20201217T070000Z-r20-4f2a9c", "20201217T080000Z-r30-4f2a9c"];
         add_backups(dir.path(), &[(names[0], true), (names[1], true), (names[2], false)]);
         let repository = Repository::at_path_or_url(dir.path()).unwrap();
 
@@ -229,10 +229,10 @@ mod tests {
     #[test]
     fn finds_the_newest_backup_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
-        let names = ["20261214T000000Z-r10-4f2a9c", "20261214T000100Z-r20-4f2a9c", "99990101T000000Z-r30-4f2a9c"];
+        let names = ["20201214T000000Z-r10-4f2a9c", "20201214T000100Z-r20-4f2a9c", "99990101T000000Z-r30-4f2a9c"];
         add_backups(dir.path(), &names.map(|name| (name, true)));
         let repository = Repository::at_path_or_url(dir.path()).unwrap();
-        let first_time = 1_797_206_400;
+        let first_time = 1_607_904_000;
 
         for (at, revision, name) in
             [(0, None, names[0]), (59, None, names[0]), (60, None, names[1]), (60, Some(5), names[0])]
@@ -240,17 +240,17 @@ mod tests {
             assert_eq!(repository.find_backup(Some(first_time + at), revision).unwrap().name, name);
         }
         let error = repository.find_backup(Some(first_time - 1), None).unwrap_err().to_string();
-        assert!(error.contains("no backup from 2026-12-13T23:59:59Z or earlier; the oldest one is 2026"), "{error}");
+        assert!(error.contains("no backup from 2020-12-13T23:59:59Z or earlier; the oldest one is 2020"), "{error}");
     }
 
     #[test]
     fn searches_a_revision_only_in_the_backups_since_a_restore() {
         let dir = tempfile::tempdir().unwrap();
         let names = [
-            "20261217T060000Z-r10-4f2a9c",
-            "20261217T070000Z-r20-4f2a9c",
-            "20261217T080000Z-r5-4f2a9c",
-            "20261217T090000Z-r15-4f2a9c",
+            "20201217T060000Z-r10-4f2a9c",
+            "20201217T070000Z-r20-4f2a9c",
+            "20201217T080000Z-r5-4f2a9c",
+            "20201217T090000Z-r15-4f2a9c",
         ];
         add_backups(dir.path(), &names.map(|name| (name, true)));
         let repository = Repository::at_path_or_url(dir.path()).unwrap();
@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn refuses_a_newest_backup_from_the_future() {
         let dir = tempfile::tempdir().unwrap();
-        add_backups(dir.path(), &[("20261217T060000Z-r10-4f2a9c", true), ("99990101T000000Z-r20-4f2a9c", true)]);
+        add_backups(dir.path(), &[("20201217T060000Z-r10-4f2a9c", true), ("99990101T000000Z-r20-4f2a9c", true)]);
 
         let error = find_newest_backup(dir.path()).unwrap_err().to_string();
 

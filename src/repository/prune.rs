@@ -236,18 +236,18 @@ mod tests {
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
         let deleted = [
-            "20261201T000000Z-r1-4f2a9c.json",
-            "20261201T000000Z-r1-4f2a9c.tar.zst",
-            "20261203T000000Z-r3-4f2a9c.json",
+            "20201201T000000Z-r1-4f2a9c.json",
+            "20201201T000000Z-r1-4f2a9c.tar.zst",
+            "20201203T000000Z-r3-4f2a9c.json",
         ];
         let kept = [
-            "20261202T000000Z-r2-4f2a9c.tar.zst",
-            "20261204T000000Z-r4-4f2a9c.json",
-            "20261204T000000Z-r4-4f2a9c.tar.gz.age",
-            "20261205T000000Z-r5-4f2a9c.json",
-            "20261205T000000Z-r5-4f2a9c.tar.zst",
-            "20261206T000000Z-r7-4f2a9c.json",
-            "20261206T000000Z-r7-4f2a9c.tar.zst",
+            "20201202T000000Z-r2-4f2a9c.tar.zst",
+            "20201204T000000Z-r4-4f2a9c.json",
+            "20201204T000000Z-r4-4f2a9c.tar.gz.age",
+            "20201205T000000Z-r5-4f2a9c.json",
+            "20201205T000000Z-r5-4f2a9c.tar.zst",
+            "20201206T000000Z-r7-4f2a9c.json",
+            "20201206T000000Z-r7-4f2a9c.tar.zst",
             // The clock of the machine that backed up was wrong.
             "99990101T000000Z-r3-4f2a9c.json",
             "99990101T000000Z-r3-4f2a9c.tar.zst",
@@ -261,19 +261,19 @@ mod tests {
             file.set_modified(SystemTime::now() - 2 * MIN_INCOMPLETE_AGE).unwrap();
         }
         // The archive was copied only in part.
-        fs::write(snapshots.join("20261206T000000Z-r7-4f2a9c.json"), r#"{"archive_size": 1000}"#).unwrap();
-        let running = "20261206T000000Z-r6-4f2a9c.tar.zst";
+        fs::write(snapshots.join("20201206T000000Z-r7-4f2a9c.json"), r#"{"archive_size": 1000}"#).unwrap();
+        let running = "20201206T000000Z-r6-4f2a9c.tar.zst";
         File::create(snapshots.join(running)).unwrap();
         // The newest backup can't be restored, so the one before it must be kept.
-        repository.add_drill_result(&make_failed_drill("20261205T000000Z-r5-4f2a9c", 1_797_206_400)).unwrap();
-        fs::write(dir.path().join("drills/20270101T000000Z-4f2a9c.json"), "damaged").unwrap();
+        repository.add_drill_result(&make_failed_drill("20201205T000000Z-r5-4f2a9c", 1_607_904_000)).unwrap();
+        fs::write(dir.path().join("drills/20210101T000000Z-4f2a9c.json"), "damaged").unwrap();
         let list_files = || -> BTreeSet<String> {
             fs::read_dir(&snapshots).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap()).collect()
         };
         let changes = dir.path().join("changes");
         fs::create_dir(&changes).unwrap();
         for (day, hour) in [(1, "05"), (4, "23"), (7, "01")] {
-            let time = format!("2026120{day}T{hour}0000Z");
+            let time = format!("2020120{day}T{hour}0000Z");
             let name = format!("{time}-{time}.r{day}-r{day}.0000000000000000-000000000000000{day}.zst");
             File::create(changes.join(name)).unwrap();
         }
@@ -302,7 +302,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let changes = dir.path().join("changes");
         fs::create_dir(&changes).unwrap();
-        let time = "20261217T060000Z-20261217T060000Z";
+        let time = "20201217T060000Z-20201217T060000Z";
         for name in ["r1-r1.0000000000000000-0000000000000001", "r2-r2.0000000000000001-0000000000000002"] {
             File::create(changes.join(format!("{time}.{name}.zst"))).unwrap();
         }
@@ -350,8 +350,8 @@ mod tests {
 
     const HOUR: u64 = 3600;
 
-    /// 2026-12-14T00:00:00Z.
-    const START: u64 = 1_797_206_400;
+    /// 2020-12-14T00:00:00Z.
+    const START: u64 = 1_607_904_000;
 
     /// Returns the file that a recorder has written in an hour, with 100 revisions. Its id is `id_offset` plus the
     /// hour.
@@ -470,7 +470,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
-        let names = ["20261201T000000Z-r1-4f2a9c", "20261202T000000Z-r2-4f2a9c", "20261203T000000Z-r3-4f2a9c"];
+        let names = ["20201201T000000Z-r1-4f2a9c", "20201202T000000Z-r2-4f2a9c", "20201203T000000Z-r3-4f2a9c"];
         for (name, archive_size) in names.into_iter().zip([0, 1000, 0]) {
             File::create(snapshots.join(format!("{name}.tar.zst"))).unwrap();
             fs::write(snapshots.join(format!("{name}.json")), format!("{{\"archive_size\": {archive_size}}}")).unwrap();
@@ -486,7 +486,7 @@ mod tests {
             backups.into_iter().map(|backup| backup.problem).collect()
         };
         assert_eq!(list_problems(), [None; 3]);
-        repository.add_drill_result(&make_failed_drill(names[2], 1_797_206_400)).unwrap();
+        repository.add_drill_result(&make_failed_drill(names[2], 1_607_904_000)).unwrap();
         assert_eq!(list_problems(), [None, Some(BackupProblem::Incomplete), Some(BackupProblem::NotRestorable)]);
 
         // Another process deletes a backup after the list was read.
@@ -502,7 +502,7 @@ mod tests {
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
         for (day, manifest) in (1..).zip([r#"{"archive_size": 0}"#, "{}", r#"{"archive_si"#, ""]) {
-            let path = snapshots.join(format!("2026120{day}T000000Z-r{day}-4f2a9c"));
+            let path = snapshots.join(format!("2020120{day}T000000Z-r{day}-4f2a9c"));
             File::create(path.with_extension("tar.zst")).unwrap();
             fs::write(path.with_extension("json"), manifest).unwrap();
         }

@@ -19,8 +19,8 @@ use crate::raft::fixture::create_single_member_config;
 use crate::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
 
-/// 2026-12-14T00:00:00Z.
-const START: u64 = 1_797_206_400;
+/// 2020-12-14T00:00:00Z.
+const START: u64 = 1_607_904_000;
 
 /// Returns a new key for each revision from 2 to `last_revision`. The name of the key is the revision.
 fn make_changes(value: &str, last_revision: i64) -> Vec<KeyChange> {
@@ -328,7 +328,7 @@ fn restores_each_revision_of_overlapping_recordings() {
     }
     let error = find(dir.path(), None, Some(91)).unwrap_err().to_string();
     assert!(
-        error.ends_with("not all changes up to it were recorded; use --revision 90 (2026-12-14T00:02:00Z)"),
+        error.ends_with("not all changes up to it were recorded; use --revision 90 (2020-12-14T00:02:00Z)"),
         "{error}"
     );
 }
@@ -346,14 +346,14 @@ fn names_nearest_revisions_if_file_missing() {
     assert_eq!(
         error,
         "revision 85 can't be restored: not all changes up to it were recorded; use --revision 50 \
-         (2026-12-14T00:01:00Z)"
+         (2020-12-14T00:01:00Z)"
     );
     let error = find(dir.path(), Some(START + 130), None).unwrap_err().to_string();
-    assert!(error.ends_with("recorded; use --revision 50 (2026-12-14T00:01:00Z)"), "{error}");
+    assert!(error.ends_with("recorded; use --revision 50 (2020-12-14T00:01:00Z)"), "{error}");
     // The first time is before all changes.
     for (at, time) in [(START + 30, "00:00:30"), (START + 90, "00:01:30")] {
         let error = find(dir.path(), Some(at), Some(85)).unwrap_err().to_string();
-        assert!(error.starts_with(&format!("revision 85 is later than --at 2026-12-14T{time}Z")), "{error}");
+        assert!(error.starts_with(&format!("revision 85 is later than --at 2020-12-14T{time}Z")), "{error}");
     }
 }
 
@@ -407,7 +407,7 @@ fn rejects_changes_of_another_history() {
         let error = find(dir.path(), None, Some(last_revision)).unwrap_err().to_string();
 
         assert!(error.contains(message), "{error}");
-        assert!(error.ends_with("; use --revision 20 (2026-12-14T00:00:00Z)"), "{error}");
+        assert!(error.ends_with("; use --revision 20 (2020-12-14T00:00:00Z)"), "{error}");
     }
 }
 
@@ -450,7 +450,7 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
 /// older.
 fn restore_time(repository: &Path, seconds: u64) -> (i64, Option<String>) {
     let report = restore(repository, Some(seconds), None).unwrap();
-    let warning = report.warnings.iter().find_map(|warning| warning.strip_prefix("the data is that of 2026-12-14T"));
+    let warning = report.warnings.iter().find_map(|warning| warning.strip_prefix("the data is that of 2020-12-14T"));
     (report.revision, warning.map(|warning| warning.split_once('Z').unwrap().0.to_owned()))
 }
 
@@ -537,7 +537,7 @@ fn reports_the_backup_that_users_and_roles_come_from() {
     for (revision, start) in [(25, "add the recorded changes after"), (15, "read revision 15 from")] {
         let report = restore(dir.path(), None, Some(revision)).unwrap();
         let note = &report.changes[0];
-        assert!(note.starts_with(&format!("{start} 20261214T000000Z-r20-")), "{note}");
+        assert!(note.starts_with(&format!("{start} 20201214T000000Z-r20-")), "{note}");
         assert!(note.contains("; users and roles are those of this backup; alarms are removed"), "{note}");
     }
 }
