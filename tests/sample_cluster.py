@@ -57,8 +57,9 @@ def slow_compaction_flags(binaries: EtcdBinaries) -> list[str]:
     """Returns etcd flags that make a compaction slow enough to take a snapshot during it."""
     prefix = "" if binaries.line >= (3, 6) else "experimental-"
     flags = [f"--{prefix}compaction-batch-limit=2"]
-    if binaries.line >= (3, 6):
-        flags.append("--compaction-sleep-interval=50ms")
+    # Older releases always pause for 10 ms. Pauses make the compaction last at least 15 seconds on any machine.
+    if tuple(map(int, binaries.version.split(".")[:3])) >= (3, 5, 30):
+        flags.append(f"--{prefix}compaction-sleep-interval=50ms")
     return flags
 
 
