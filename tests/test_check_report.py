@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
-from datetime import timedelta
+from dataclasses import replace
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import dcos_etcd
 from command_line import call_main
+from dcos_etcd.models import DrillResult
 from http_server import FixedAnswerServer
+from sample_models import RECORDED_CHANGES
 from test_repository import add_fake_backup
 
 
@@ -26,6 +29,24 @@ def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
     ]
     assert call_main("check", tmp_path, "--max-age=500d").stdout.startswith("healthy\n")
     assert dcos_etcd.Repository(tmp_path).check(max_age=1, max_drill_age=1).not_checked == ("backup-data",)
+
+
+def test_list_names_a_revision_whose_last_test_restore_has_failed(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    revision, now = RECORDED_CHANGES.last_revision, datetime.now(timezone.utc)
+    failed = DrillResult(backup=None, revision=revision, finished_at=now, seconds=1, members=1, failure="damaged")
+    listed = replace(dcos_etcd.Repository(tmp_path).list(), spans=(RECORDED_CHANGES,), drills=(failed,))
+
+    assert str(listed).split()[-6:] == ["NOT", "RESTORABLE", "REASON", "revision", str(revision), "damaged"]
+    assert "NOT RESTORABLE" not in str(replace(listed, drills=(failed, replace(failed, failure=None))))
+
+
+def test_prune_says_that_a_plan_deletes_nothing(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    plan = replace(dcos_etcd.Repository(tmp_path).prune(keep_last=1, dry_run=True), change_files=3)
+
+    assert str(plan).endswith("files with changes: 3 (to delete)")
+    assert str(replace(plan, dry_run=False)).endswith("files with changes: 3 (deleted)")
 
 
 def test_huge_ages_mean_no_limit(tmp_path: Path) -> None:

@@ -44,7 +44,7 @@ pub(super) struct UnwrittenFile {
     pub(super) history: u64,
 }
 
-/// What the writer thread has done so far.
+/// The results of the writer thread so far.
 #[derive(Clone, Default)]
 pub(super) struct WrittenFiles {
     pub(super) report: RecordingReport,

@@ -13,7 +13,7 @@ use crate::backup::BackupOptions;
 use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
 use crate::client::EndpointConnector;
 use crate::diagnose::DiagnoseOptions;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Time that the task waits for a cancelled backup or recorder. It is unlimited, because both have their own time
 /// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
@@ -96,7 +96,7 @@ pub(super) fn request_member_list(access: ClusterAccessFromPython) -> Result<PyS
 pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) -> Result<PyStartableTask> {
     let connector = EndpointConnector::new(&access.into_cluster_access()?)?;
     let work = move |_| async move {
-        let endpoint = &connector.endpoints()[0];
+        let endpoint = connector.endpoints().first().ok_or_else(|| Error::invalid_argument("no endpoint given"))?;
         let request = async { connector.connect(endpoint).await?.hash_kv(revision).await };
         Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
     };
