@@ -309,7 +309,7 @@ def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> N
     [backup] = repository.list().snapshots
     # An empty skippable frame of zstd hides the footer.
     backup.path.write_bytes(backup.path.read_bytes() + b"\x50\x2a\x4d\x18" + bytes(4))
-    lost_footer, bad_release = dcos_etcd.verify(backup.path).warnings
+    lost_footer, bad_release, _no_keys = dcos_etcd.verify(backup.path).warnings
 
     report = repository.restore(revision=revision, data_dir=scratch / "data", dry_run=True)
 

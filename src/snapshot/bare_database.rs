@@ -6,7 +6,7 @@ use std::path::Path;
 use bbolt::{Database, ReadAt};
 
 use crate::durable::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
-use crate::raft::wal::read_wal_dir;
+use crate::raft::wal::{WalSummary, read_wal_dir};
 use crate::schema::open_key_bucket_and_read_meta;
 
 /// Path of the database file in the data directory of a member.
@@ -63,15 +63,14 @@ fn warn_if_member_database(path: &Path, applied_index: Option<u64>) -> Option<St
     let resolved = path.canonicalize().ok()?;
     resolved.ends_with(PATH_IN_DATA_DIR).then(|| {
         let wal_dir = resolved.ancestors().nth(2).unwrap_or(&resolved).join("wal");
-        let missing = applied_index.and_then(|index| describe_writes_in_wal(&wal_dir, index));
+        let missing = applied_index.and_then(|index| describe_writes_in_wal(&read_wal_dir(&wal_dir).ok()?, index));
         let missing = missing.as_deref().unwrap_or("writes that are only in its WAL are missing");
         format!("{} is not a snapshot but the database file of a member: {missing}", path.display())
     })
 }
 
-/// Describes the writes in a WAL that come after `applied_index`. Returns `None` if the WAL can't be read completely.
-fn describe_writes_in_wal(wal_dir: &Path, applied_index: u64) -> Option<String> {
-    let wal = read_wal_dir(wal_dir).ok()?;
+/// Describes the writes in a WAL that come after `applied_index`. Returns `None` if a damaged WAL may hide them.
+fn describe_writes_in_wal(wal: &WalSummary, applied_index: u64) -> Option<String> {
     let commit = wal.hard_state.map_or(0, |state| state.commit);
     let uncommitted = wal.count_writes_after(commit.max(applied_index));
     Some(match (wal.count_writes_after(applied_index) - uncommitted, uncommitted) {
@@ -94,6 +93,23 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::raft::HardState;
+
+    #[test]
+    fn separates_committed_writes_from_later_ones() {
+        let hard_state = Some(HardState { term: 2, vote: 0, commit: 12 });
+        let wal = WalSummary { writes: vec![5..8, 10..15], hard_state, ..WalSummary::default() };
+
+        for (applied_index, text) in [
+            (6, "committed writes that are in its WAL (4)"),
+            (12, "the last writes of its WAL (2)"),
+            (13, "the last writes of its WAL (1)"),
+            (14, "all writes"),
+        ] {
+            let found = describe_writes_in_wal(&wal, applied_index).unwrap();
+            assert!(found.contains(text), "{found}");
+        }
+    }
 
     #[test]
     fn recognizes_a_member_database_by_its_path() {

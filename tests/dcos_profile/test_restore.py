@@ -70,6 +70,14 @@ def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archiv
     assert machine.list_old_data_dirs() == []
 
 
+def test_warns_if_the_revision_goes_back(machine: FakeMaster, archive: Path) -> None:
+    restore_on_master(machine, archive, bump_revision=3_000_000_000, mark_compacted=True)
+
+    report = restore_on_master(machine, archive, bump_revision=1_000_000_000, mark_compacted=True, discard_old=True)
+
+    assert any("--bump-revision 4000000000" in warning for warning in report.warnings)
+
+
 @pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])
 def test_fails_if_the_unit_runs(machine: FakeMaster, archive: Path, state: str) -> None:
     machine.write_old_member()

@@ -42,3 +42,17 @@ fn reads_written_zeros_to_the_end() {
     file.write_all_at(&[1], LEN - 3).unwrap();
     assert_eq!(find_nonzero_byte(&file, 16, LEN).unwrap(), Some(LEN - 3));
 }
+
+#[test]
+fn forgets_writes_that_a_later_entry_replaces() {
+    // A request with an id and an empty put. The other entries are those of a new leader.
+    let put = [0x08, 1, 0x22, 0];
+    let mut wal = WalSummary::default();
+    let mut add = |index, data: &[u8]| {
+        wal.update_writes(&RaftEntry { entry_type: RaftEntry::NORMAL, term: 1, index, data: data.to_vec() });
+        wal.count_writes_after(0)
+    };
+
+    assert_eq!([add(1, &put), add(2, &[]), add(3, &put), add(4, &put), add(5, &put)], [1, 1, 2, 3, 4]);
+    assert_eq!([add(4, &[]), add(5, &put), add(2, &put), add(1, &[])], [2, 3, 2, 0]);
+}
