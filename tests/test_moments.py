@@ -12,6 +12,7 @@ import pytest
 import dcos_etcd
 from command_line import call_main, cluster_flags
 from dcos_etcd.testing import Cluster
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from gateway import connect, delete_op
 from waiting import wait_for_next_second, wait_until
@@ -59,8 +60,8 @@ def list_readers(recording):
         (["stats", path], ""),
         (["put-back", path, "--prefix=/", "--dry-run", *cluster_flags(cluster.access)], ""),
         (["restore", path, "--data-dir", path.with_name("restored"), "--dry-run"], ""),
-        (["diff", path, cluster.endpoints[0], "--only-keys"], "-a"),
-        (["diff", cluster.endpoints[0], path, "--only-keys"], "-b"),
+        (["diff", path, cluster.endpoints[0], "--only-keys", *LONG_TIMEOUT_FLAGS], "-a"),
+        (["diff", cluster.endpoints[0], path, "--only-keys", *LONG_TIMEOUT_FLAGS], "-b"),
     ]
 
 
@@ -86,7 +87,7 @@ def test_functions_name_the_changes_after_the_backup(recording):
     with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
         assert message in dcos_etcd.plan_put_back(path, prefix="/a", **access).warnings[0]
     with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
-        assert message in dcos_etcd.compare(path, recording.cluster.endpoints).warnings[0]
+        assert message in dcos_etcd.compare(path, recording.cluster.endpoints, **LONG_TIMEOUTS).warnings[0]
     for latest in ({"at": "now"}, {"revision": "latest"}):
         with dcos_etcd.open(path, **latest) as snapshot:
             assert (snapshot.revision, snapshot["/b"].value) == (recording.last, b"3")
@@ -168,4 +169,4 @@ def test_functions_say_how_they_read_a_time_without_a_zone(recording, zone, tmp_
         assert (snapshot.revision, snapshot.warnings[0]) == (recording.last, note)
     assert note in dcos_etcd.restore(recording.path, at=at, data_dir=tmp_path / "m1", dry_run=True).warnings
     assert note in dcos_etcd.put_back(recording.path, at=at, prefix="/", **recording.cluster.access).warnings
-    assert note in dcos_etcd.compare(recording.path, recording.cluster.endpoints, at_a=at).warnings
+    assert note in dcos_etcd.compare(recording.path, recording.cluster.endpoints, at_a=at, **LONG_TIMEOUTS).warnings

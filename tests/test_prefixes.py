@@ -7,6 +7,7 @@ import pytest
 import dcos_etcd
 from command_line import call_main, cluster_flags
 from dcos_etcd.testing import Cluster, make_snapshot
+from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START
 from gateway import connect, put_op
 
@@ -37,7 +38,9 @@ def test_diff_and_put_back(snapshot):
         gateway = connect(cluster)
         gateway.transact([put_op(key, b"live") for key in (b"/a/1", b"/a/9", b"/b/9", b"/bb/9", b"/c/9", b"/e/9")])
 
-        found = dcos_etcd.compare(snapshot, cluster.endpoints, prefix=["/c/", "/a/", "/a/1", "/bb/"], values=True)
+        found = dcos_etcd.compare(
+            snapshot, cluster.endpoints, prefix=["/c/", "/a/", "/a/1", "/bb/"], values=True, **LONG_TIMEOUTS
+        )
         assert [(one.key, one.change) for one in found.keys] == [
             (b"/a/1", "value"),
             (b"/a/2", "removed"),
@@ -47,7 +50,9 @@ def test_diff_and_put_back(snapshot):
             (b"/c/9", "added"),
         ]
         assert (found.counts.keys_a, found.counts.keys_b, found.compared) == (3, 4, ("keys",))
-        lines = call_main("diff", snapshot, cluster.endpoints[0], *FLAGS, "-w", "json").stdout.splitlines()
+        lines = call_main(
+            "diff", snapshot, cluster.endpoints[0], *FLAGS, *LONG_TIMEOUT_FLAGS, "-w", "json"
+        ).stdout.splitlines()
         assert [json.loads(line)["key"].encode() for line in lines[:-1]] == [one.key for one in found.keys]
 
         result = call_main("put-back", snapshot, *FLAGS, "--delete-extra", "--yes", *cluster_flags(cluster.access))

@@ -58,7 +58,10 @@ fn diagnosis_finds_all_members_and_dead_ones() {
             let mut cluster = Cluster::start(program, 3).await;
             let mut client = cluster.client().await;
             for i in 0..50 {
-                client.put(format!("k/{i}"), "v", None).await.unwrap();
+                // A write fails during an election.
+                while client.put(format!("k/{i}"), "v", None).await.is_err() {
+                    cluster.diagnose_until(&cluster.endpoints, |diagnosis| diagnosis.healthy).await;
+                }
             }
             let is_complete_and_healthy = |diagnosis: &Diagnosis| {
                 let has_all_hashes = diagnosis.endpoints.iter().all(|entry| entry.hash_kv.is_some());
