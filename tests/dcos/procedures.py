@@ -127,7 +127,7 @@ def diagnose_until(master: Master, is_expected: Callable[[dict[str, Any]], objec
 
 def wait_until_healthy(master: Master) -> dict[str, Any]:
     """Wait until the diagnosis on a master has no critical finding and all key hashes, and return its JSON."""
-    return diagnose_until(master, lambda found: found["healthy"] and all(one["hash_kv"] for one in found["endpoints"]))
+    return diagnose_until(master, lambda found: found["healthy"] and found["keys_compared"])
 
 
 def wait_for_finding(master: Master, name: str, advice_part: str = "") -> dict[str, Any]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import os
 import re
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -42,6 +43,9 @@ follows_advice_of = SCENARIOS.follows_advice_of
 MOVE_DATA_DIR = f"mv {DATA_DIR} "
 """A part of the advice that replaces the data of a master."""
 
+BUMP = 1_000_000_000
+"""The number that each advised restore adds to the revision."""
+
 THIRD_BACKUP = "-3.tar.gz"
 """A part of the advice that saves the keys of all three masters."""
 
@@ -52,7 +56,7 @@ def restore_on_all_masters(bed: DcosTestBed, commands: list[str]) -> None:
     for command in backups:
         # Without a quorum, a backup waits for this timeout.
         run_command(f"ETCDCTL_COMMAND_TIMEOUT=2s {command}", bed.leader)
-    archive = restore.split()[-1].replace("/root/", f"{BACKUPS}/")
+    archive = restore.split()[2].replace("/root/", f"{BACKUPS}/")
     if not bed.leader.path(archive).exists():
         bed.leader.path(archive.replace(".tar", "-1.tar")).rename(bed.leader.path(archive))
     bed.copy_to_all(archive)
@@ -209,9 +213,8 @@ def restore_after_most_masters_lost_their_data(bed: DcosTestBed) -> None:
     finding = wait_for_finding(bed.leader, "quorum-lost")
 
     assert "etcdctl member" not in finding["advice"]
-    start, *restore = list_commands(finding["advice"])
-    for master in bed.masters[1:]:
-        run_command(start, master)
+    _, *restore = list_commands(finding["advice"])
+    assert "Start a master without data only while most masters run" in finding["advice"]
     restore_on_all_masters(bed, restore)
 
 
@@ -233,7 +236,7 @@ def test_advice_repairs_the_masters(healthy_bed: DcosTestBed, scenario: Callable
     healthy_bed.wait()
     wait_until_healthy(healthy_bed.leader)
     for found in healthy_bed.run_on_each(lambda master: master.read_state()):
-        assert found == state
+        assert replace(found, revision=found.revision % BUMP) == replace(state, revision=state.revision % BUMP)
 
 
 FOLLOWED_BY_OTHER_TESTS = {"certificate-unreadable", "data-dir-unreadable", "master-not-restored", "unexpected-member"}

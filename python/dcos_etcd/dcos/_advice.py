@@ -18,6 +18,9 @@ from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
 START_COMMAND = f"systemctl start {UNIT}"
 
+_BUMP = 1_000_000_000
+_BUMP_FLAGS = f"--bump-revision {_BUMP} --mark-compacted"
+
 DIAGNOSE_AS_ROOT_STEPS = """\
 Run this diagnosis as root:
   dcos-etcdctl diagnostic"""
@@ -26,10 +29,6 @@ _START_STEPS = f"""\
 Start etcd on every master that does not answer. Start a master without data only while most masters run with theirs. \
 If etcd stops again, its log says why (journalctl -u {UNIT}):
   {START_COMMAND}"""
-
-RESTORE_ONE_MASTER_STEPS = f"""\
-If a backup was restored, this master was skipped or got another one. Run on it, with the ARCHIVE of the other masters:
-  systemctl stop {UNIT} && dcos-etcdctl restore ARCHIVE && {START_COMMAND}"""
 
 
 def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Finding) -> Finding:
@@ -87,6 +86,17 @@ def build_commands_to_replace_data_dir(master: LocalMaster) -> str:
     return f"  systemctl stop {UNIT} && mv {master.data_dir} {old_data_dir} && {START_COMMAND}"
 
 
+def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> str:
+    """Return steps that let a skipped master join the restored cluster with this id, which needs the same flags."""
+    is_bumped = any(facts.cluster_id == cluster_id and (facts.revision or 0) > _BUMP for facts in diagnosis.endpoints)
+    restore = f"dcos-etcdctl restore ARCHIVE {_BUMP_FLAGS}" if is_bumped else "dcos-etcdctl restore ARCHIVE"
+    return (
+        "If a backup was restored, this master was skipped or got another one. Run on it, with the ARCHIVE of the "
+        "other masters. If they were restored with other flags, use exactly those:\n"
+        f"  systemctl stop {UNIT} && {restore} && {START_COMMAND}"
+    )
+
+
 def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
     """Return steps that save the keys of each master, and restore the correct ones on all masters."""
     name = f"/root/etcd-repair-{_get_timestamp_for_file_name()}"
@@ -112,8 +122,8 @@ def _build_steps_to_regain_quorum(master: LocalMaster, diagnosis: Diagnosis) -> 
 {_START_STEPS}
 The cluster works again, with all its data, as soon as most masters run it. Do not remove or add a member now: the \
 command times out, but etcd carries it out later and then removes a healthy member for good.
-Only if the data of most masters is lost for good, save what is left. It lacks the last writes if the remaining masters \
-lagged behind. Do not stop or restart their etcd before this backup, because it would not answer again:
+Only if the data of most masters is lost for good, save what is left. It lacks the last writes if the remaining \
+masters lagged behind. Do not stop or restart their etcd before this backup, because it would not answer again:
   {certificates}dcos-etcdctl backup {archive} --endpoints {endpoints}
 Copy the archive to every master, and run on each of them:
 {_build_steps_to_restore_all_masters(archive)}"""
@@ -121,8 +131,9 @@ Copy the archive to every master, and run on each of them:
 
 def _build_steps_to_restore_all_masters(archive: str) -> str:
     return f"""\
-  systemctl stop {UNIT} && dcos-etcdctl restore {archive}
-When that is done on all masters, run on each of them:
+  systemctl stop {UNIT} && dcos-etcdctl restore {archive} {_BUMP_FLAGS}
+If a restore names a higher --bump-revision, repeat it with that value on all masters. When all masters are \
+restored, run on each of them:
   {START_COMMAND}"""
 
 

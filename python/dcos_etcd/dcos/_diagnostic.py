@@ -294,7 +294,7 @@ def _find_masters_outside_main_cluster(
             message=f"master {host} belongs to a different cluster than most masters",
             evidence=f"{host} is in cluster {cluster.cluster_id}{cluster.source}; {number} masters are in cluster "
             f"{main_cluster}",
-            advice=_advice.RESTORE_ONE_MASTER_STEPS,
+            advice=_advice.build_steps_to_restore_one_master(diagnosis, main_cluster),
             endpoint=master.build_client_url(host),
         )
         for host, cluster in clusters_by_host.items()

@@ -83,7 +83,8 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
             format!(
                 "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
                  start etcd on all members that have their data: after a start, etcd answers only when a majority of \
-                 the members runs. {NEVER_START_WITHOUT_DATA} If most members have lost their data, restore all members."
+                 the members runs. {NEVER_START_WITHOUT_DATA} If most members have lost their data, restore all \
+                 members from the data that is left, or from a backup."
             ),
         ));
         return;

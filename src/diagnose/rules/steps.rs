@@ -72,8 +72,9 @@ fn steps_to_restore_on_all_machines(backup_name: &str, initial_cluster: &str) ->
     format!(
         "Stop etcd on all machines, and copy {backup_name}.tar.gz to each. Restore it there with the NAME and data \
          directory DIR of the member:\n  dcos-etcdctl restore {backup_name}.tar.gz --data-dir DIR --replace \
-         --name NAME --initial-cluster {initial_cluster} --bump-revision 1000000000 --mark-compacted\nWhen all members \
-         are restored, start etcd on all of them."
+         --name NAME --initial-cluster {initial_cluster} --bump-revision 1000000000 --mark-compacted\nIf etcd does not \
+         run as the user who restores, add --owner with etcd's user. If a restore names a higher --bump-revision, \
+         repeat it with that value on all members. When all members are restored, start etcd on all of them."
     )
 }
 
