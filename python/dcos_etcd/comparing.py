@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 
 __all__ = ["compare"]
 
+_HIDDEN_MEMBERS_WARNING = "the members were not compared, because etcd grpc-proxy hides them; pass the URL of a member"
+
 
 @make_blocking
 def compare(
@@ -134,6 +136,7 @@ def compare(
             parts, state = _find_compared_parts_and_differences(
                 *(build_model(ClusterMetadata, side) for side in core_result["metadata"])
             )
+        proxy_warnings = [_HIDDEN_MEMBERS_WARNING] if parts and "members" not in parts else []
         return Comparison(
             revision_a=core_result["revision_a"],
             revision_b=core_result["revision_b"],
@@ -142,7 +145,7 @@ def compare(
             state=tuple(state),
             compared=("keys", *parts),
             equal=not counts.total_different and not state,
-            warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"]),
+            warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"], *proxy_warnings),
         )
 
     identities = read_identities(identity)
@@ -218,11 +221,15 @@ def _find_compared_parts_and_differences(
     a: ClusterMetadata, b: ClusterMetadata
 ) -> tuple[list[str], list[ClusterStateDifference]]:
     """Return the names of the compared parts, such as `users`, and all differences in these parts."""
+    # A live cluster does not report `auth_enabled`. It has no members only if a proxy hides them.
+    is_behind_proxy = any(side.auth_enabled is None and not side.members for side in (a, b))
     if (a.auth_enabled is None) != (b.auth_enabled is None):
         # Client URLs are compared only if both sides have them. A snapshot of etcd 3.5.1 contains no client URLs.
         member_ids_without_client_urls = {member.id for member in (*a.members, *b.members) if not member.client_urls}
         a, b = (_clear_incomparable_metadata_fields(side, member_ids_without_client_urls) for side in (a, b))
     parts_a, parts_b = _group_metadata_by_part_and_name(a), _group_metadata_by_part_and_name(b)
+    if is_behind_proxy:
+        del parts_a["members"]
     differences = [
         ClusterStateDifference(part=part, name=name, a=parts_a[part].get(name), b=parts_b[part].get(name))
         for part in parts_a

@@ -141,7 +141,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
             }
             let archive_path = repository.create_dir_and_choose_archive_path(manifest.revision, &extension)?;
             let new_file = UncommittedBackupFile::create(&archive_path)?;
-            (archive_path, new_file, Some(repository))
+            (archive_path, new_file, Some(Arc::new(repository)))
         }
     };
     state.total_bytes.store(stream.expected_stream_len(), Ordering::Relaxed);
@@ -155,7 +155,9 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         duration_seconds: 0.0,
         warnings,
     };
-    let writer = BackupFileWriter { format, recipients, report, state: Arc::clone(&state) };
+    let unchecked_repository =
+        repository.clone().filter(|_| report.manifest.members.is_empty() && !options.allow_other_cluster);
+    let writer = BackupFileWriter { format, recipients, report, unchecked_repository, state: Arc::clone(&state) };
     let WriterThreadChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
     let work = async {
         forward_snapshot_to_writer(stream, snapshot_sender, options.max_rate, &state).await?;

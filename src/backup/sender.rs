@@ -18,7 +18,7 @@ use crate::client::{
 };
 use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::error::{Error, Result};
-use crate::facts::{Member, MemberList, MemberStatus};
+use crate::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::hex::hex_id;
 use crate::version::EtcdVersion;
 
@@ -78,8 +78,8 @@ struct SenderPriority {
 /// A corrupt member still answers reads. Its status lists the alarm as an error (`maintenance.go: Status` and
 /// `AlarmMember.String` in etcd).
 fn is_member_marked_corrupt(status: &MemberStatus) -> bool {
-    let member = format!("memberID:{} ", status.member_id);
-    status.errors.iter().any(|error| error.contains(&member) && error.contains("alarm:CORRUPT"))
+    let mut alarms = status.errors.iter().filter_map(|error| Alarm::from_status_error(error));
+    alarms.any(|alarm| alarm.member_id == status.member_id && alarm.name == "CORRUPT")
 }
 
 /// Checks all endpoints at the same time, and requests a snapshot from the first healthy endpoint.
@@ -240,10 +240,8 @@ fn add_manifest_and_warnings(
 ) -> StartedDownload {
     let mut status = status_before_start;
     let mut warnings = create_sender_warnings(source, &status);
-    let list = member_list.unwrap_or_else(|failure| {
-        warnings.push(format!("the members are missing in the manifest: {failure}"));
-        MemberList::default()
-    });
+    // Members that are missing here are read from the snapshot.
+    let list = member_list.unwrap_or_default();
     if status.version.is_empty() {
         (status.cluster_id, status.member_id) = (list.header.cluster_id, list.header.member_id);
     }
@@ -261,7 +259,8 @@ fn add_manifest_and_warnings(
             status.storage_version.clear();
         }
     }
-    let manifest = create_manifest_without_hash(source.connection.endpoint(), status, list.members, &stream);
+    let manifest =
+        create_manifest_without_hash(source.connection.endpoint(), status, list.into_real_members(), &stream);
     StartedDownload { stream, manifest, skipped: Vec::new(), warnings }
 }
 

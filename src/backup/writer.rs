@@ -15,8 +15,10 @@ use crate::clock::current_unix_seconds;
 use crate::durable::{NewFile, WritebackWriter};
 use crate::encryption::{OptionallyEncryptedWriter, Recipients};
 use crate::error::{Error, Result};
+use crate::facts::Member;
 use crate::hex::hex;
-use crate::schema::{KeyValue, MetaBucketContents, RevisionKey, buckets};
+use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::schema::{KeyValue, MetaBucketContents, RevisionKey, StoredMember, buckets};
 use crate::store::{ObjectUpload, ObjectUrl};
 use crate::threads::{start_named_thread, use_cancel_flag_for_this_thread};
 
@@ -61,6 +63,8 @@ pub(super) struct BackupFileWriter {
     pub(super) recipients: Recipients,
     /// Report of the backup. The writer adds the values that are known only at the end.
     pub(super) report: BackupReport,
+    /// Repository that may contain backups of another cluster. Only the members in the snapshot can show this.
+    pub(super) unchecked_repository: Option<Arc<Repository>>,
     pub(super) state: Arc<SharedBackupState>,
 }
 
@@ -112,7 +116,7 @@ impl BackupFileWriter {
         out: impl Write,
         mut messages: mpsc::Receiver<SnapshotChunks>,
     ) -> Result<()> {
-        let Self { format, recipients, report, state } = self;
+        let Self { format, recipients, report, unchecked_repository, state } = self;
         let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
         let database_bytes = report.manifest.size;
         let out = OptionallyEncryptedWriter::start_output_file(out, recipients).map_err(write_error)?;
@@ -144,6 +148,17 @@ impl BackupFileWriter {
         }
         report.manifest.sha256 = computed;
         report.warnings.extend(revision_finder.correct_manifest_revision(&mut report.manifest));
+        if report.manifest.members.is_empty() {
+            report.manifest.members = revision_finder.find_members().unwrap_or_else(|| {
+                report
+                    .warnings
+                    .push("the members are missing in the manifest: the endpoint did not list them".to_owned());
+                Vec::new()
+            });
+        }
+        if let Some(repository) = unchecked_repository {
+            repository.check_new_backup(&ClusterIdAndMembers::from(&report.manifest), false)?;
+        }
         let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions_if_complete());
         finished.and_then(OptionallyEncryptedWriter::finish_file).map(drop).map_err(write_error)
     }
@@ -198,7 +213,8 @@ struct NewestRevisionFinder {
 
 impl NewestRevisionFinder {
     fn new(database_len: u64, collects_key_revisions: bool) -> Self {
-        let entries = StreamedEntryFinder::new(database_len, buckets::KEY);
+        let mut entries = StreamedEntryFinder::new(database_len, buckets::KEY);
+        entries.keep_leaves(|key, value| value.starts_with(b"{") && StoredMember::parse(key, value).is_ok());
         Self { entries, key_revisions: collects_key_revisions.then(KeyRevisionCollector::default) }
     }
 
@@ -228,6 +244,15 @@ impl NewestRevisionFinder {
         // The first 8 bytes of a key in the bucket `key` are its main revision.
         let last_key_revision = self.entries.last_key_prefix()?.try_into().ok()?;
         Some(meta.revision_after_server_start(last_key_revision))
+    }
+
+    /// Returns the members in the received database, for an endpoint that does not list them, such as a proxy.
+    fn find_members(&self) -> Option<Vec<Member>> {
+        let entries = self.entries.find_kept_entries(buckets::MEMBERS).filter(|entries| !entries.is_empty())?;
+        let members = entries.iter().map(|(key, value)| StoredMember::parse(key, value).ok().map(Member::from));
+        let mut members: Vec<Member> = members.collect::<Option<_>>()?;
+        members.sort_by_key(|member| member.id);
+        Some(members)
     }
 
     /// Corrects the manifest and returns a warning if the received database ends at a lower revision than the endpoint

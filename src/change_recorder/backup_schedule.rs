@@ -14,11 +14,13 @@ use tokio::time::{Instant, timeout};
 
 use super::RecordingOptions;
 use super::background_work::{BackgroundWork, CancellableThread, DoublingPause, wait_for_background_work};
+use super::connection_end::ConnectionEndReason;
 use crate::backup::{BackupOptions, BackupReport, backup};
 use crate::change_log::{ChangeFileList, ChangeLog};
 use crate::clock::current_unix_seconds;
 use crate::error::{Error, Result};
-use crate::progress::{Progress, ProgressStage};
+use crate::facts::MemberList;
+use crate::progress::{NoProgress, Progress, ProgressStage};
 use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, is_from_future};
 use crate::threads::{CancelFlag, cancel_flag_of_this_thread};
 
@@ -180,10 +182,25 @@ async fn back_up_if_due(
 
 /// Returns an error if the repository contains backups of another cluster than `cluster`. A repository that can't be
 /// read within a few seconds is accepted, because each backup checks this again.
-pub(super) async fn refuse_repository_of_other_cluster(path: PathBuf, cluster: ClusterIdAndMembers) -> Result<()> {
-    let repository_path = path.clone();
+pub(super) async fn refuse_repository_of_other_cluster(
+    path: &Path,
+    options: &BackupOptions,
+    cluster_id: &str,
+    list: MemberList,
+) -> std::result::Result<(), ConnectionEndReason> {
+    let (repository_path, is_proxy) = (path.to_owned(), list.is_from_proxy());
+    let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
     let check = move || Repository::at_path_or_url(&repository_path)?.check_new_backup(&cluster, false).map(drop);
-    timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(&path, check)).await.unwrap_or(Ok(()))
+    let checked = timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(path, check)).await.unwrap_or(Ok(()));
+    if checked.is_ok() || !is_proxy {
+        return checked.map_err(ConnectionEndReason::OtherCluster);
+    }
+    // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the snapshot.
+    match back_up_if_due(path.to_owned(), options.clone(), None, Arc::new(NoProgress)).await {
+        Ok(_) => Ok(()),
+        Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEndReason::OtherCluster(error)),
+        Err(error) => Err(ConnectionEndReason::Reconnect(error.to_string())),
+    }
 }
 
 /// Runs `work` on a new thread. If the returned future is dropped, the thread is cancelled.

@@ -28,7 +28,7 @@ use crate::encryption::Recipients;
 use crate::error::{Error, Result};
 use crate::hex::hex_id;
 use crate::progress::{Progress, ProgressStage};
-use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::repository::Repository;
 use crate::version::EtcdVersion;
 
 /// The smallest possible key. It is read to get the revision of the cluster.
@@ -372,10 +372,8 @@ impl Recorder {
             let is_other_cluster = self.position.as_ref().is_none_or(|position| position.cluster_id != cluster_id);
             if is_other_cluster && !self.options.backup.allow_other_cluster {
                 // Nothing is written to a repository with backups of another cluster.
-                let members = connection.local_member_list().await?.members;
-                let cluster = ClusterIdAndMembers { cluster_id: cluster_id.clone(), members };
-                let checked = refuse_repository_of_other_cluster(self.path.clone(), cluster).await;
-                checked.map_err(ConnectionEndReason::OtherCluster)?;
+                let list = connection.local_member_list().await?;
+                refuse_repository_of_other_cluster(&self.path, &self.options.backup, &cluster_id, list).await?;
             }
             (self.notify)(format!("a new backup is needed, because {message}"));
             // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.

@@ -273,7 +273,9 @@ impl Connection {
             leases: self.fetch_lease_ids_and_granted_ttls().await?,
             users: self.fetch_users_with_roles().await?,
             roles: self.fetch_roles_with_permissions().await?,
-            storage_version: Some(self.status().await?.storage_version).filter(|version| !version.is_empty()),
+            // A newer server reports 3.5.0 for a database that stores no version, for example during an upgrade.
+            storage_version: Some(self.status().await?.storage_version)
+                .filter(|version| !["", "3.5.0"].contains(&version.as_str())),
             ..ClusterMetadata::default()
         })
     }

@@ -21,7 +21,7 @@ use crate::facts::{Alarm, Member};
 use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
 use crate::progress::{NoProgress, Progress};
 use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot};
-use crate::schema::{KeyVersion, StoredAlarm, StoredMember};
+use crate::schema::{KeyVersion, StoredAlarm};
 use crate::snapshot::VerifyOptions;
 use crate::version::EtcdVersion;
 
@@ -386,13 +386,9 @@ impl PyKeyCursor {
 /// Reads the members, alarms, users, roles and versions from a snapshot. The leases are missing, because finding their
 /// keys takes long.
 pub(super) fn read_metadata_without_leases(store: &SnapshotReader) -> Result<ClusterMetadata> {
-    let to_member = |member: StoredMember| {
-        let StoredMember { id, name, peer_urls, client_urls, is_learner } = member;
-        Member { id, name, peer_urls, client_urls, is_learner }
-    };
     let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
     Ok(ClusterMetadata {
-        members: store.members()?.into_iter().map(to_member).collect(),
+        members: store.members()?.into_iter().map(Member::from).collect(),
         alarms: store.alarms()?.into_iter().map(to_alarm).collect(),
         leases: Vec::new(),
         users: store.users()?,

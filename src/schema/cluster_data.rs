@@ -4,6 +4,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use super::MalformedEntryMessage;
+use crate::facts::Member;
 
 /// Maximum time to live of a lease in etcd, in seconds (`MaxLeaseTTL` in `lessor.go`).
 ///
@@ -47,6 +48,12 @@ impl StoredMember {
     #[must_use]
     pub fn to_json(&self) -> String {
         encode_json_like_go(self)
+    }
+}
+
+impl From<StoredMember> for Member {
+    fn from(StoredMember { id, name, peer_urls, client_urls, is_learner }: StoredMember) -> Self {
+        Self { id, name, peer_urls, client_urls, is_learner }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the entries of a database while the database file is received, for example from a server.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::iter::successors;
 
 use crate::database::BucketEntry;
@@ -15,6 +15,12 @@ const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// Maximum number of leaf pages to remember (4 MiB in total). For each page, the start of its last key is kept.
 const MAX_LAST_KEYS: usize = 1 << 18;
+
+/// Maximum total size of the leaf pages that [`StreamedEntryFinder::keep_leaves`] copies.
+const MAX_KEPT_BYTES: usize = 4 << 20;
+
+/// A function that selects a leaf page by the key and the value of its first entry.
+type LeafFilter = fn(&[u8], &[u8]) -> bool;
 
 /// A callback that is called with the key and the value of each entry that was found. It returns whether the entry is
 /// valid.
@@ -40,6 +46,28 @@ pub struct StreamedEntryFinder {
     /// Received bytes that were not searched yet.
     buffer: Vec<u8>,
     pages: StreamedPageIndex,
+    kept: Option<KeptLeaves>,
+}
+
+/// Copies of selected leaf pages. The pages of a bucket can arrive before the page that names the bucket.
+#[derive(Debug)]
+struct KeptLeaves {
+    filter: LeafFilter,
+    pages: HashMap<u64, Vec<u8>>,
+    total_bytes: usize,
+}
+
+impl KeptLeaves {
+    fn add(&mut self, page: &Page<'_>, page_bytes: &[u8]) {
+        if self.total_bytes + page_bytes.len() <= MAX_KEPT_BYTES
+            && page.header.page_kind() == PageKind::Leaf
+            && let Some(Ok(first)) = page.leaf_elements().next()
+            && (self.filter)(first.key, first.value)
+        {
+            self.total_bytes += page_bytes.len();
+            self.pages.insert(page.id, page_bytes.to_vec());
+        }
+    }
 }
 
 /// Index of the received branch and leaf pages. It is used to find the pages that belong to one bucket.
@@ -72,7 +100,12 @@ impl StreamedEntryFinder {
             valid_leaves: PageSet::default(),
             children: HashMap::new(),
         };
-        Self { database_len, page_size: 0, root_page: 0, buffer_offset: 0, buffer: Vec::new(), pages }
+        Self { database_len, page_size: 0, root_page: 0, buffer_offset: 0, buffer: Vec::new(), pages, kept: None }
+    }
+
+    /// Keeps the leaf pages whose first entry passes `filter`, for [`Self::find_kept_entries`].
+    pub fn keep_leaves(&mut self, filter: LeafFilter) {
+        self.kept = Some(KeptLeaves { filter, pages: HashMap::new(), total_bytes: 0 });
     }
 
     /// Adds the next bytes of the file. Calls `visit_entry_on_any_page` with the key and the value of each entry in the
@@ -107,6 +140,9 @@ impl StreamedEntryFinder {
                     if page_id == self.root_page && header.page_kind() == PageKind::Leaf {
                         self.pages.root_leaf = page_bytes.to_vec();
                     }
+                    if let Some(kept) = &mut self.kept {
+                        kept.add(&page, page_bytes);
+                    }
                     self.pages.visit_entries_and_add_page(&page, visit_entry_on_any_page);
                 }
             }
@@ -136,14 +172,38 @@ impl StreamedEntryFinder {
     /// inline, if it was not found, or if the top-level buckets do not all fit into the root page of the database.
     #[must_use]
     pub fn find_inline_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
+        let bucket = self.find_bucket_value(bucket_name)?;
+        parse_root_page_and_sequence(bucket).filter(|(root_page, _)| *root_page == 0)?;
+        copy_entries(&Page::new_unchecked_inline_page(self.root_page, 0, inline_page_bytes(bucket)).ok()?)
+    }
+
+    /// Returns the entries of a top-level bucket that is inline, or whose leaf pages were all kept. Otherwise returns
+    /// `None`. Free pages are ignored.
+    #[must_use]
+    pub fn find_kept_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
+        let (root_page, _) = parse_root_page_and_sequence(self.find_bucket_value(bucket_name)?)?;
+        if root_page == 0 {
+            return self.find_inline_entries(bucket_name);
+        }
+        let (mut pending, mut visited, mut entries) = (vec![root_page], HashSet::new(), Vec::new());
+        while let Some(page_id) = pending.pop() {
+            if !visited.insert(page_id) {
+                return None;
+            }
+            if let Some(children) = self.pages.children.get(&page_id) {
+                pending.extend(children.iter().rev());
+            } else {
+                entries.extend(copy_entries(&Page::new(page_id, 0, self.kept.as_ref()?.pages.get(&page_id)?).ok()?)?);
+            }
+        }
+        Some(entries)
+    }
+
+    /// Returns the value that the root page of the database has for a bucket.
+    fn find_bucket_value(&self, bucket_name: &[u8]) -> Option<&[u8]> {
         let root = Page::new(self.root_page, 0, &self.pages.root_leaf).ok()?;
         let bucket = root.leaf_elements().flatten().find(|found| found.is_bucket() && found.key == bucket_name)?;
-        parse_root_page_and_sequence(bucket.value).filter(|(root_page, _)| *root_page == 0)?;
-        let inline_page = Page::new_unchecked_inline_page(self.root_page, 0, inline_page_bytes(bucket.value)).ok()?;
-        inline_page
-            .leaf_elements()
-            .map(|entry| entry.ok().map(|entry| (entry.key.into(), entry.value.into())))
-            .collect()
+        Some(bucket.value)
     }
 
     /// Returns whether all pages of the examined bucket were found, and the callback returned true for each of their
@@ -204,6 +264,11 @@ impl StreamedPageIndex {
             None => drop(self.valid_leaves.insert(page.id)),
         }
     }
+}
+
+/// Returns the entries of a leaf page, or `None` if one of them is damaged.
+fn copy_entries(leaf: &Page<'_>) -> Option<Vec<BucketEntry>> {
+    leaf.leaf_elements().map(|entry| entry.ok().map(|entry| (entry.key.into(), entry.value.into()))).collect()
 }
 
 /// Returns the first 8 bytes of a key as a big-endian number. A shorter key is filled with zeros.
