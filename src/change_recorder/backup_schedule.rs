@@ -288,9 +288,9 @@ mod tests {
     #[test]
     fn finds_start_time_of_newest_changes() {
         let names = [
-            "20261217T060000Z-20261217T060001Z.r2-r5.0000000000000000-0000000000000001.zst",
-            "20261217T060002Z-20261217T060003Z.r6-r7.0000000000000001-0000000000000002.zst",
-            "20261217T060004Z-20261217T060005Z.r8-r9.0000000000000002-0000000000000003.zst",
+            "20201217T060000Z-20201217T060001Z.r2-r5.0000000000000000-0000000000000001.zst",
+            "20201217T060002Z-20201217T060003Z.r6-r7.0000000000000001-0000000000000002.zst",
+            "20201217T060004Z-20201217T060005Z.r8-r9.0000000000000002-0000000000000003.zst",
         ]
         .map(|name| ChangeFileName::parse_name(name).unwrap());
         let find_start = |names: &[ChangeFileName]| find_newest_history_start_time(&names.iter().copied().collect());
