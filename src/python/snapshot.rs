@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::facts::{Alarm, Member};
 use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
 use crate::progress::{NoProgress, Progress};
-use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot};
+use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot, warn_about_newer_changes};
 use crate::schema::{KeyVersion, StoredAlarm};
 use crate::snapshot::VerifyOptions;
 use crate::version::EtcdVersion;
@@ -164,8 +164,8 @@ impl LazySnapshotReader {
         let reader = SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?;
         let mut warnings = snapshot.warnings;
         if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
-            let (repository, advice) = (Repository::at_path_or_url(path)?, format!("pass {flag}"));
-            warnings.extend(repository.warn_about_newer_changes(None, reader.current_revision(), &advice));
+            let changes = Repository::at_path_or_url(path)?.find_newer_changes(None);
+            warnings.extend(warn_about_newer_changes(changes, reader.current_revision(), &format!("pass {flag}")));
         }
         let reader = Arc::new(reader.with_warnings(warnings));
         reader.resolve_revision(snapshot.revision)?;

@@ -37,7 +37,7 @@ use self::catalog::{
 };
 pub use self::cluster_check::ClusterIdAndMembers;
 pub use self::drill::DrillResult;
-pub use self::newer_changes::LATEST;
+pub use self::newer_changes::{LATEST, NewerChanges, warn_about_newer_changes};
 pub use self::problem::BackupProblem;
 pub(crate) use self::problem::is_from_future;
 pub use self::prune::{PruneDecision, PruneReport};

@@ -5,10 +5,9 @@ use std::fs::File;
 use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
-use super::{RecordedRevisionRange, Repository, SNAPSHOT_DIR, StoredBackup};
+use super::{LATEST, Repository, SNAPSHOT_DIR, SnapshotFileAtRevision, StoredBackup, warn_about_newer_changes};
 use crate::archive::SnapshotFile;
 use crate::change_log::{BackupWithChanges, ChangeLog};
-use crate::clock::format_rfc3339;
 use crate::durable::{is_in_restore_temp_dir, remove_restore_leftovers};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -58,7 +57,15 @@ pub fn restore_from_file_or_repository(
         Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, &restore)
     };
     let (revision, identities) = (options.rewrite.revision, &options.identities);
+    // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a finished
+    // restore.
+    let repository = Repository::at_path_if_repository(path)?.filter(|_| revision.is_none());
+    let newer_changes = repository.map(|repository| repository.find_newer_changes(at));
     let (found, warning) = find_snapshot_or_call_build(path, at, revision, identities, progress, &restore_changes)?;
+    let is_time_recorded = matches!(
+        found,
+        ExistingOrBuilt::Built(_) | ExistingOrBuilt::Existing(SnapshotFileAtRevision { revision: Some(_), .. })
+    ) && at != Some(LATEST);
     let mut report = match found {
         ExistingOrBuilt::Built(report) => report,
         ExistingOrBuilt::Existing(snapshot) => {
@@ -71,6 +78,13 @@ pub fn restore_from_file_or_repository(
             }
         }
     };
+    if let Some(changes) = newer_changes.filter(|_| !is_time_recorded) {
+        report.warnings.extend(warn_about_newer_changes(
+            changes,
+            report.revision,
+            "restore every member with --revision",
+        ));
+    }
     report.warnings.extend(warning);
     report.warnings.extend(unlisted.map(|error| {
         format!(
@@ -121,13 +135,9 @@ impl Repository {
                 backup.path.display()
             )));
         }
-        // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a
-        // finished restore.
-        let newest_changes = if has_revision { Ok(None) } else { self.find_newest_range_if_restorable(at) };
         let mut report =
             restore(RestoreSource::File(&SnapshotFile::open(&backup.path, &options.identities)?), options)?;
         report.warnings.extend(warn_about_bad_backup(backup, problem));
-        report.warnings.extend(warn_if_newer_changes_were_recorded(backup, report.revision, newest_changes));
         if let Some(revision) = options.rewrite.revision {
             let source = format!(
                 "read revision {revision} from {}, which was taken at revision {}",
@@ -190,28 +200,4 @@ fn warn_about_bad_backup(backup: &StoredBackup, problem: Result<Option<&str>>) -
         Ok(problem) => format!("the data comes from the backup {name}, although {problem}; see 'dcos-etcdctl list'"),
         Err(error) => format!("can't check whether the backup {name} is marked as bad: {error}"),
     })
-}
-
-/// Returns a warning if changes were recorded after the last revision of a restored backup.
-fn warn_if_newer_changes_were_recorded(
-    backup: &StoredBackup,
-    restored_revision: i64,
-    newest_changes: Result<Option<RecordedRevisionRange>>,
-) -> Option<String> {
-    let RecordedRevisionRange { last_revision, ended_at, .. } = match newest_changes {
-        Ok(changes) => changes.filter(|changes| changes.last_revision > restored_revision)?,
-        Err(error) => return Some(format!("the recorded changes after this backup can't be listed: {error}")),
-    };
-    // Changes can have a higher revision than the backup although they were recorded before it. Then either the backup
-    // came from a server that had lost writes, or the cluster went back to an older revision.
-    let (order, advice) = if ended_at < backup.created_at {
-        (", before this backup", "Unless the cluster was restored in between")
-    } else {
-        ("", "To add them")
-    };
-    let time = format_rfc3339(ended_at);
-    Some(format!(
-        "this backup ends at revision {restored_revision}, but changes were recorded up to revision {last_revision} \
-         ({time}){order}. {advice}, restore every member with --revision {last_revision}"
-    ))
 }
