@@ -170,3 +170,13 @@ def test_functions_say_how_they_read_a_time_without_a_zone(recording, zone, tmp_
     assert note in dcos_etcd.restore(recording.path, at=at, data_dir=tmp_path / "m1", dry_run=True).warnings
     assert note in dcos_etcd.put_back(recording.path, at=at, prefix="/", **recording.cluster.access).warnings
     assert note in dcos_etcd.compare(recording.path, recording.cluster.endpoints, at_a=at, **LONG_TIMEOUTS).warnings
+
+
+def test_drill_tests_the_newest_recorded_data_and_local_times(recording, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(recording.path, tmp_path / "copy"))
+
+    latest = json.loads(call_main("drill", repository.path, "--revision=latest", "--members=1", "-w", "json").stdout)
+    local = repository.drill(at=recording.after.astimezone().replace(tzinfo=None), members=1)
+
+    assert (latest["revision"], latest["failure"]) == (local.revision, local.failure) == (recording.last, None)
+    assert "has no time zone" in local.warnings[0]

@@ -12,7 +12,7 @@ import shutil
 import tempfile
 import time
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, replace, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -468,7 +468,12 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             await drill.run_task(restore(**arguments))
         await drill.start_cluster(cluster)
-        with await drill.run_task(get_task_creator(reader.open)(source.path, **moment)) as snapshot:
+        # The warnings about the data belong in the result, so the task issues no Python warnings.
+        opening = get_task_creator(reader.open)(source.path, **moment)
+        opening = replace(opening, build_result=partial(reader.Snapshot, path=str(source.path)))
+        with await drill.run_task(opening) as snapshot:
+            if source.backup is None:
+                drill.warnings += snapshot.warnings
             try:
                 await _check_members_have_snapshot_keys(drill, cluster, snapshot)
                 await _check_members_have_snapshot_hash(drill, cluster, snapshot)
