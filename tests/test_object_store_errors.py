@@ -270,7 +270,9 @@ COMMANDS = {
     "keys": run_reader("^/a\n+/large\n+$", "keys", "{s.url}", "--keys-only"),
     "get": run_reader("^backed up\n?$", "get", "{s.url}", "/a", "--print-value-only"),
     "get-at": run_reader("^recorded\n?$", "get", "{s.url}", "/a", "--print-value-only", "--at={s.at}"),
-    "stats": run_reader(r"\b600011\b|\b600009\b", "stats", "{s.url}", "-w", "json"),
+    "get-latest": run_reader("^last\n?$", "get", "{s.url}", "/a", "--print-value-only", "--revision=latest"),
+    "get-history": run_reader("(?s)backed up.*recorded.*last", "get", "{s.url}", "/a", "--history"),
+    "stats": run_reader(r"\b600009\b", "stats", "{s.url}", "-w", "json"),
     "diff": run_reader('"equal": ?true', "diff", "{s.url}", "{s.url}", "-w", "json"),
     "put-back": run_put_back,
 }
@@ -330,6 +332,18 @@ def test_an_outage_at_the_last_read_of_a_drill_marks_nothing(sample: Sample, obj
             repository.drill(members=1)
 
     assert len(repository.list().drills) == 2
+
+
+@only_plain
+def test_ignores_a_failed_read_that_an_older_release_has_stored(sample: Sample) -> None:
+    backup = sample.backups[0]
+    failure = f"{backup.path} is damaged: reading the database failed: SlowDown: Please reduce your request rate."
+    result = {"backup": backup.name, "seconds": 1, "members": 1, "failure": failure}
+    sample.write(f"drills/{backup.created_at:%Y%m%dT%H%M%SZ}-83d10e.json", json.dumps(result).encode())
+
+    report = dcos_etcd.Repository(sample.url).prune(keep_last=10, dry_run=True)
+
+    assert [decision.backup for decision in report.decisions if decision.keep] == list(sample.backups)
 
 
 @only_plain

@@ -20,6 +20,10 @@ const EXTENSION: &str = ".json";
 /// Minimum age of a result in seconds before it is deleted (30 days).
 const MIN_DELETED_RESULT_AGE: u64 = 30 * 24 * 60 * 60;
 
+/// Text in the results in which older releases have stored a failed read as damage. These results are ignored, so that
+/// `prune` does not delete a good backup.
+const FAILED_READ: &str = "is damaged: reading the database failed: ";
+
 /// Result of a test restore (`dcos-etcdctl drill`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DrillResult {
@@ -80,7 +84,9 @@ impl Repository {
                 continue;
             };
             // Another program may have deleted the file since the directory was listed.
-            if let Some(Ok(result)) = dir.read_json::<DrillResult>(&file.name)? {
+            if let Some(Ok(result)) = dir.read_json::<DrillResult>(&file.name)?
+                && !result.failure.as_ref().is_some_and(|failure| failure.contains(FAILED_READ))
+            {
                 files.push((file.name, DrillResult { finished_at, ..result }));
             }
         }
