@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import dcos_etcd
-from diagnosing import ALLOW_EARLY_RECONFIG, SLOW_READ, list_commands, run_until_accepted
+from diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_VARIABLES, SLOW_READ, list_commands, run_until_accepted
 from etcd_flags import QUICK_START
 from gateway import connect, put_op, wait_until_writes_are_applied
 from waiting import repeat_until
@@ -109,6 +109,8 @@ class AdviceTester:
             "PATH": os.pathsep.join([*map(str, programs), os.environ["PATH"]]),
             "ETCDCTL_ENDPOINTS": ",".join(self.cluster.endpoints),
         }
+        if command.startswith("dcos-etcdctl diagnostic"):
+            variables |= LONG_TIMEOUT_VARIABLES
         return run_until_accepted(
             lambda: subprocess.run(
                 ["sh", "-c", command], cwd=self.directory, env=variables, capture_output=True, text=True, check=False

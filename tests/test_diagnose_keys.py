@@ -15,6 +15,7 @@ from dcos_etcd.testing import make_snapshot
 from diagnosing import (
     ALLOW_EARLY_RECONFIG,
     LONG_TIMEOUT_FLAGS,
+    LONG_TIMEOUTS,
     diagnose_cluster,
     diagnose_until,
     finding_ids,
@@ -54,12 +55,15 @@ def test_finds_a_member_from_another_backup(
     restore_with_bump(cluster, tmp_path, keys, KEYS, KEYS)
     cluster.start()
 
+    def has_advice(found: dcos_etcd.Diagnosis) -> bool:
+        assert not found.healthy
+        # The advice is different during an election.
+        return MISMATCH in finding_ids(found) and advice in get_finding(found, "key-space-mismatch").advice
+
     for _ in ("before the first write", "after it"):
         wait_until_writes_are_applied(cluster)
-        diagnosis = diagnose_cluster(cluster)
+        diagnosis = diagnose_until(cluster, has_advice, **LONG_TIMEOUTS)
 
-        assert MISMATCH in finding_ids(diagnosis)
-        assert advice in get_finding(diagnosis, "key-space-mismatch").advice
         assert "--initial-cluster-token" not in str(diagnosis)
         connect(cluster).put(b"/new", b"")
 

@@ -11,7 +11,7 @@ import dcos_etcd
 from conftest import each_line, oldest_and_newest
 from dcos_etcd.testing import make_snapshot
 from diagnosing import LONG_TIMEOUTS, diagnose_cluster, finding_ids
-from etcd_flags import QUICK_START
+from etcd_flags import QUICK_START, STABLE_LEADER
 from gateway import connect, wait_until_writes_are_applied
 from grpc_proxy import run_grpc_proxy
 from waiting import wait_until
@@ -24,8 +24,9 @@ if TYPE_CHECKING:
 
 @oldest_and_newest
 def test_diagnoses_the_cluster_behind_a_proxy(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
-    cluster = etcd_cluster(3)
+    cluster = etcd_cluster(3, extra_args=STABLE_LEADER)
     cluster.start()
+    wait_until_writes_are_applied(cluster)
     with run_grpc_proxy(cluster, tmp_path) as proxy:
         alone = diagnose_cluster(cluster, endpoints=[proxy])
         with_member = diagnose_cluster(cluster, endpoints=[proxy, cluster.endpoints[0]])

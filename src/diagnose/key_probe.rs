@@ -154,7 +154,7 @@ async fn read_digest(connection: &Connection, revision: i64) -> Result<KeyDigest
         key_count += page.len();
         for entry in page {
             for bytes in [&entry.key, &entry.value] {
-                hasher.update(&bytes.len().to_le_bytes()).update(bytes);
+                hasher.update(&(bytes.len() as u64).to_le_bytes()).update(bytes);
             }
             for number in [entry.create_revision, entry.mod_revision, entry.version, entry.lease] {
                 hasher.update(&number.to_le_bytes());

@@ -130,7 +130,8 @@ pub(super) fn check_quota_and_fragmentation(endpoints: &[EndpointFacts], finding
         findings.extend(check_database_quota(endpoints, entry, size));
         let free = size.saturating_sub(entry.db_size_in_use.unwrap_or(size));
         let percent = percent_of(free, size);
-        if free >= MIN_WARNED_FREE_BYTES && percent >= MAX_FREE_PERCENT {
+        // A proxy would send the advised command to any member.
+        if !entry.is_proxy && free >= MIN_WARNED_FREE_BYTES && percent >= MAX_FREE_PERCENT {
             findings.push(Severity::Warning.create_endpoint_finding(
                 "database-fragmented",
                 entry,

@@ -55,16 +55,19 @@ pub(in crate::diagnose) fn are_all_keys_compared(endpoints: &[EndpointFacts]) ->
 }
 
 /// Returns true if the hashes of these members show whether their keys are equal.
-///
-/// A hash at the revision of a compaction is not used. Depending on the release, etcd refuses it, or returns a hash that
-/// it has stored earlier.
 pub(in crate::diagnose) fn can_compare_hashes(members: &[&EndpointFacts]) -> bool {
     let usable = members.iter().map(|entry| {
-        let hash = entry.hash_kv.as_ref().filter(|hash| hash.revision > hash.compact_revision)?;
+        let hash = usable_hash(entry)?;
         Some((describe_how_keys_were_hashed(entry, hash), hash.hash))
     });
     let Some((methods, hashes)) = usable.collect::<Option<(BTreeSet<_>, BTreeSet<_>)>>() else { return false };
     methods.len() == 1 || hashes.len() == 1
+}
+
+/// Returns the hash of a member, unless it is for the revision of a compaction. The releases of etcd differ in what they
+/// hash for this revision.
+fn usable_hash(entry: &EndpointFacts) -> Option<&HashKv> {
+    entry.hash_kv.as_ref().filter(|hash| hash.revision > hash.compact_revision)
 }
 
 /// Returns the members of each cluster that answer, without proxies.
@@ -86,7 +89,7 @@ fn find_mismatch<'a>(members: &[&'a EndpointFacts]) -> Option<(String, Groups<'a
         return Some(("keys that were read".to_owned(), by_digest));
     }
     // Different hashes mean different keys only if they were computed in the same way.
-    let by_method = group_by(members, |entry| Some(describe_how_keys_were_hashed(entry, entry.hash_kv.as_ref()?)));
+    let by_method = group_by(members, |entry| Some(describe_how_keys_were_hashed(entry, usable_hash(entry)?)));
     for (method, members) in by_method {
         let by_hash = group_by(&members, |entry| Some(entry.hash_kv.as_ref()?.hash.to_string()));
         if by_hash.len() > 1 {

@@ -266,7 +266,7 @@ fn a_lower_revision_is_a_mismatch_only_after_the_same_raft_entries() {
     {
         let found = findings_after(3, |all| {
             let position = |index, revision| MemberPosition { applied_before: index, revision, committed_after: index };
-            all.iter_mut().for_each(|entry| entry.position = Some(position(100, 50)));
+            (all[0].position, all[1].position) = (Some(position(100, 50)), Some(position(100, 50)));
             all[2].position = Some(position(applied, revision));
         });
 
@@ -279,7 +279,9 @@ fn a_lower_revision_is_a_mismatch_only_after_the_same_raft_entries() {
 fn equal_hashes_at_a_compacted_revision_prove_nothing() {
     let mut endpoints = healthy_cluster(3);
     assert!(are_all_keys_compared(&endpoints));
-    endpoints.iter_mut().for_each(|entry| entry.hash_kv.as_mut().unwrap().compact_revision = 50);
+    for entry in &mut endpoints {
+        entry.hash_kv.as_mut().unwrap().compact_revision = 50;
+    }
 
     assert!(!are_all_keys_compared(&endpoints));
     assert_eq!(ids(&check_endpoint_facts(&endpoints, &[])), ["key-space-not-compared"]);
