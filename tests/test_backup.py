@@ -153,6 +153,7 @@ def test_backup_during_writes_is_valid(etcd_state: Cluster, tmp_path: Path) -> N
 
 
 def test_reports_skipped_endpoints(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.put("key", "value")
     dead, alive = "http://127.0.0.1:1", etcd_state.endpoints[0]
     report = dcos_etcd.backup(
         tmp_path / "etcd.tar.gz",
@@ -196,6 +197,7 @@ def test_accepts_any_path(etcd_state: Cluster, tmp_path: Path, monkeypatch: pyte
 
 
 def test_command_accepts_a_file_name_that_is_not_utf_8(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.put("key", "value")
     name = os.fsdecode(os.fsencode(tmp_path) + b"/\xff.tar.gz")
     flags = cluster_flags(etcd_state.access)
     command = ["-m", "dcos_etcd", "backup", name, *flags]

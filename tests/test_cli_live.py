@@ -29,17 +29,16 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
 
     with closing(Cluster(1, "3.7", auth=("root", "p:w"), directory=tmp_path / "new", extra_args=QUICK_START)) as new:
         [member] = new.members
-        plan = call_main("restore", archive, *member.restore_flags, "--dry-run")
+        flags = [flag for flag in member.restore_flags if "token" not in flag]
+        plan = call_main("restore", archive, *flags, "--dry-run")
         assert (plan.returncode, plan.stderr) == (0, AUTH_WARNING)
         assert "plan, nothing was written:" in plan.stdout
         assert not member.data_dir.exists()
-        restored = run(
-            "restore", archive, *member.restore_flags, "--bump-revision=1000", "--mark-compacted", "-w", "json"
-        )
+        restored = run("restore", archive, *flags, "--bump-revision=1000", "--mark-compacted", "-w", "json")
         assert (restored.returncode, restored.stderr) == (0, AUTH_WARNING)
         report = json.loads(restored.stdout)
         assert report["bumped_revision"] == report["revision"] + 1000
-        second = call_main("restore", archive, *member.restore_flags)
+        second = call_main("restore", archive, *flags)
         assert (second.returncode, second.stdout) == (1, "")
         assert second.stderr.splitlines()[1].startswith("hint: choose another --data-dir")
         new.start()

@@ -60,7 +60,7 @@ RUST_LAYERS: tuple[dict[str, set[str]], ...] = (
         "change_log": {"snapshot", "history"},
         "restore": {"data_dir", "snapshot"},
         "repository": {"change_log", "history", "restore", "snapshot"},
-        "backup": {"repository"},
+        "backup": {"repository", "snapshot"},
         "change_recorder": {"backup", "change_log", "repository"},
         "diagnose": {"history"},
     },

@@ -232,3 +232,18 @@ def test_drill_warns_about_a_snapshot_without_keys(tmp_path: Path) -> None:
     result = call_main("drill", tmp_path / "etcd.db")
 
     assert (result.returncode, result.stderr.count("the tested data has no keys")) == (0, 1)
+
+
+@each_line
+def test_backup_warns_about_a_cluster_without_keys(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+
+    def back_up(name: str) -> list[str]:
+        return [warning[:24] for warning in dcos_etcd.backup(tmp_path / name, **cluster.access).warnings]
+
+    assert back_up("new.tar.zst") == ["the snapshot has no keys"]
+    cluster.put("key", "value")
+    assert back_up("filled.db") == []
+    cluster.etcdctl("del", "key")
+    assert back_up("emptied.db") == ["the snapshot has no keys"]

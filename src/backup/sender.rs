@@ -20,6 +20,7 @@ use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::error::{Error, Result};
 use crate::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::hex::hex_id;
+use crate::snapshot::NO_KEYS_WARNING;
 use crate::version::EtcdVersion;
 
 /// Maximum number of attempts to start the download. Behind a load balancer, the member that answers after the start
@@ -204,7 +205,7 @@ async fn start_download(
     let mut attempt = 1;
     loop {
         // The status and the member list are read before the download, so that they are not newer than the snapshot.
-        let list = connection.local_member_list().await;
+        let (list, key_count) = tokio::join!(connection.local_member_list(), connection.count_keys());
         let stream = SnapshotStream::open(connection, stall_timeout).await?;
         let (first, second) = tokio::join!(connection.status(), connection.status());
         let later: Vec<MemberStatus> = [first, second].into_iter().flatten().collect();
@@ -226,7 +227,10 @@ async fn start_download(
             attempt += 1;
             continue;
         }
-        return Ok(add_manifest_and_warnings(source, status, &later, list, stream));
+        let mut download = add_manifest_and_warnings(source, status, &later, list, stream);
+        // A failed count must not prevent a backup. `verify` counts the keys again.
+        download.warnings.extend(key_count.is_ok_and(|count| count == 0).then(|| NO_KEYS_WARNING.to_owned()));
+        return Ok(download);
     }
 }
 

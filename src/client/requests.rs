@@ -259,6 +259,12 @@ impl Connection {
         }
     }
 
+    /// Returns the number of live keys on this member. The request needs no leader.
+    pub async fn count_keys(&self) -> RequestResult<i64> {
+        let options = GetOptions::new().with_all_keys().with_count_only().with_serializable();
+        Ok(self.send_range_request("Range", SMALLEST_KEY, options).await?.0.count)
+    }
+
     /// Sends `Maintenance.HashKV`, which returns a hash of all keys at `positive_revision`.
     pub async fn hash_kv(&self, positive_revision: i64) -> RequestResult<HashKv> {
         let answer = self.send_request("HashKV", self.client.maintenance_client().hash_kv(positive_revision)).await?.0;

@@ -248,6 +248,8 @@ fn encode_range_response(header: &[u8], keys: &[&str]) -> Vec<u8> {
     if !keys.is_empty() {
         put_number_field(&mut message, 3, 1);
     }
+    // The number of keys is not 0, so that a backup has no warning.
+    put_number_field(&mut message, 4, 1);
     message
 }
 
