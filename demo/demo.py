@@ -144,8 +144,8 @@ def record_changes_and_go_back(output: DemoOutput, cluster: Cluster, directory: 
     repository = dcos_etcd.Repository(directory / "backups")
     key, value = "/calico/host-22", "10.0.0.22"
     output.print_step("Record all changes of the cluster, write a key, and delete it by mistake")
-    output.print_command("archive", repository.path, "--endpoints", ",".join(cluster.endpoints))
-    with repository.archive_in_background(**cluster.access):
+    output.print_command("record", repository.path, "--endpoints", ",".join(cluster.endpoints))
+    with repository.record_in_background(**cluster.access):
         cluster.put(key, value)
         revision = cluster.etcdctl_json("get", key)["header"]["revision"]
         while not any(changes.last_revision >= revision for changes in repository.list().spans):

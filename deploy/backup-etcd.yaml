@@ -25,7 +25,7 @@ spec:
           tolerations:
             - key: node-role.kubernetes.io/control-plane
               effect: NoSchedule
-          # archive-etcd.yaml records changes on one node. There, this job also deletes old changes.
+          # record-etcd.yaml records changes on one node. There, this job also deletes old changes.
           affinity:
             podAffinity:
               preferredDuringSchedulingIgnoredDuringExecution:
@@ -33,7 +33,7 @@ spec:
                   podAffinityTerm:
                     topologyKey: kubernetes.io/hostname
                     labelSelector:
-                      matchLabels: {app: archive-etcd}
+                      matchLabels: {app: record-etcd}
           # On the nodes, only root can read the private key of etcd.
           securityContext:
             runAsUser: 0

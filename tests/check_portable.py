@@ -176,7 +176,7 @@ def read_kubernetes_job() -> dict[str, Any]:
     return job
 
 
-@pytest.mark.parametrize("name", ["backup-etcd.yaml", "archive-etcd.yaml"])
+@pytest.mark.parametrize("name", ["backup-etcd.yaml", "record-etcd.yaml"])
 def test_kubernetes_accepts_the_manifests(name: str) -> None:
     manifest = yaml.safe_load((ROOT / "deploy" / name).read_text())
     pytest.importorskip("kubernetes_validate").validate(manifest, "1.31", strict=True)

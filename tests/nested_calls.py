@@ -57,10 +57,12 @@ BACKUP_TIMEOUTS: dict[str, Any] = {**TIMEOUTS, "stall_timeout": ENDLESS}
 
 NOT_CALLED = {
     "dcos.is_master",
+    "Repository.record",
     "Repository.archive",
+    "Repository.archive_in_background",
     *(() if os.geteuid() == 0 else ("dcos.restore",)),
 }
-"""Public functions that run no task, that end only with an exception, or that need root."""
+"""Public functions that run no task, that end only with an exception, that are aliases, or that need root."""
 
 Calls = dict[str, Callable[[], Any]]
 ProgressCallback = Callable[[dcos_etcd.Progress], object]
@@ -197,10 +199,10 @@ def list_recordings(targets: CallTargets, on_start: Callable[[], object] | None 
 
     def record() -> None:
         repository = dcos_etcd.Repository(targets.new_path())
-        with repository.archive_in_background(endpoints=targets.endpoint, on_start=on_start, **BACKUP_TIMEOUTS):
+        with repository.record_in_background(endpoints=targets.endpoint, on_start=on_start, **BACKUP_TIMEOUTS):
             pass
 
-    return {"Repository.archive_in_background": record}
+    return {"Repository.record_in_background": record}
 
 
 def list_blocking_calls(targets: CallTargets, snapshot: dcos_etcd.Snapshot) -> Calls:

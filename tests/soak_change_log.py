@@ -272,7 +272,7 @@ def kill_recorder_repeatedly(cluster: Cluster, repository: Path, dice: random.Ra
     last_revision = gateway.put(b"first", b"")
     backups = dcos_etcd.Repository(repository)
     # The recorder writes more than 100 files in a second, and merges them.
-    record = partial(backups.archive, endpoints=cluster.endpoints, max_delay=0.001, backup_every=1)
+    record = partial(backups.record, endpoints=cluster.endpoints, max_delay=0.001, backup_every=1)
     repository.mkdir()
     for _ in range(kills):
         # A copy of this process starts quickly.

@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
@@ -32,12 +33,12 @@ Hashes = dict[int, tuple[int, int]]
 
 
 class Recorder:
-    """A running `dcos-etcdctl archive`."""
+    """A running `dcos-etcdctl record`."""
 
-    def __init__(self, repository: Path, endpoints: list[str], *flags: str) -> None:
+    def __init__(self, repository: Path, endpoints: list[str], *flags: str, name: str = "record") -> None:
         self.repository = repository
         self.log = repository.with_suffix(".log")
-        command = [sys.executable, "-m", "dcos_etcd", "archive", str(repository), "--max-delay=50ms", *flags]
+        command = [sys.executable, "-m", "dcos_etcd", name, str(repository), "--max-delay=50ms", *flags]
         with self.log.open("a") as output:
             self._log_start = output.tell()
             self.process = subprocess.Popen([*command, f"--endpoints={','.join(endpoints)}"], stderr=output)
@@ -273,7 +274,7 @@ def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
     repository = dcos_etcd.Repository(path)
     with (
         Cluster(1, extra_args=QUICK_START) as cluster,
-        repository.archive_in_background(max_delay=0.01, **cluster.access),
+        repository.record_in_background(max_delay=0.01, **cluster.access),
     ):
         gateway = connect(cluster)
         pruned = gateway.put(b"key", b"pruned")
@@ -303,7 +304,7 @@ def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> N
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         Cluster(1, binaries=find_etcd("3.5.1"), extra_args=QUICK_START) as cluster,
-        repository.archive_in_background(**cluster.access),
+        repository.record_in_background(**cluster.access),
     ):
         revision = connect(cluster).put(b"key", b"value")
     [backup] = repository.list().snapshots
@@ -338,7 +339,7 @@ def test_records_until_the_block_ends(scratch: Path) -> None:
     with Cluster(1, extra_args=QUICK_START) as cluster, TcpProxy(cluster.endpoints[0]) as proxy:
         gateway = connect(cluster)
         endpoints = [proxy.url, *cluster.endpoints]
-        with repository.archive_in_background(endpoints=endpoints, max_delay=0.1, **LONG_TIMEOUTS):
+        with repository.record_in_background(endpoints=endpoints, max_delay=0.1, **LONG_TIMEOUTS):
             first = gateway.put(b"key", b"first")
             wait_until(lambda: any(changes.last_revision >= first for changes in repository.list().spans))
             with repository.open(revision=first) as snapshot:
@@ -356,7 +357,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with (
         pytest.raises(dcos_etcd.NoEndpointAvailableError),
-        repository.archive_in_background(endpoints="http://127.0.0.1:1"),
+        repository.record_in_background(endpoints="http://127.0.0.1:1"),
     ):
         pytest.fail("the block has begun without a server")
 
@@ -370,7 +371,7 @@ def test_raises_errors_of_background_recording(scratch: Path) -> None:
     def record_with_failing_callback(cluster: Cluster, error_in_block: Exception | None = None) -> None:
         is_in_block.clear()
         has_failed.clear()
-        with repository.archive_in_background(progress=raise_if_block_has_begun, **cluster.access):
+        with repository.record_in_background(progress=raise_if_block_has_begun, **cluster.access):
             is_in_block.set()
             assert has_failed.wait(TIMEOUT)
             if error_in_block:
@@ -387,7 +388,7 @@ def test_program_ends_while_recording(scratch: Path) -> None:
     with Cluster(1, extra_args=QUICK_START) as cluster:
         program = (
             "import dcos_etcd;"
-            f"recording = dcos_etcd.Repository({str(scratch)!r}).archive_in_background(**{cluster.access});"
+            f"recording = dcos_etcd.Repository({str(scratch)!r}).record_in_background(**{cluster.access});"
             "recording.__enter__()"
         )
         subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)
@@ -396,3 +397,24 @@ def test_program_ends_while_recording(scratch: Path) -> None:
 def read_value(repository: Path, revision: int) -> bytes:
     with dcos_etcd.open(repository, revision=revision) as snapshot:
         return snapshot["key"].value
+
+
+def test_archive_is_another_name_of_record(etcd_state: Cluster, scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PYTHONWARNINGS", "error")
+    repository = dcos_etcd.Repository(scratch / "backups")
+    for name in ("archive", "record"):
+        recorder = Recorder(scratch / name, etcd_state.endpoints, *LONG_TIMEOUT_FLAGS, name=name)
+        try:
+            wait_until(lambda path=recorder.repository: any(path.glob("snapshots/*.json")))
+        finally:
+            recorder.stop()
+        assert {line.split(": ")[1] for line in recorder.log.read_text().splitlines()} == {name}
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        with repository.archive_in_background(**etcd_state.access):
+            etcd_state.put("/a", "1")
+
+    assert repository.restore(revision="latest", data_dir=scratch / "m", dry_run=True).revision > 1
+    assert dcos_etcd.Repository.archive is dcos_etcd.Repository.record
+    assert dcos_etcd.aio.Repository.archive is dcos_etcd.aio.Repository.record
+    assert "  archive " not in call_main("--help").stdout

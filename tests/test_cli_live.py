@@ -20,7 +20,7 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
         cluster.etcdctl("put", "a", "b")
         backup = run("backup", archive, *cluster_flags(cluster.access), "--stall-timeout", "1m", env=environment())
     assert (backup.returncode, backup.stderr) == (0, "")
-    assert f"archive:       {archive}\n" in backup.stdout
+    assert f"snapshot:      {archive}\n" in backup.stdout
 
     verified = call_main("verify", archive, "-w", "json")
     assert (verified.returncode, json.loads(verified.stdout)["valid"]) == (0, True)

@@ -131,8 +131,8 @@ def test_commands_of_the_cron_job_work(tmp_path: Path, etcd_state: Cluster) -> N
 
 
 def test_the_recorder_is_not_killed_while_it_stops() -> None:
-    pod = yaml.safe_load((DEPLOY / "archive-etcd.yaml").read_text())["spec"]["template"]["spec"]
-    [seconds] = re.findall(r"^TimeoutStopSec=(\d+)$", (DEPLOY / "archive-etcd.service").read_text(), re.MULTILINE)
+    pod = yaml.safe_load((DEPLOY / "record-etcd.yaml").read_text())["spec"]["template"]["spec"]
+    [seconds] = re.findall(r"^TimeoutStopSec=(\d+)$", (DEPLOY / "record-etcd.service").read_text(), re.MULTILINE)
     source = (ROOT / "src" / "change_recorder" / "recorder" / "stop.rs").read_text()
     [minutes] = re.findall(r"MAX_STOP_TIME: Duration = Duration::from_mins\((\d+)\)", source)
 
@@ -140,17 +140,17 @@ def test_the_recorder_is_not_killed_while_it_stops() -> None:
 
 
 def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
-    [arguments] = read_commands("archive-etcd.service", tmp_path)
+    [arguments] = read_commands("record-etcd.service", tmp_path)
 
     assert parse_command_line(arguments).path == f"{tmp_path}/"
 
 
 def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> None:
     job = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    deployment = yaml.safe_load((DEPLOY / "archive-etcd.yaml").read_text())["spec"]
+    deployment = yaml.safe_load((DEPLOY / "record-etcd.yaml").read_text())["spec"]
     pod = deployment["template"]["spec"]
-    [archive], backup = pod.pop("containers"), job["initContainers"][0]
+    [recorder], backup = pod.pop("containers"), job["initContainers"][0]
 
-    assert parse_command_line(archive.pop("args")).path == "/backups/"
-    assert {**archive, "name": "backup"}.items() <= backup.items()
+    assert parse_command_line(recorder.pop("args")).path == "/backups/"
+    assert {**recorder, "name": "backup"}.items() <= backup.items()
     assert pod.items() <= job.items()

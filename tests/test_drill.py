@@ -250,7 +250,7 @@ def test_tests_recorded_revisions(tmp_path: Path) -> None:
     with Cluster(1) as cluster:
         gateway = connect(cluster)
         revisions: list[int] = []
-        with repository.archive_in_background(max_delay=0.01, **cluster.access):
+        with repository.record_in_background(max_delay=0.01, **cluster.access):
             for number in range(3):
                 revisions.append(gateway.put(b"key", b"%d" % number))
                 wait_until(lambda: [*tmp_path.glob(f"backups/changes/*-r{revisions[-1]}.*")])

@@ -75,7 +75,7 @@ def test_every_reader_accepts_an_identity(cluster: Cluster, scratch: Path, exten
 def test_recorded_changes_are_encrypted(cluster: Cluster, scratch: Path) -> None:
     pair = KeyPair(scratch / "key.txt")
     repository = dcos_etcd.Repository(scratch / "backups")
-    with repository.archive_in_background(recipients=pair.public_key, **cluster.access):
+    with repository.record_in_background(recipients=pair.public_key, **cluster.access):
         cluster.etcdctl("put", "recorded", "secret")
 
     revision = repository.list().spans[-1].last_revision

@@ -80,7 +80,7 @@ def test_diff_reads_no_keys_from_the_cache_of_a_proxy(etcd_cluster: ClusterFacto
         assert dcos_etcd.compare(backup, proxy, only_keys=True, **LONG_TIMEOUTS).counts.value == 1
 
 
-@pytest.mark.parametrize("command", ["backup", "archive"])
+@pytest.mark.parametrize("command", ["backup", "record"])
 @pytest.mark.parametrize("name", ["m1", "other"])
 def test_repository_accepts_only_a_restored_cluster(
     etcd_cluster: ClusterFactory, tmp_path: Path, command: str, name: str
@@ -97,14 +97,14 @@ def test_repository_accepts_only_a_restored_cluster(
         if command == "backup":
             repository.backup(endpoints=proxy, **LONG_TIMEOUTS)
         else:
-            with repository.archive_in_background(endpoints=proxy, **LONG_TIMEOUTS):
+            with repository.record_in_background(endpoints=proxy, **LONG_TIMEOUTS):
                 pass
 
     assert (len(repository.list().snapshots) > 1) == (name == "m1")
 
 
 @each_line
-def test_archive_notices_a_compaction(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+def test_record_notices_a_compaction(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     cluster = etcd_cluster(1, extra_args=QUICK_START)
     cluster.start()
     gateway, repository = connect(cluster), dcos_etcd.Repository(tmp_path / "backups")
@@ -116,7 +116,7 @@ def test_archive_notices_a_compaction(etcd_cluster: ClusterFactory, tmp_path: Pa
 
     with (
         run_grpc_proxy(cluster, tmp_path) as proxy,
-        repository.archive_in_background(endpoints=proxy, max_delay=0.01, **LONG_TIMEOUTS),
+        repository.record_in_background(endpoints=proxy, max_delay=0.01, **LONG_TIMEOUTS),
     ):
         record_change()
         gateway.compact(record_change())

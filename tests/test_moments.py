@@ -38,7 +38,7 @@ def recording(tmp_path_factory):
         def wait_until_recorded(revision):
             wait_until(lambda: any(one.last_revision >= revision for one in repository.list().spans))
 
-        with repository.archive_in_background(max_delay=0.05, **cluster.access):
+        with repository.record_in_background(max_delay=0.05, **cluster.access):
             wait_until(lambda: repository.list().snapshots)
             gateway.put(b"/gone", b"precious")
             gateway.transact([delete_op(b"/gone")])

@@ -93,7 +93,7 @@ def fill_repository(sample: Sample) -> None:
     # The start and the end of an object are read when it is opened. Only a larger archive needs later requests.
     gateway.put(b"/large", random.Random(0).randbytes(600_000))
     gateway.put(b"/a", b"backed up")
-    with repository.archive_in_background(max_delay=0.01, **access):
+    with repository.record_in_background(max_delay=0.01, **access):
         wait_until(lambda: len(repository.list().snapshots) == 3)
         sample.revision = gateway.put(b"/a", b"recorded")
         wait_until(lambda: [span for span in repository.list().spans if span.last_revision == sample.revision])
@@ -168,10 +168,10 @@ def run_backup(sample: Sample, _: Path) -> Outcome:
     return Outcome(process, is_listed_and_valid)
 
 
-def run_archive(sample: Sample, _: Path) -> Outcome:
+def run_record(sample: Sample, _: Path) -> Outcome:
     repository, value = dcos_etcd.Repository(sample.url), random.randbytes(8)
     try:
-        with repository.archive_in_background(max_delay=0.01, recipients=sample.recipients, **sample.cluster.access):
+        with repository.record_in_background(max_delay=0.01, recipients=sample.recipients, **sample.cluster.access):
             revision = connect(sample.cluster).put(b"/a", value)
     except OSError as error:
         return Outcome(subprocess.CompletedProcess([], 1, "", str(error)), lambda: False)
@@ -256,7 +256,7 @@ def run_reader(expected: str, *arguments: str) -> Callable[[Sample, Path], Outco
 
 COMMANDS = {
     "backup": run_backup,
-    "archive": run_archive,
+    "record": run_record,
     "list": run_list,
     "check": run_check,
     "prune": run_prune,
@@ -300,7 +300,7 @@ def test_right_result_or_error(
 
     def run_case(case: Case | None) -> bool:
         # The recorder repeats a write until it succeeds, so its outage must end.
-        player.play(case, max_faults=2 if command == "archive" else 1000)
+        player.play(case, max_faults=2 if command == "record" else 1000)
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("AWS_ENDPOINT_URL", proxy.url)
             patch.setenv("AWS_MAX_ATTEMPTS", "2" if case and case.extent == "attempt" else "1")

@@ -135,7 +135,7 @@ def test_ipython_in_a_terminal_shows_text() -> None:
     printer = Printer()
     REPORTS["backup"]._repr_pretty_(printer, cycle=False)
 
-    assert printer.got.startswith("archive:       etcd.tar.gz\n")
+    assert printer.got.startswith("snapshot:      etcd.tar.gz\n")
     assert printer.got.endswith("\n\nwarning: a learner sent it")
 
 

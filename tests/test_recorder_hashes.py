@@ -21,7 +21,7 @@ def test_the_leader_hashes_if_its_only_peer_is_a_learner(etcd_cluster: ClusterFa
     leader, gateway = cluster.members[0], connect(cluster)
     cluster.add_member(learner=True)
 
-    with dcos_etcd.Repository(tmp_path / "backups").archive_in_background(max_delay=0.01, **cluster.access):
+    with dcos_etcd.Repository(tmp_path / "backups").record_in_background(max_delay=0.01, **cluster.access):
         gateway.put(b"/key", b"value")
 
         assert wait_until(lambda: count_requests(leader, "HashKV"))

@@ -38,7 +38,7 @@ def test_command_fails_after_a_lost_login(scratch: Path) -> None:
     assert error.startswith("dcos-etcdctl: error: the recording has stopped, and changes may be missing: ")
     assert "check user name and password" in error
     assert error.endswith(f"the data up to revision {saved} is saved in {repository}/")
-    assert "start 'archive' again" in hint
+    assert "start 'record' again" in hint
 
 
 def test_background_recorder_fails_if_the_cluster_is_down(scratch: Path) -> None:
@@ -46,7 +46,7 @@ def test_background_recorder_fails_if_the_cluster_is_down(scratch: Path) -> None
     with Cluster(1, extra_args=QUICK_START) as cluster:
 
         def record_until_cluster_is_down() -> None:
-            with repository.archive_in_background(max_delay=0.01, **cluster.access):
+            with repository.record_in_background(max_delay=0.01, **cluster.access):
                 connect(cluster).put(b"key", b"value")
                 wait_until(lambda: repository.list().spans)
                 cluster.members[0].kill()
@@ -64,7 +64,7 @@ def test_ctrl_c_during_the_first_backup_is_a_failure(scratch: Path, etcd_state: 
             raise KeyboardInterrupt
 
     with pytest.raises(UnsavedChangesError, match="the first backup was not complete") as raised:
-        dcos_etcd.Repository(scratch / "backups").archive(max_rate=1, on_notice=press_ctrl_c, **etcd_state.access)
+        dcos_etcd.Repository(scratch / "backups").record(max_rate=1, on_notice=press_ctrl_c, **etcd_state.access)
 
     assert raised.value.saved_revision is None
     assert isinstance(raised.value.__cause__, KeyboardInterrupt)
@@ -73,8 +73,8 @@ def test_ctrl_c_during_the_first_backup_is_a_failure(scratch: Path, etcd_state: 
 def test_cancelled_task_fails_if_it_has_never_connected(scratch: Path) -> None:
     async def cancel_while_connecting(silent: socket.socket) -> None:
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        archive = aio.Repository(scratch).archive(endpoints=endpoint, dial_timeout=600, command_timeout=600)
-        task = asyncio.create_task(archive)
+        recording = aio.Repository(scratch).record(endpoints=endpoint, dial_timeout=600, command_timeout=600)
+        task = asyncio.create_task(recording)
         connection, _ = await asyncio.to_thread(silent.accept)
         with connection:
             task.cancel()
@@ -103,6 +103,6 @@ def test_ends_by_itself_if_the_credentials_of_the_store_have_expired(
             connect(cluster).put(b"key", b"value")
 
         with pytest.raises(UnsavedChangesError, match=r"the credentials have expired \(ExpiredToken\)") as raised:
-            repository.archive(max_delay=0.01, on_start=expire_and_write, **cluster.access)
+            repository.record(max_delay=0.01, on_start=expire_and_write, **cluster.access)
 
     assert raised.value.saved_revision == 1

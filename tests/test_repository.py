@@ -245,7 +245,7 @@ def test_lists_changes_before_the_oldest_backup_as_gap(tmp_path: Path) -> None:
 
 def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
-    with repository.archive_in_background(**cluster.access):
+    with repository.record_in_background(**cluster.access):
         cluster.put("key", "recorded")
     repository.backup(**cluster.access)
     good, bad = repository.list().snapshots
@@ -298,7 +298,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
         ("01", "07", "2 to 95"),
         ("08", "09", "60 to 99"),
     ]
-    assert re.search(r"T07:00:00Z .*T08:00:00Z +'archive' was started again", str(backups))
+    assert re.search(r"T07:00:00Z .*T08:00:00Z +'record' was started again", str(backups))
     assert "no good backup for revisions 70" not in str(backups)
 
 
@@ -310,7 +310,7 @@ def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -
     (tmp_path / "snapshots" / f"{name}.json").write_text(json.dumps(manifest))
     files = sorted(tmp_path.rglob("*"))
 
-    for add_data in (repository.backup, repository.archive):
+    for add_data in (repository.backup, repository.record):
         with pytest.raises(
             dcos_etcd.InvalidArgumentError, match=r"another cluster: a1 \(members old\), and not .*--allow"
         ):

@@ -70,7 +70,7 @@ def test_next_step_names_the_same_data_in_a_growing_repository(etcd_cluster: Clu
     source.put("key", "1")
     repository = dcos_etcd.Repository(tmp_path / "repository")
     flags = [f"{tmp_path}/repository/", *list_member_flags(new, 0), "--replace", *BUMP]
-    with repository.archive_in_background(**source.access):
+    with repository.record_in_background(**source.access):
         wait_until(lambda: any((tmp_path / "repository").glob("snapshots/*.json")))
         revision = connect(source).put(b"key", b"2")
         wait_until(lambda: call_main("restore", *flags, f"--revision={revision}", "--dry-run").returncode == 0)

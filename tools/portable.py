@@ -56,7 +56,7 @@ DEBIAN_PACKAGES = ("libc6", "libgcc-s1", "ca-certificates")
 
 
 def make_bundle(cpython: Path) -> None:
-    """Writes an archive that contains a CPython, the package and a launcher."""
+    """Writes the bundle, which contains a CPython, the package and a launcher."""
     name = f"dcos-etcd-{read_version()}-linux-{platform.machine()}"
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-bundle-") as scratch:
         bundle = Path(scratch, name)

@@ -12,7 +12,7 @@ Each coroutine has the same arguments, results and exceptions as the function wi
 * To stop the work, cancel the task or use `asyncio.timeout` or `asyncio.wait_for`. `CancelledError` is raised when the
   work is cleaned up, which takes a fraction of a second. A cancelled backup or restore leaves either nothing or, if it
   was already complete, the whole result. A cancelled `put_back` keeps the changes that etcd has confirmed.
-* A cancelled `Repository.archive` first saves the last changes, for at most a minute. If it can't, it raises
+* A cancelled `Repository.record` first saves the last changes, for at most a minute. If it can't, it raises
   `UnsavedChangesError` instead of `CancelledError`.
 * `progress` is called on the thread of the event loop, in the context of the awaiting task. If it raises an exception,
   the work is cancelled and cleaned up, and the exception is raised from the `await`.
@@ -167,7 +167,7 @@ class Repository(repository.RepositoryPath):
     __slots__ = ()
 
     backup: Final = repository.make_repository_method(backup, repository.BACKUP_DOCUMENTATION)
-    archive: Final = repository.make_repository_method(
+    record: Final = repository.make_repository_method(
         _make_coroutine_function(repository.record_changes_and_back_up_regularly)
     )
     list: Final = repository.make_repository_method(_make_coroutine_function(repository.list_backups))
@@ -175,3 +175,6 @@ class Repository(repository.RepositoryPath):
     prune: Final = repository.make_repository_method(_make_coroutine_function(repository.prune_backups))
     drill: Final = repository.make_repository_method(_drill)
     restore: Final = repository.make_repository_method(restore, repository.RESTORE_DOCUMENTATION)
+
+    # A released name, which programs may still use.
+    archive: Final = record

@@ -216,7 +216,7 @@ def restore(
     Args:
         path: A snapshot in any format that `verify` accepts.
         at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
-            (`Repository.archive`), use the newest backup that started at this time or earlier. `"now"` chooses the
+            (`Repository.record`), use the newest backup that started at this time or earlier. `"now"` chooses the
             newest recorded data. A time without a zone is a local time, and a warning in the report says so.
         data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
         name: The name of this member.

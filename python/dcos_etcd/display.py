@@ -21,10 +21,10 @@ KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE 
 """The column names for the result of `format_key_difference_cells`."""
 
 _GAP_DESCRIPTIONS = {
-    "recorder-started": "'archive' was started again",
+    "recorder-started": "'record' was started again",
     "cluster-restored": "the cluster was restored",
     "compacted": "compacted before it was recorded",
-    "too-far-behind": "'archive' was too far behind",
+    "too-far-behind": "'record' was too far behind",
     "server-skipped-revisions": "a server left out revisions",
     "files-deleted": "deleted, for example by 'prune'",
     "unknown": "changes were not recorded",
@@ -74,8 +74,8 @@ def _build_printable_backup_report(report: models.BackupReport) -> PrintableRepo
     manifest = report.manifest
     compression = "not compressed" if report.compression == "none" else report.compression
     pairs = [
-        ("archive", report.path),
-        ("archive size", _format_byte_count(report.archive_size, compression)),
+        ("snapshot", report.path),
+        ("file size", _format_byte_count(report.archive_size, compression)),
         ("database size", _format_byte_count(manifest.size)),
         ("sha256", manifest.sha256),
         ("endpoint", report.endpoint),

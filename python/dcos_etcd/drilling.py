@@ -12,7 +12,7 @@ import shutil
 import tempfile
 import time
 from contextlib import ExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass, field, replace, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -159,7 +159,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
     searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed.
 
-    With `at` or `revision`, the data that `archive` has recorded is tested instead, as it was at this moment.
+    With `at` or `revision`, the recorded data is tested instead, as it was at this moment.
 
     Data that can't be restored does not raise an exception. The result contains the reason. An exception means that the
     test itself was not possible. Then no result is stored.

@@ -35,7 +35,7 @@ Other errors of the file system are raised as plain `OSError`, with `errno`, `st
 
 `SnapshotWarning` is a warning about a file that can be read but is not a normal snapshot.
 
-`KeyboardInterrupt` and exceptions from a progress callback are raised unchanged. Only `Repository.archive` replaces
+`KeyboardInterrupt` and exceptions from a progress callback are raised unchanged. Only `Repository.record` replaces
 them: by `UnsavedChangesError`, if it can't save the last changes.
 
 The Rust core imports this module to raise the exceptions.
@@ -191,7 +191,7 @@ class NoDiskSpaceError(EtcdError, OSError):
 
 
 class UnsavedChangesError(EtcdError, OSError):
-    """`Repository.archive` has stopped, and the repository may lack changes that the cluster had at this moment.
+    """`Repository.record` has stopped, and the repository may lack changes that the cluster had at this moment.
 
     Attributes:
         path: The repository. It is also in `filename`; `errno` is `EIO`.
@@ -200,7 +200,7 @@ class UnsavedChangesError(EtcdError, OSError):
         reason: The reason why later changes are not saved, or are not known.
     """
 
-    _hint = _shell_hint = "fix the cause and start 'archive' again: it adds the missing changes, or takes a new backup"
+    _hint = _shell_hint = "fix the cause and start 'record' again: it adds the missing changes, or takes a new backup"
     _errno = errno.EIO
     path: str
     saved_revision: int | None

@@ -81,10 +81,10 @@ def open(  # noqa: A001 - like `gzip.open`
     Args:
         path: A snapshot in any format that `verify` accepts, or the file `db` in a data directory.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
-            (`Repository.archive`), open the newest backup that started at this time or earlier. `"now"` chooses the
+            (`Repository.record`), open the newest backup that started at this time or earlier. `"now"` chooses the
             newest recorded data. A time without a zone is a local time, and `Snapshot.warnings` says so.
         revision: Read the keys at this revision. In a repository, this can be any revision that
-            `Repository.archive` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
+            `Repository.record` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
         keep_history: Keep the versions that the cluster has compacted after the backup to which recorded changes are
             added. `Snapshot.history` then contains all recorded changes, but `hash_kv` differs from the cluster's.
         identity: As in `verify`.

@@ -228,7 +228,7 @@ def _build_repository_check(
     if saved_until and now - saved_until > _MAX_RECORDING_DELAY:
         message = (
             f"the changes of the last {format_age(now - saved_until)} are not recorded: check the service that runs "
-            f"'dcos-etcdctl archive', or delete {recording_status_file} if you have stopped it on purpose"
+            f"'dcos-etcdctl record', or delete {recording_status_file} if you have stopped it on purpose"
         )
         alarms.append(RepositoryAlarm(id="changes-not-recorded", message=message))
     return RepositoryCheck(
@@ -356,26 +356,26 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
 
 
 def make_background_recorder(
-    archive: Callable[Concatenate[str, P], None],
+    record: Callable[Concatenate[str, P], None],
 ) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
 
-    @wraps(archive)
-    def archive_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
+    @wraps(record)
+    def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
         from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
-        return run_task_in_background(get_task_creator(archive)(path, *args, **kwargs))
+        return run_task_in_background(get_task_creator(record)(path, *args, **kwargs))
 
-    # Copy the signature of `archive`, so that the documentation shows its arguments.
-    signature = inspect.signature(archive).replace(return_annotation="AbstractContextManager[None]")
-    archive_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
-    return archive_in_background
+    # Copy the signature of `record`, so that the documentation shows its arguments.
+    signature = inspect.signature(record).replace(return_annotation="AbstractContextManager[None]")
+    record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
+    return record_in_background
 
 
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
 RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
 
-With the changes that `archive` has saved, `at` and `revision` restore the data of any time or revision. If you
+With the changes that `record` has saved, `at` and `revision` restore the data of any time or revision. If you
 pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
 
 Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
@@ -383,9 +383,9 @@ the oldest backup that has this revision. After a restore of the cluster, `revis
 restore. To search the older ones, also pass `at` with a time before the restore.
 """
 
-ARCHIVE_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
+RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
 
-The arguments are those of `archive`. The block begins as soon as changes are recorded. At its end, the last
+The arguments are those of `record`. The block begins as soon as changes are recorded. At its end, the last
 changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
 in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
 
@@ -401,13 +401,13 @@ Ten minutes after the block, `check` reports that changes are no longer recorded
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
-    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `archive_in_background`.
+    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `record_in_background`.
     """
 
     __slots__ = ()
 
     backup: Final = make_repository_method(api.backup, BACKUP_DOCUMENTATION)
-    archive: Final = make_repository_method(record_changes_and_back_up_regularly)
+    record: Final = make_repository_method(record_changes_and_back_up_regularly)
     list: Final = make_repository_method(list_backups)
     prune: Final = make_repository_method(prune_backups)
     check: Final = make_repository_method(check_backups)
@@ -416,6 +416,10 @@ class Repository(RepositoryPath):
     open: Final = make_repository_method(
         reader.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
-    archive_in_background: Final = make_repository_method(
-        make_background_recorder(record_changes_and_back_up_regularly), ARCHIVE_IN_BACKGROUND_DOCUMENTATION
+    record_in_background: Final = make_repository_method(
+        make_background_recorder(record_changes_and_back_up_regularly), RECORD_IN_BACKGROUND_DOCUMENTATION
     )
+
+    # Released names, which programs may still use.
+    archive: Final = record
+    archive_in_background: Final = record_in_background

@@ -95,12 +95,12 @@ def test_a_cancelled_put_back_can_be_continued_by_another_run(tmp_path: Path) ->
         asyncio.run(check(cluster))
 
 
-def test_a_cancelled_archive_task_saves_all_changes(tmp_path: Path) -> None:
+def test_a_cancelled_recording_saves_all_changes(tmp_path: Path) -> None:
     async def record_one_change(cluster: Cluster) -> int:
         started = asyncio.Event()
         # Only the cancellation can save the change, because the delay is long.
         task = asyncio.create_task(
-            aio.Repository(tmp_path).archive(max_delay=600, on_start=started.set, **cluster.access)
+            aio.Repository(tmp_path).record(max_delay=600, on_start=started.set, **cluster.access)
         )
         await asyncio.wait_for(started.wait(), TIMEOUT)
         revision = connect(cluster).put(b"key", b"value")

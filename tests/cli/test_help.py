@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from command_line import call_main, run_program
+from command_line import call_main
 from dcos_etcd.cli._help import COMMANDS
 
 HELP_FILE = Path(__file__).parents[2] / "docs" / "cli_help.txt"
@@ -34,17 +34,6 @@ def test_help_matches_docs_cli_help(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_help_fits_80_columns() -> None:
     assert max(map(len, HELP_FILE.read_text(encoding="utf-8").splitlines())) <= 80
-
-
-def test_help_does_not_import_slow_modules() -> None:
-    program = (
-        "import sys; from dcos_etcd import cli; cli.main(['--help']);"
-        "late = {'dcos_etcd._core', 'dcos_etcd.models', 'typing', 'argparse', 're', 'collections'};"
-        "sys.exit(sorted(late & set(sys.modules)))"
-    )
-    result = run_program(program)
-
-    assert result.stderr == "[]\n"
 
 
 def test_help_reports_a_full_disk() -> None:

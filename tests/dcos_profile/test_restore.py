@@ -191,7 +191,7 @@ def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
 
 def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "backups")
-    with repository.archive_in_background(max_delay=0.01, **etcd_state.access):
+    with repository.record_in_background(max_delay=0.01, **etcd_state.access):
         wanted = connect(etcd_state).put(b"key", b"wanted")
         wait_until(lambda: any(changes.last_revision == wanted for changes in repository.list().spans))
         at = f"{wait_for_time_between_changes(etcd_state):%Y-%m-%dT%H:%M:%SZ}"

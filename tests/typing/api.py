@@ -112,7 +112,7 @@ def use_repository() -> Path:
     made: dcos_etcd.BackupReport = repository.backup(endpoints="http://10.0.0.1:2379", max_rate=1 << 20)
     with repository.open() as snapshot:
         print(made.path, len(snapshot))
-    with repository.archive_in_background(endpoints="http://10.0.0.1:2379", max_delay=0.1, on_notice=print):
+    with repository.record_in_background(endpoints="http://10.0.0.1:2379", max_delay=0.1, on_notice=print):
         repository.drill(at="random")
     restored: dcos_etcd.RestoreReport = repository.restore(data_dir="m1.etcd", name="m1")
     print(restored.path)

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Literal
 
+from dcos_etcd._moments import AssumedUtc
 from dcos_etcd.cli._output import UsageError
 
 _SECONDS_PER_UNIT = {
@@ -49,8 +50,6 @@ def parse_time_or_age(text: str) -> datetime | Literal["now"]:
 
     A time without a time zone is in UTC. A time in the future is rejected, because it is often a local time.
     """
-    from dcos_etcd._moments import AssumedUtc  # noqa: PLC0415 - `--help` does not load the core
-
     if text.lower() in _NEWEST:
         return "now"
     now = datetime.now(timezone.utc).replace(microsecond=0)
@@ -281,7 +280,7 @@ def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "-
         metavar="TIME",
         type=parse_time_or_age,
         help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, 2h for two hours ago, or now for the newest "
-        "recorded data; if 'archive' has recorded no changes, the newest backup before TIME is used",
+        "recorded data; without recorded changes, the newest backup before TIME is used",
     )
 
 

@@ -1,8 +1,8 @@
-"""The text of `dcos-etcdctl --help`. This module imports nothing, so that the text is printed fast."""
+"""The text of `dcos-etcdctl --help`."""
 
 COMMANDS = {
     "backup": "save a snapshot of a cluster to a file, and verify it",
-    "archive": "record all changes of a cluster in a repository",
+    "record": "record all changes of a cluster in a repository",
     "restore": "create the data directory of one member from a snapshot",
     "list": "list the backups in a repository",
     "prune": "delete old backups in a repository",
@@ -19,6 +19,9 @@ COMMANDS = {
     "completion": "print a completion script for a shell",
 }
 """The names and summaries of all commands, in the order of `--help`."""
+
+ALIASES = {"archive": "record"}
+"""Released names of commands. They work, but the help and the completion do not show them."""
 
 _COMMAND_LINES = "\n".join(f"  {name:12}{summary}" for name, summary in COMMANDS.items())
 

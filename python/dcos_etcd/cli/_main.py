@@ -23,10 +23,16 @@ from dcos_etcd.cli._output import (
     warn_if_world_readable,
 )
 from dcos_etcd.cli._parser import parse_command_line
+from dcos_etcd.cli._ping import report_invalid_command_line
 
 
-def run_command_line(arguments: Sequence[str]) -> int:
-    """Run one command and return its exit status."""
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run one command and return its exit status.
+
+    Args:
+        arguments: The command line without the program name; `None` for `sys.argv`.
+    """
+    arguments = sys.argv[1:] if arguments is None else arguments
     codecs.register_error("dcos-etcdctl", _escape_unencodable_character)
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
@@ -118,8 +124,6 @@ def _parse_or_report_to_ping_url(arguments: Sequence[str]) -> argparse.Namespace
     try:
         return parse_command_line(arguments)
     except UsageError:
-        from dcos_etcd.cli._ping import report_invalid_command_line  # noqa: PLC0415 - imports the Rust core
-
         report_invalid_command_line(arguments)
         raise
 

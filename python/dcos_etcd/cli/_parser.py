@@ -8,6 +8,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, NoReturn
 
+from dcos_etcd import _core
 from dcos_etcd._paths import clean_local_path
 from dcos_etcd.cli._etcdctl import (
     build_unknown_command_hint,
@@ -21,7 +22,7 @@ from dcos_etcd.cli._flags import (
     choose_output_format,
     normalize_boolean_flags,
 )
-from dcos_etcd.cli._help import COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._help import ALIASES, COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
 
 # Maps commands to the module that contains them. Each other command has a module with its own name.
@@ -87,11 +88,9 @@ class FixedWidthHelpFormatter(argparse.RawDescriptionHelpFormatter):
 
 
 class PrintVersionAction(argparse.Action):
-    """The action of `--version`. The Rust core is imported only when the flag is used, because the import is slow."""
+    """The action of `--version`."""
 
     def __call__(self, *_arguments: object) -> NoReturn:
-        from dcos_etcd import _core  # noqa: PLC0415
-
         print(f"{PROGRAM} {_core.__version__}")
         raise SystemExit(DONE)
 
@@ -139,6 +138,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     del flags.is_offline  # the parser of the command sets it
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_etcdctl_snapshot_command(flags.command)
+    command = ALIASES.get(command, command)
     if command not in COMMANDS:
         raise UsageError(f"unknown command: {command}", build_unknown_command_hint(command, COMMANDS))
     parser = build_command_parser(command)

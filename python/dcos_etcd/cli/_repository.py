@@ -158,7 +158,7 @@ def add_arguments_of_drill_command(parser: argparse.ArgumentParser) -> None:
         "--at",
         metavar="TIME",
         type=_parse_time_or_random,
-        help="test the data that 'archive' has recorded, as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
+        help="test the recorded data as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
         "for two hours ago; 'now' chooses the newest and 'random' a random recorded revision",
     )
     _flags.add_revision_flag(parser, "test the data as it was")

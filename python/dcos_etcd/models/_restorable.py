@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from dcos_etcd.models.repository import BackupList, DrillResult, RecordedRevisionRange, StoredBackup
 
 _MAX_OVERLAP = timedelta(minutes=30)
-"""Changes of this time before the first backup of a range are no gap. `archive` and `prune` keep such changes on
+"""Changes of this time before the first backup of a range are no gap. `record` and `prune` keep such changes on
 purpose, so that a restore can compare them with the backup."""
 
 

@@ -64,7 +64,7 @@ class DrillResult(ReportDisplay):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordedRevisionRange:
-    """A range of revisions that `Repository.archive` has recorded without a gap.
+    """A range of revisions that `Repository.record` has recorded without a gap.
 
     Attributes:
         first_revision: The first revision.
@@ -95,7 +95,7 @@ class BackupList(ReportDisplay):
         spans: The recorded ranges of revisions. The oldest range is the first. Between two ranges, changes can be
             missing. After each restore of the cluster, a new range begins.
         changes_saved_until: The time until which all changes are recorded. `None` if changes were never recorded. While
-            `Repository.archive` runs, the time is at most a few minutes old, even if the cluster does not
+            `Repository.record` runs, the time is at most a few minutes old, even if the cluster does not
             change.
     """
 

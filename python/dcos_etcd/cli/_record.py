@@ -1,8 +1,9 @@
-"""The command `dcos-etcdctl archive`: records all changes of a cluster in a repository."""
+"""The command `dcos-etcdctl record`: records all changes of a cluster in a repository."""
 
 import argparse
 import os
 from contextlib import suppress
+from functools import partial
 
 from dcos_etcd._notes import add_note, get_notes
 from dcos_etcd.cli import _flags
@@ -12,7 +13,7 @@ from dcos_etcd.cli._output import DONE, IS_QUIET, PROGRAM, UsageError, print_to_
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
 
-def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
+def add_arguments_of_record_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="REPO", help="directory or URL for the changes and the backups")
     _flags.add_duration_flag(
         parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
@@ -27,9 +28,9 @@ def add_arguments_of_archive_command(parser: argparse.ArgumentParser) -> None:
     _flags.add_cluster_flags(parser)
 
 
-def _print_notice_unless_quiet(notice: str) -> None:
+def _print_notice(command: str, notice: str) -> None:
     if not IS_QUIET.get():
-        print_to_stderr("archive", notice)
+        print_to_stderr(command, notice)
 
 
 def _return_large_buffers_to_system() -> None:
@@ -44,26 +45,28 @@ def _return_large_buffers_to_system() -> None:
         ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)
 
 
-def run_archive(flags: argparse.Namespace) -> int:
+def run_record(flags: argparse.Namespace) -> int:
     if flags.path.endswith((".age", ".db", ".gz", ".tar", ".tgz", ".tzst", ".zst")):
         raise UsageError(
-            f"argument REPO: {flags.path} is the name of a file, but 'archive' needs a directory",
+            f"argument REPO: {flags.path} is the name of a file, but 'record' needs a directory",
             f"run '{PROGRAM} backup {flags.path}' for a single backup",
         )
     connection = collect_connection_arguments(flags, os.environ)
+    # Log lines begin with the name that was typed, because filters for them can depend on it.
+    print_notice = partial(_print_notice, flags.command[0])
     _return_large_buffers_to_system()
     try:
-        Repository(flags.path).archive(
+        Repository(flags.path).record(
             **connection,
             **read_backup_options(flags),
             max_delay=flags.max_delay,
             backup_every=flags.backup_every,
-            on_notice=_print_notice_unless_quiet,
+            on_notice=print_notice,
         )
     except (KeyboardInterrupt, SystemExit) as stop:
         # A signal is the normal end of this command. The note is missing if the signal came before the recorder began.
         if CHANGES_SAVED_NOTE not in get_notes(stop):
-            add_note(stop, "the last changes may not be saved: start 'archive' again, or take a backup")
+            add_note(stop, "the last changes may not be saved: start 'record' again, or take a backup")
             raise
-        _print_notice_unless_quiet(f"stopped: {CHANGES_SAVED_NOTE}")
+        print_notice(f"stopped: {CHANGES_SAVED_NOTE}")
     return DONE

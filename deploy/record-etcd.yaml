@@ -1,17 +1,17 @@
-# archive-etcd.yaml
+# record-etcd.yaml
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: archive-etcd
+  name: record-etcd
   namespace: kube-system
 spec:
   replicas: 1
   strategy: {type: Recreate}
   selector:
-    matchLabels: {app: archive-etcd}
+    matchLabels: {app: record-etcd}
   template:
     metadata:
-      labels: {app: archive-etcd}
+      labels: {app: record-etcd}
     spec:
       automountServiceAccountToken: false
       # Saving the last changes takes up to a minute if the repository fails.
@@ -28,9 +28,9 @@ spec:
         runAsUser: 0
         runAsGroup: 0
       containers:
-        - name: archive
+        - name: record
           image: localhost/dcos-etcd:0.1.0
-          args: [archive, /backups/, --max-rate, 50MiB]
+          args: [record, /backups/, --max-rate, 50MiB]
           env:
             - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
             - {name: ETCDCTL_CACERT, value: /pki/ca.crt}

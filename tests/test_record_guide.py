@@ -19,7 +19,7 @@ from gateway import connect, delete_op, hash_members
 from object_stores import ObjectStore
 from waiting import wait_for_time_between_changes, wait_until
 
-GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "archive.md")
+GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "record.md")
 
 
 def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]:
@@ -32,7 +32,7 @@ def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]
 
 
 def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -> None:
-    repository = dcos_etcd.Repository(f"{object_store.url}/archive-guide")
+    repository = dcos_etcd.Repository(f"{object_store.url}/record-guide")
     # The recorded cluster has one member, so that no election interrupts the commands.
     with Cluster(1, extra_args=QUICK_START) as cluster:
         real = {f"https://10.0.0.{number}:2379": cluster.endpoints[0] for number in (1, 2, 3)}
