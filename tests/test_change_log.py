@@ -74,7 +74,10 @@ def record(repository: Path, endpoints: list[str], *flags: str) -> Iterator[Reco
 
     The block begins when the first backup is complete, or when the recorder continues the changes of an earlier one.
     """
-    recorder = Recorder(repository, endpoints, *LONG_TIMEOUT_FLAGS, *flags)
+    given = {flag.partition("=")[0] for flag in flags}
+    recorder = Recorder(
+        repository, endpoints, *(flag for flag in LONG_TIMEOUT_FLAGS if flag.partition("=")[0] not in given), *flags
+    )
     try:
         recorder.wait_for_message("backup: |recording continues after")
         yield recorder
