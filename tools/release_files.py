@@ -1,0 +1,142 @@
+#!/usr/bin/env python3
+"""Lets a release write the files with which `tests/test_release_files.py` checks all later versions.
+
+Usage: release_files.py PROGRAM ETCD_DIR DIRECTORY
+
+PROGRAM is the `dcos-etcdctl` of the release, and ETCD_DIR contains `etcd` and `etcdctl`. DIRECTORY is created. It gets
+a file of each kind that the release can write, and `keys.json` with the keys that etcd has served.
+"""
+
+import base64
+import hashlib
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pyrage  # type: ignore[import-untyped]
+
+from dcos_etcd.testing import Cluster, EtcdBinaries
+
+MERGED_FILES = 100
+"""The number of change files that the recorder merges into one."""
+
+
+class Release:
+    """The command line of a release, and the cluster that it saves."""
+
+    def __init__(self, program: str, cluster: Cluster) -> None:
+        self.program, self.cluster = program, cluster
+        self.flags = [f"--endpoints={cluster.endpoints[0]}"]
+        self.keys: dict[int, dict[str, list[object]]] = {}
+
+    def run(self, *arguments: str) -> str:
+        """Runs a command of the release, and returns its stdout."""
+        return subprocess.run([self.program, *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def etcdctl(self, *arguments: str | bytes, value: bytes = b"") -> bytes:
+        """Runs etcdctl with a value on stdin, and returns its stdout."""
+        command = [self.cluster.binaries.etcdctl, *self.flags, *arguments]
+        return subprocess.run(command, check=True, input=value, stdout=subprocess.PIPE).stdout
+
+    def note_keys(self) -> int:
+        """Adds the current keys of the cluster to `keys`, and returns their revision."""
+        answer = json.loads(self.etcdctl("get", "", "--prefix", "--write-out=json"))
+        revision: int = answer["header"]["revision"]
+        self.keys[revision] = {
+            base64.b64decode(entry["key"]).hex(): [
+                hashlib.sha256(base64.b64decode(entry.get("value", ""))).hexdigest(),
+                *(entry.get(name, 0) for name in ("create_revision", "mod_revision", "version", "lease")),
+            ]
+            for entry in answer["kvs"]
+        }
+        return revision
+
+
+def wait_until(check: Callable[[], object]) -> None:
+    """Repeats a check until it is true, for at most a minute."""
+    deadline = time.monotonic() + 60
+    while not check():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def write_keys(release: Release) -> None:
+    """Writes keys of every kind. The large value makes the snapshot longer than one block of an archive."""
+    release.etcdctl("put", "/large", value=b"0123456789abcdef" * 80_000)
+    release.etcdctl("put", b"/binary/\xff", value=bytes(range(256)))
+    release.etcdctl("put", "/empty", "")
+    for value in ("old", "new"):
+        release.etcdctl("put", "/rewritten", value)
+    release.etcdctl("put", "/deleted", "value")
+    release.etcdctl("del", "/deleted")
+    release.etcdctl("put", "/leased", "value", "--lease", release.etcdctl("lease", "grant", "100000").split()[1])
+    release.etcdctl("compact", "5", "--physical")
+    release.etcdctl("user", "add", "alice:secret")
+
+
+def list_change_files(repository: str) -> dict[Path, range]:
+    """Returns the change files of a repository with their revisions."""
+    matches = {path: re.search(r"\.r(\d+)-r(\d+)\.", path.name) for path in Path(repository).glob("changes/*")}
+    return {path: range(int(found[1]), int(found[2]) + 1) for path, found in matches.items() if found}
+
+
+def record(release: Release, repository: str, writes: int, *flags: str) -> None:
+    """Records some writes, a compaction and a deletion, each in its own change file."""
+
+    def change(*arguments: str) -> None:
+        revision = json.loads(release.etcdctl(*arguments, "--write-out=json"))["header"]["revision"]
+        wait_until(lambda: any(revision in revisions for revisions in list_change_files(repository).values()))
+
+    command = [release.program, "archive", repository, "--max-delay=10ms", *release.flags, *flags]
+    with subprocess.Popen(command) as recorder:
+        try:
+            wait_until(lambda: list(Path(repository).glob("snapshots/*.json")))
+            release.note_keys()
+            for number in range(writes):
+                change("put", f"/recorded/{number % 3}", str(number))
+            release.etcdctl("compact", str(release.note_keys() - 1), "--physical")
+            change("put", "/rewritten", repository)
+            change("del", "/recorded/0")
+            release.note_keys()
+        finally:
+            recorder.terminate()
+    assert recorder.returncode == 0
+    # `prune` would delete the files that a merged file contains, but only after ten minutes.
+    files = list_change_files(repository)
+    for path, revisions in files.items():
+        if any(set(revisions) < set(other) for other in files.values()):
+            path.unlink()
+
+
+def main(program: str, etcd_dir: str, directory: str) -> None:
+    """Writes all files."""
+    binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
+    program = str(Path(program).absolute())
+    Path(directory).mkdir(parents=True)
+    os.chdir(directory)
+    with Cluster(1, binaries=binaries) as cluster:
+        release = Release(program, cluster)
+        write_keys(release)
+        release.note_keys()
+        for name in ("etcd.tar.gz", "etcd.tar.zst"):
+            release.run("backup", name, *release.flags)
+        if "--recipient" in release.run("backup", "--help"):
+            key = pyrage.x25519.Identity.generate()
+            Path("identity.txt").write_text(f"# This key protects only test data.\n{key}\n")
+            recipient = f"--recipient={key.to_public()}"
+            for name in ("etcd.tar.gz.age", "etcd.tar.zst.age"):
+                release.run("backup", name, recipient, *release.flags)
+            record(release, "repository/", MERGED_FILES + 2)
+            os.environ["DCOS_ETCD_BINARIES"] = str(binaries.etcd.parent)
+            release.run("drill", "repository/", "--members=1")
+            record(release, "encrypted-repository/", 3, recipient)
+        Path("keys.json").write_text(json.dumps(release.keys) + "\n")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
