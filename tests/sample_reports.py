@@ -50,6 +50,7 @@ BACKUP: dict[str, Any] = {
     "manifest": MANIFEST,
     "duration_seconds": 1.25,
     "warnings": ["a learner sent it"],
+    "kind": "tar.gz",
 }
 
 VERIFY: dict[str, Any] = {

@@ -116,15 +116,38 @@ def test_snapshot_equals_that_of_etcdctl(small_cluster: Cluster, tmp_path: Path)
 
 def test_extension_chooses_the_format(etcd_state: Cluster, tmp_path: Path) -> None:
     etcd_state.etcdctl("put", "a", "b")
-    for name, kind in (("a", "tar.gz"), ("b.tzst", "tar.zst"), ("c.tar", "tar"), ("d.db", "db")):
+    kinds = {"b.tzst": "tar.zst", "b.zst": "tar.zst", "c.tar": "tar", "d.db": "db"}
+    for name, kind in (kinds | dict.fromkeys(("a", "etcd.backup", "x.gz", "backup-10.0.0.1"), "tar.gz")).items():
         report = dcos_etcd.backup(tmp_path / name, **etcd_state.access)
 
         verified = dcos_etcd.verify(tmp_path / name)
         assert (verified.kind, verified.status.revision) == (kind, report.manifest.revision)
+        assert (report.kind, report.warnings) == (kind, ())
     if etcd_state.binaries.etcdutl:
         etcd_state.binaries.run_etcdutl("snapshot", "status", tmp_path / "d.db")
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"a\.zip: use the extension \.tar\.zst"):
-        dcos_etcd.backup(tmp_path / "a.zip", **etcd_state.access)
+
+
+def test_warns_about_a_name_that_promises_another_format(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.etcdctl("put", "a", "b")
+
+    result = call_main("backup", tmp_path / "a.zip", *cluster_flags(etcd_state.access))
+    saved = call_main("snapshot", "save", tmp_path / "b.snap", *cluster_flags(etcd_state.access))
+
+    assert "warning: the name ends with .zip, but the file is a .tar.gz file" in result.stderr
+    assert "tar archive, compressed with gzip" in result.stdout
+    assert (result.returncode, saved.returncode, saved.stderr) == (0, 0, "")
+    assert [dcos_etcd.verify(tmp_path / name).kind for name in ("a.zip", "b.snap")] == ["tar.gz", "db"]
+
+
+def test_a_repository_gets_only_kinds_that_it_lists(etcd_state: Cluster, tmp_path: Path) -> None:
+    repository = dcos_etcd.Repository(tmp_path)
+
+    report = repository.backup(kind="tar.gz", **etcd_state.access)
+    with pytest.raises((dcos_etcd.EtcdError, OSError)):
+        repository.backup(kind="tar", **etcd_state.access)
+
+    assert [one.path for one in repository.list().snapshots] == [report.path] == list(tmp_path.rglob("*.tar*"))
+    assert dcos_etcd.verify(tmp_path).kind == "tar.gz"
 
 
 def test_command_writes_the_archive_to_standard_output(etcd_state: Cluster, tmp_path: Path) -> None:

@@ -159,6 +159,7 @@ def test_find_used_modules_reads_all_forms_of_paths() -> None:
 
 PYTHON_LAYERS = (
     {"_notes"},
+    {"_compat"},
     {"exceptions", "_core"},
     {"_formats", "_paths", "_printable"},
     {"_text", "_html"},

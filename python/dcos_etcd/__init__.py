@@ -20,6 +20,8 @@ Each name is imported when it is first used, so `import dcos_etcd` is fast.
 
 from __future__ import annotations
 
+import sys as _sys
+
 # Type checkers treat a variable with the name `TYPE_CHECKING` as true. An import of `typing` would double the time that
 # `import dcos_etcd` takes.
 TYPE_CHECKING = False
@@ -59,13 +61,15 @@ def _import_submodule(name: str) -> ModuleType:
 
 def __getattr__(name: str) -> object:
     if name == "__all__":
-        return __dir__()
+        return _import_submodule("_compat").extend_star_import(__name__, __dir__(), _sys._getframe(1))
     if name == "aio":
         return _import_submodule(name)
     module = _MODULE_OF_NAME.get(name)
     # `from dcos_etcd import api` calls this function too, and must not import the modules of the classes.
     if module is None and name[:1].isupper():
         module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
+        if module is None:
+            return _import_submodule("_compat").get_old_class(__name__, name, _sys._getframe(1))
     if module is None:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = globals()[name] = getattr(_import_submodule(module), name)

@@ -164,6 +164,8 @@ def check_revision(revision: int, argument_name: str = "revision") -> int:
 
 def check_integer(argument_name: str, value: object, *, minimum: int = 0, bits: int = 63) -> int:
     """Check that a value is an integer from `minimum` to 2^`bits` - 1."""
+    if isinstance(value, bool):
+        raise InvalidArgumentError(f"{argument_name}: {value} is not an integer")
     try:
         number = operator.index(value)  # type: ignore[arg-type]
     except TypeError:

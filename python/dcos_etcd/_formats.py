@@ -122,7 +122,8 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
     A field `key` with bytes is written as text, or as `key_base64` if the bytes are not valid UTF-8.
     """
     if dataclasses.is_dataclass(value):
-        value = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        fields = dataclasses.fields(value)
+        value = {_ETCD_JSON_KEYS.get(field.name, field.name): getattr(value, field.name) for field in fields}
     elif hasattr(value, "_asdict"):
         value = value._asdict()
     if isinstance(value, dict):
@@ -131,7 +132,7 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
             if isinstance(item, bytes):
                 document |= _make_text_or_base64_field(name, item)
             else:
-                document[_ETCD_JSON_KEYS.get(name, name)] = to_json_value(item)
+                document[name] = to_json_value(item)
         return document
     if isinstance(value, tuple | list):
         return [to_json_value(item) for item in cast("list[Any]", value)]

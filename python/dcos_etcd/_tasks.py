@@ -7,17 +7,15 @@ The task runs on its own thread and never calls Python code. It sends events, an
 their handlers.
 """
 
-import sys
-import warnings
 from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
-from dcos_etcd import _core
+from dcos_etcd import _compat, _core
 from dcos_etcd._arguments import ProgressArgument
-from dcos_etcd._notes import add_note
+from dcos_etcd._notes import add_note, warn_caller
 from dcos_etcd._progress import open_progress_callback
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
@@ -114,6 +112,7 @@ def run_core_task_without_progress(result_type: type[R], core_task: _core.Starta
 
 def make_blocking(function: Callable[P, StartableTask[R]]) -> Callable[P, R]:
     """Turn a function that returns a task into a function that runs the task and returns its result."""
+    function = _compat.accept_old_parameters(function)
 
     @wraps(function)
     def run_task_and_return_result(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -133,10 +132,5 @@ def get_task_creator(blocking_function: Callable[P, R]) -> Callable[P, Startable
 
 
 def issue_snapshot_warnings(messages: Iterable[str]) -> None:
-    """Issue warnings that point to the line that called this package."""
-    level, frame = 1, sys._getframe()
-    # `__name__` may be missing from the globals of code that is run with `exec`.
-    while frame.f_back is not None and str(frame.f_globals.get("__name__", "")).startswith("dcos_etcd."):
-        level, frame = level + 1, frame.f_back
     for message in messages:
-        warnings.warn(message, SnapshotWarning, stacklevel=level)
+        warn_caller(message, SnapshotWarning)

@@ -34,7 +34,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd import _core
+from dcos_etcd import _compat, _core
 from dcos_etcd._arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
@@ -79,6 +79,7 @@ def backup(
     command_timeout: float | timedelta = COMMAND_TIMEOUT,
     stall_timeout: float | timedelta = STALL_TIMEOUT,
     max_rate: int | None = None,
+    kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None = None,
     as_database: bool = False,
     recipients: str | Iterable[str] = (),
     allow_other_cluster: bool = False,
@@ -92,7 +93,8 @@ def backup(
 
     Args:
         path: The new file, which must not exist. The extension decides what it contains: `.tar.zst`, `.tar.gz` and
-            `.tar` are archives, and `.db` is a snapshot like that of `etcdctl`. In a repository, a name is chosen.
+            `.tar` are archives, and `.db` is a snapshot like that of `etcdctl`. Any other name gets an archive with
+            gzip, or with zstd if it ends with `.zst`. In a repository, a name is chosen.
         endpoints: The members. The first healthy one is used. Without a quorum, the most up-to-date one is used.
         tls: The certificates.
         user: Name and password. The user needs the role root.
@@ -101,7 +103,8 @@ def backup(
         stall_timeout: The backup fails if the server sends no data for so many seconds.
         max_rate: The maximum number of bytes per second to read from the server. During a slow backup the database of a
             busy cluster can grow, because etcd can't reuse freed pages.
-        as_database: Write a snapshot like that of `etcdctl`, whatever the extension is.
+        kind: The format of the file, whatever its extension is.
+        as_database: The same as `kind="db"`.
         recipients: Encrypt the file for the owners of these public keys of `age`, such as `age1...`. The name of the
             file must end with `.age`, for example `monday.tar.zst.age`.
         allow_other_cluster: Accept a repository whose newest backup is of another cluster. This is only needed for the
@@ -114,13 +117,15 @@ def backup(
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
     """
+    if as_database and kind not in (None, "db"):
+        raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.back_up_cluster(
         convert_snapshot_path(path),
         access=access,
         stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
-        as_database=as_database,
+        kind="db" if as_database else kind,
         recipients=convert_to_string_list(recipients),
         allow_other_cluster=allow_other_cluster,
     )
@@ -278,7 +283,7 @@ def restore(
         "initial_cluster": cluster,
         "initial_advertise_peer_urls": advertised,
         "initial_cluster_token": "etcd-cluster" if initial_cluster_token is None else initial_cluster_token,
-        "derive_token": initial_cluster_token is None,
+        "derive_token": initial_cluster_token is None or isinstance(initial_cluster_token, _compat.TokenPrefix),
         "bump_revision": None if bump_revision is None else check_integer("bump_revision", bump_revision, bits=64),
         "mark_compacted": mark_compacted,
         "revision": moment.revision,
@@ -322,7 +327,11 @@ def diagnose(
     An unreachable member does not raise an exception. It is one of the findings in the result.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    core_task = _core.diagnose_cluster(access=access, expected_members=convert_to_string_list(expected_members))
+    core_task = _core.diagnose_cluster(
+        access=access,
+        expected_members=convert_to_string_list(expected_members),
+        refuse_unknown_members=not isinstance(expected_members, _compat.LenientMembers),
+    )
     return make_model_task(Diagnosis, core_task)
 
 

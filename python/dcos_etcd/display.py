@@ -20,6 +20,13 @@ from dcos_etcd.models.comparison import State
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `format_key_difference_cells`."""
 
+_FORMAT_DESCRIPTIONS = {
+    "tar.gz": "tar archive, compressed with gzip",
+    "tar.zst": "tar archive, compressed with zstd",
+    "tar": "tar archive",
+    "db": "plain snapshot, like that of etcdctl",
+}
+
 _GAP_DESCRIPTIONS = {
     "recorder-started": "'record' was started again",
     "cluster-restored": "the cluster was restored",
@@ -72,10 +79,10 @@ def format_status_cells(status: models.SnapshotStatus) -> tuple[str, ...]:
 @build_printable_report.register
 def _build_printable_backup_report(report: models.BackupReport) -> PrintableReport:
     manifest = report.manifest
-    compression = "not compressed" if report.compression == "none" else report.compression
     pairs = [
         ("snapshot", report.path),
-        ("file size", _format_byte_count(report.archive_size, compression)),
+        ("format", report.kind and _FORMAT_DESCRIPTIONS[report.kind]),
+        ("file size", _format_byte_count(report.archive_size)),
         ("database size", _format_byte_count(manifest.size)),
         ("sha256", manifest.sha256),
         ("endpoint", report.endpoint),
@@ -234,7 +241,7 @@ def _build_printable_restore_report(report: models.RestoreReport) -> PrintableRe
         ("cluster", report.cluster_id),
         *_build_member_fields_with_same_label("added member", report.members),
         ("revision", f"{revision}{raised}"),
-        *([("snapshot revision", report.revision)] if revision != report.revision else []),
+        *([("last revision", report.revision)] if revision != report.revision else []),
         ("snapshot size" if database else "database size", _format_byte_count(report.database_size)),
         ("backup sha256" if report.has_recorded_changes else "sha256", report.sha256),
     ]

@@ -48,6 +48,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
 
+from dcos_etcd import _compat
 from dcos_etcd._notes import add_note
 
 __all__ = [
@@ -460,3 +461,6 @@ class DcosError(EtcdError, RuntimeError):
 
     The functions of `dcos_etcd.dcos` also raise other exceptions, for example `DataDirInUseError`.
     """
+
+
+_compat.add_old_names(__name__)

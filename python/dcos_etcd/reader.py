@@ -13,7 +13,7 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
 
-from dcos_etcd import _core, _html, display
+from dcos_etcd import _compat, _core, _html, display
 from dcos_etcd._arguments import (
     check_integer,
     check_revision,
@@ -526,3 +526,6 @@ def _encode_key_range(
 ) -> dict[str, bytes | None]:
     given = {"prefix": prefix, "start": start, "end": end}
     return {name: None if text is None else encode_key(name, text) for name, text in given.items()}
+
+
+_compat.add_old_names(__name__)

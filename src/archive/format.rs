@@ -54,38 +54,53 @@ pub struct SnapshotFileFormat {
     pub is_tar: bool,
 }
 
+fn lowercase_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
 impl SnapshotFileFormat {
     /// Format of an uncompressed database file.
     pub const DATABASE: Self = Self { codec: Codec::None, is_tar: false };
 
-    /// Chooses the format of a new file by its extension, for example `.tar.zst`. A name without an extension selects a
-    /// gzip archive, like the old DC/OS tool.
+    /// Chooses the format of a new file by its extension, for example `.tar.zst`. Any other name selects a gzip archive,
+    /// as with the old DC/OS tool.
+    #[must_use]
+    pub fn from_path(path: &Path) -> Self {
+        let name = lowercase_name(path);
+        match name.rsplit_once('.').unwrap_or_default().1 {
+            "zst" | "tzst" => Self { codec: Codec::Zstd, is_tar: true },
+            "tar" => Self { codec: Codec::None, is_tar: true },
+            "db" => Self::DATABASE,
+            _ => Self { codec: Codec::Gzip, is_tar: true },
+        }
+    }
+
+    /// Returns the format that a backup can have for an extension such as `tar.gz`.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an unknown extension. The extension `.age` of an encrypted file counts as
-    /// unknown.
-    pub fn choose_format_by_file_name(path: &Path) -> Result<Self> {
-        const EXTENSIONS: [(&str, Codec, bool); 6] = [
-            (".tar.gz", Codec::Gzip, true),
-            (".tgz", Codec::Gzip, true),
-            (".tar.zst", Codec::Zstd, true),
-            (".tzst", Codec::Zstd, true),
-            (".tar", Codec::None, true),
-            (".db", Codec::None, false),
+    /// [`Error::InvalidArgument`] for all other texts.
+    pub fn from_kind(kind: &str) -> Result<Self> {
+        let format = Self::from_path(Path::new(&format!(".{kind}")));
+        if format.extension_without_dot() != kind {
+            return Err(Error::invalid_argument(format!("kind: {kind:?} is not tar.zst, tar.gz, tar or db")));
+        }
+        Ok(format)
+    }
+
+    /// Returns a warning if the extension of `path` is that of a format which a backup never has, such as `.zip`.
+    #[must_use]
+    pub fn warn_about_name(self, path: &Path) -> Option<String> {
+        const OTHER_FORMATS: [&str; 29] = [
+            "7z", "asc", "br", "bz2", "csv", "db.gz", "db.zst", "enc", "gpg", "json", "lz", "lz4", "lzma", "lzo",
+            "pgp", "rar", "s2", "snap", "sql", "sqlite", "tbz", "tbz2", "txt", "txz", "xz", "yaml", "yml", "z", "zip",
         ];
-        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if let Some(&(_, codec, is_tar)) = EXTENSIONS.iter().find(|(extension, ..)| name.ends_with(extension)) {
-            return Ok(Self { codec, is_tar });
-        }
-        if name.contains('.') {
-            let message = format!(
-                "{}: use the extension .tar.zst, .tar.gz or .tar for an archive, or .db for a snapshot like that of \
-                 etcdctl",
-                path.display()
-            );
-            return Err(Error::invalid_argument(message));
-        }
-        Ok(Self { codec: Codec::Gzip, is_tar: true })
+        let name = lowercase_name(path);
+        let promised = OTHER_FORMATS.iter().find(|extension| name.ends_with(&format!(".{extension}")))?;
+        let kind = self.extension_without_dot();
+        Some(format!(
+            "the name ends with .{promised}, but the file is a .{kind} file: dcos-etcdctl reads it, but programs for \
+             .{promised} files do not. Use a name that ends with .{kind}"
+        ))
     }
 
     /// Returns the usual file extension of the format, for example `tar.gz`.
@@ -194,15 +209,22 @@ mod tests {
             ("a.tar", "tar"),
             ("a.db", "db"),
             ("backup", "tar.gz"),
-            ("some.dir/backup", "tar.gz"),
+            ("some.db/backup", "tar.gz"),
+            ("db", "tar.gz"),
+            ("a.gz", "tar.gz"),
+            ("a.zst", "tar.zst"),
+            ("backup-10.0.0.1", "tar.gz"),
         ] {
-            let format = SnapshotFileFormat::choose_format_by_file_name(Path::new(name)).unwrap();
+            let format = SnapshotFileFormat::from_path(Path::new(name));
             assert_eq!(format.extension_without_dot(), extension, "{name}");
+            assert_eq!(format.warn_about_name(Path::new(name)), None);
+            assert_eq!(SnapshotFileFormat::from_kind(extension).unwrap(), format);
         }
-        for name in ["a.zip", "a.gz", "a.db.gz", "a.tar.xz", "a.2026-12-17"] {
-            let error = SnapshotFileFormat::choose_format_by_file_name(Path::new(name)).unwrap_err();
-            assert!(error.to_string().starts_with(&format!("{name}: use the extension")), "{error}");
+        for (name, promised) in [("a.ZIP", ".zip"), ("a.db.gz", ".db.gz"), ("a.tar.xz", ".xz")] {
+            let warning = SnapshotFileFormat::from_path(Path::new(name)).warn_about_name(Path::new(name)).unwrap();
+            assert!(warning.contains(&format!("ends with {promised}, but the file is a .tar.gz file")), "{warning}");
         }
+        assert!(SnapshotFileFormat::from_kind("db.gz").is_err());
     }
 
     #[test]

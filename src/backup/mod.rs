@@ -61,8 +61,8 @@ pub struct BackupOptions {
     /// The server keeps a read transaction open until the backup ends. So the server's database may grow during a slow
     /// backup.
     pub max_rate: Option<u64>,
-    /// True if the backup is a plain database like that of `etcdctl snapshot save`, with any file extension.
-    pub as_database: bool,
+    /// Format of the file. `None` chooses it by the extension.
+    pub format: Option<SnapshotFileFormat>,
     /// Public keys of `age`. If there are any, the file is encrypted, and its name must end with `.age`.
     pub recipients: Vec<String>,
     /// Allows a backup to a repository with backups of another cluster. `prune` does not distinguish clusters.
@@ -84,6 +84,8 @@ pub struct BackupReport {
     /// Path of the archive.
     #[serde(skip)]
     pub path: PathBuf,
+    /// Format of the file, as its usual extension: `tar.gz`, `tar.zst`, `tar` or `db`.
+    pub kind: &'static str,
     /// Compression of the file: `gzip`, `zstd` or `none`.
     pub compression: &'static str,
     /// Size of the archive in bytes.
@@ -131,7 +133,10 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
     let StartedDownload { stream, manifest, skipped, mut warnings } =
         Box::pin(state.run_with_progress_reports(start)).await?;
     let (archive_path, new_file, repository) = match destination {
-        BackupDestination::File(new_file) => (path.to_owned(), new_file, None),
+        BackupDestination::File(new_file) => {
+            warnings.extend(format.warn_about_name(&strip_age_extension(path)).filter(|_| options.format.is_none()));
+            (path.to_owned(), new_file, None)
+        }
         BackupDestination::Repository(repository) => {
             let cluster = ClusterIdAndMembers::from(&manifest);
             warnings.extend(repository.check_new_backup(&cluster, options.allow_other_cluster)?);
@@ -147,6 +152,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
     state.total_bytes.store(stream.expected_stream_len(), Ordering::Relaxed);
     let report = BackupReport {
         path: archive_path.clone(),
+        kind: format.extension_without_dot(),
         compression: format.codec.codec_name(),
         archive_size: 0,
         endpoint: manifest.endpoint.clone(),
@@ -194,33 +200,38 @@ impl BackupDestination {
     /// Chooses the format of the backup and creates the new file, so that an unusable path is reported before the
     /// connection to etcd.
     fn open_repository_or_create_file(path: &Path, options: &BackupOptions) -> Result<(SnapshotFileFormat, Self)> {
-        if !options.as_database
+        // A repository lists only compressed archives.
+        if options.format.is_none_or(SnapshotFileFormat::is_written_with_block_index)
             && let Some(repository) = Repository::at_path_if_repository(path)?
         {
-            return Ok((SnapshotFileFormat { codec: Codec::Zstd, is_tar: true }, Self::Repository(repository)));
+            let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
+            return Ok((format, Self::Repository(repository)));
         }
         let format = choose_file_format(path, options)?;
         Ok((format, Self::File(UncommittedBackupFile::create(path)?)))
     }
 }
 
-/// Chooses the format of a new file by its name. With `as_database`, the file is always a plain database.
+/// Chooses the format of a new file by its name, unless `options` has a format.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] for an unknown extension. The same error if the name of an encrypted file does not end
-/// with `.age`, or if the name of an unencrypted file does.
+/// [`Error::InvalidArgument`] if the name of an encrypted file does not end with `.age`, or if the name of an
+/// unencrypted file does.
 fn choose_file_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFileFormat> {
-    let has_age_extension = path.extension().is_some_and(|extension| extension == encryption::EXTENSION);
-    let message = match (has_age_extension, options.recipients.is_empty()) {
+    let plain_path = strip_age_extension(path);
+    let message = match (plain_path != path, options.recipients.is_empty()) {
         (true, true) => {
             "the name ends with .age, but the file would not be encrypted; give a public key: --recipient age1..."
         }
         (false, false) => "the name of an encrypted file must end with .age, for example backup.tar.zst.age",
-        _ if options.as_database => return Ok(SnapshotFileFormat::DATABASE),
-        (true, false) => return SnapshotFileFormat::choose_format_by_file_name(&path.with_extension("")),
-        (false, true) => return SnapshotFileFormat::choose_format_by_file_name(path),
+        _ => return Ok(options.format.unwrap_or_else(|| SnapshotFileFormat::from_path(&plain_path))),
     };
     Err(Error::invalid_argument(format!("{}: {message}", path.display())))
+}
+
+fn strip_age_extension(path: &Path) -> PathBuf {
+    let is_encrypted = path.extension().is_some_and(|extension| extension == encryption::EXTENSION);
+    if is_encrypted { path.with_extension("") } else { path.to_owned() }
 }
 
 /// State of a running backup. The task that receives the snapshot and the thread that writes the archive share the

@@ -23,6 +23,8 @@ pub struct DiagnoseOptions {
     /// Members that the cluster should have. Each entry is a member name, a URL, or a host with or without a port. If
     /// the list is empty, all members are accepted.
     pub expect: Vec<String>,
+    /// True if it is an error, and not a finding, that no member matches `expect`.
+    pub refuse_unknown_members: bool,
 }
 
 /// Result of reading one key to test if a member answers.
@@ -261,12 +263,14 @@ pub struct Diagnosis {
 /// If no member answers, the function returns a diagnosis with a critical finding, and no error.
 ///
 /// # Errors
-/// `InvalidArgument` and `Io` for options and files that can't be used. `InvalidArgument` also if no member matches
-/// `expect`.
+/// `InvalidArgument` and `Io` for options and files that can't be used. `InvalidArgument` also for
+/// [`DiagnoseOptions::refuse_unknown_members`].
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
     let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
-    rules::fail_if_no_expected_member_exists(&endpoints, &options.expect)?;
+    if options.refuse_unknown_members {
+        rules::fail_if_no_expected_member_exists(&endpoints, &options.expect)?;
+    }
     let findings = rules::check_endpoint_facts(&endpoints, &options.expect);
     let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));

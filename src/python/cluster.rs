@@ -9,6 +9,7 @@ use pyo3::prelude::*;
 
 use super::access::{ClusterAccessFromPython, seconds_to_duration};
 use super::work::{PyStartableTask, TaskReporter};
+use crate::archive::SnapshotFileFormat;
 use crate::backup::BackupOptions;
 use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
 use crate::client::EndpointConnector;
@@ -21,19 +22,20 @@ const CLEANUP_TIME: Duration = Duration::MAX;
 
 /// Creates a task that saves a snapshot of a running cluster to a file.
 #[pyfunction]
-#[pyo3(signature = (path, *, access, stall_timeout, max_rate, as_database, recipients, allow_other_cluster))]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
 pub(super) fn back_up_cluster(
     path: PathBuf,
     access: ClusterAccessFromPython,
     stall_timeout: f64,
     max_rate: Option<u64>,
-    as_database: bool,
+    kind: Option<&str>,
     recipients: Vec<String>,
     allow_other_cluster: bool,
 ) -> Result<PyStartableTask> {
     let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
     let access = access.into_cluster_access()?;
-    let options = BackupOptions { access, stall_timeout, max_rate, as_database, recipients, allow_other_cluster };
+    let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
+    let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
     let work = |reporter: Arc<TaskReporter>| async move { crate::backup::backup(&path, &options, reporter).await };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
@@ -57,7 +59,7 @@ pub(super) fn record_changes_and_back_up(
     let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
     let access = access.into_cluster_access()?;
     let options = RecordingOptions {
-        backup: BackupOptions { access, stall_timeout, max_rate, as_database: false, recipients, allow_other_cluster },
+        backup: BackupOptions { access, stall_timeout, max_rate, format: None, recipients, allow_other_cluster },
         max_delay: seconds_to_duration("--max-delay", max_delay)?,
         backup_interval: seconds_to_duration("--backup-every", backup_interval)?,
     };
@@ -72,12 +74,14 @@ pub(super) fn record_changes_and_back_up(
 }
 
 #[pyfunction]
-#[pyo3(signature = (*, access, expected_members))]
+#[pyo3(signature = (*, access, expected_members, refuse_unknown_members))]
 pub(super) fn diagnose_cluster(
     access: ClusterAccessFromPython,
     expected_members: Vec<String>,
+    refuse_unknown_members: bool,
 ) -> Result<PyStartableTask> {
-    let options = DiagnoseOptions { access: access.into_cluster_access()?, expect: expected_members };
+    let options =
+        DiagnoseOptions { access: access.into_cluster_access()?, expect: expected_members, refuse_unknown_members };
     let work = |_| async move { crate::diagnose::diagnose(&options).await };
     Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }

@@ -24,7 +24,7 @@ def test_reports_successes_and_failures(tmp_path: Path) -> None:
         statuses = [
             call_main("drill", tmp_path / "good.db", "--members=1", "--ping-url", url).returncode,
             call_main("check", tmp_path, "--ping-url", url).returncode,
-            call_main("backup", tmp_path / "x.zip", "--ping-url", f"{url}/").returncode,
+            call_main("backup", tmp_path / "x.age", "--ping-url", f"{url}/").returncode,
             run("check", tmp_path / "absent-\udcff", "--ping-url", url).returncode,
         ]
 
@@ -37,7 +37,7 @@ def test_reports_successes_and_failures(tmp_path: Path) -> None:
         "there is no good backup: run 'dcos-etcdctl backup REPO/' [no-backup]",
     )
     assert error[:2] == ("POST", f"/{TOKEN}/fail")
-    assert "x.zip" in error[2]
+    assert "x.age" in error[2]
     assert "absent-?" in error_with_invalid_utf8[2]
 
 

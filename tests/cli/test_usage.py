@@ -77,7 +77,6 @@ def endpoints() -> Iterator[dict[str, str]]:
         ),
         ("get a.db /key --hex", "unknown flag: --hex", "keys and values that are not text are printed as base64"),
         ("backup a.db --insecure-discovery", "unknown flag: --insecure-discovery", "DNS is not searched"),
-        ("backup a.zip", "a.zip: use the extension", ".tar.zst, .tar.gz or .tar for an archive, or .db"),
         ("backup a.db --endpoints http://{tls}", "no endpoint answered: http://", "try https://"),
         ("backup a.db --endpoints https://{plain}", "no endpoint answered: https://", "try http://"),
         ("restore a.db --name m2 --initial-cluster m1=http://a:1", "--name m2 is not in --init", "use m1"),

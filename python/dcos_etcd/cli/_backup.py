@@ -29,8 +29,8 @@ def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
         "path",
         metavar="PATH",
         help="file to create, which must not exist: *.tar.zst, *.tar.gz or *.tar for an archive, *.db for a snapshot "
-        "like that of etcdctl; or a directory or URL that ends with /, where a name is chosen; or - for a tar.gz on "
-        "standard output",
+        "like that of etcdctl, any other name for a tar.gz; or a directory or URL that ends with /, where a name is "
+        "chosen; or - for a tar.gz on standard output",
     )
     add_backup_flags(parser)
     add_ping_url_flag(parser)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from dcos_etcd import api
+from dcos_etcd._compat import add_old_keys
 from dcos_etcd._formats import add_connection_variables, dump_json, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
@@ -48,7 +49,7 @@ def run_diagnostic(flags: argparse.Namespace) -> int:
         diagnosis, report = found.diagnosis, found._build_printable_report()
         dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
     if flags.write_out == "json":
-        print(dump_json(build_diagnosis_json(diagnosis) | dcos_fields))
+        print(dump_json(add_old_keys("diagnostic", build_diagnosis_json(diagnosis) | to_json_value(dcos_fields))))
     else:
         print_report_unless_quiet(report)
     if not diagnosis.healthy:

@@ -8,7 +8,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, NoReturn
 
-from dcos_etcd import _core
+from dcos_etcd import _compat, _core
 from dcos_etcd._paths import clean_local_path
 from dcos_etcd.cli._etcdctl import (
     build_unknown_command_hint,
@@ -115,6 +115,8 @@ def build_command_parser(command: str) -> CommandLineParser:
     parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED)
     getattr(module, f"add_arguments_of_{name}_command")(parser)
     accept_unused_global_flags(parser)
+    for flag in _compat.SWITCHES.get(command, ()):
+        parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
     required = [
         " ".join([*action.option_strings, str(action.metavar)]) for action in parser._actions if action.required
     ]

@@ -5,6 +5,7 @@ import os
 import sys
 
 from dcos_etcd import display
+from dcos_etcd._compat import add_old_keys
 from dcos_etcd._formats import dump_json, escape_as_text_or_base64, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
@@ -63,7 +64,7 @@ def run_put_back(flags: argparse.Namespace) -> int:
         return DONE
     report = _apply_put_back_plan(plan, progress=flags.progress)
     if as_json:
-        print(dump_json({"summary": report}))
+        print(dump_json(add_old_keys("put-back", {"summary": to_json_value(report)})))
     elif not flags.quiet:
         print()
         print_report_unless_quiet(report._build_printable_report())

@@ -4,6 +4,7 @@ import argparse
 
 from dcos_etcd import api
 from dcos_etcd._arguments import read_identities
+from dcos_etcd._compat import add_old_keys
 from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, print_error_and_get_exit_status, print_to_stderr
@@ -36,7 +37,7 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
         if flags.write_out == "json":
-            print(dump_json({"path": error.path, "valid": False, "defects": error.defects}))
+            print(dump_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects})))
         else:
             for defect in error.defects:
                 print(escape_control_characters(f"{defect.code}: {defect}"))
@@ -48,7 +49,7 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
         if isinstance(error, SnapshotError):
             _mark_backup_as_bad_if_requested(error, flags)
         return status
-    print_report_or_json(report, flags.write_out, {"valid": True, **to_json_value(report)})
+    print_report_or_json(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
     return DONE
 
 

@@ -6,6 +6,7 @@ Ids of members and clusters are lower-case hexadecimal text, as etcd prints them
 seconds. Times are `datetime` values in UTC.
 """
 
+from dcos_etcd import _compat
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
@@ -94,3 +95,6 @@ __all__ = [
     "User",
     "VerifyReport",
 ]
+
+
+_compat.add_old_names(__name__)

@@ -92,6 +92,7 @@ class BackupReport(ReportDisplay):
         manifest: The manifest of the archive.
         duration_seconds: The duration of the backup.
         warnings: The warnings. The backup is complete and valid.
+        kind: The format of the file, as in `VerifyReport`. `backup` always sets it.
     """
 
     path: Path
@@ -102,6 +103,7 @@ class BackupReport(ReportDisplay):
     manifest: BackupManifest
     duration_seconds: float
     warnings: tuple[str, ...]
+    kind: Literal["tar.gz", "tar.zst", "tar", "db"] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -26,6 +26,7 @@ process that started them ends, even if it is killed. Only `Certificates.create`
 `EtcdBinaries.find` describes where the etcd programs are searched.
 """
 
+from dcos_etcd import _compat
 from dcos_etcd.testing._binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
 from dcos_etcd.testing._certificates import Certificates
 from dcos_etcd.testing._cluster import Cluster
@@ -50,3 +51,6 @@ __all__ = [
     "SnapshotFactory",
     "make_snapshot",
 ]
+
+
+_compat.add_old_names(__name__)

@@ -56,7 +56,8 @@ class ClusterFactory:
             directory: See `Cluster`. The default is a directory of the test.
             options: The other arguments of `Cluster`. Their defaults come from the mark of the test.
         """
-        arguments: dict[str, Any] = {"log_level": LOG_LEVEL} | self._defaults | options
+        arguments: dict[str, Any] = {"log_level": LOG_LEVEL} | self._defaults
+        arguments |= {name: value for name, value in options.items() if value is not None}
         if members is not None:
             arguments["members"] = members
         if binaries is None:

@@ -15,7 +15,7 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
         access: ClusterAccess::new(vec!["http://127.0.0.1:1".to_owned()]),
         stall_timeout: Duration::from_mins(1),
         max_rate: None,
-        as_database: false,
+        format: None,
         recipients: Vec::new(),
         allow_other_cluster: false,
     };

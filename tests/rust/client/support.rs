@@ -103,7 +103,7 @@ pub(crate) fn backup_options(endpoints: &[&str]) -> BackupOptions {
         access,
         stall_timeout: ENDLESS_TIMEOUT,
         max_rate: None,
-        as_database: false,
+        format: None,
         recipients: Vec::new(),
         allow_other_cluster: false,
     }
