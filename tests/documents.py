@@ -19,8 +19,8 @@ PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 CODE = {"python", "sh", "console", "output", "ini", "json", "toml", "yaml", "text"}
 """Languages of code blocks that the tests can check. `text` is for blocks without code, such as diagrams."""
 
-DIRECTIVES = {"{toctree}", "{literalinclude}", "{eval-rst}"}
-"""Sphinx directives that look like code blocks."""
+SIGNATURES = {"py", "pycon"}
+"""Languages of the signatures and the docstring examples in the generated reference. They can't be run."""
 
 OTHER_MACHINES = "# on "
 """Start of a block whose commands run on other machines, such as `# on every master`."""
@@ -74,7 +74,8 @@ def read_code_blocks(page: Path) -> list[CodeBlock]:
     for token in parse_markdown(page):
         if token.type in {"fence", "code_block"} and token.map:
             language = token.info.split()[0] if token.info.strip() else ""
-            if language not in DIRECTIVES:
+            is_generated = language in SIGNATURES and page.parent.name == "reference"
+            if language != "{toctree}" and not is_generated:
                 found.append(CodeBlock(page, token.map[0] + (token.type == "fence") + 1, language, token.content))
     return found
 

@@ -318,11 +318,11 @@ def check_command(words: list[str], location: str) -> None:
 
 
 def check_requirement(requirement: str, location: str) -> None:
-    """Fails unless a pip requirement names this project and existing extras, or a package that an extra installs."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    optional_packages = {
-        re.split("[<>=]", dependency)[0] for extra in project["optional-dependencies"].values() for dependency in extra
-    }
+    """Fails unless a pip requirement names this project and existing extras, or a package that the project uses."""
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    project = settings["project"]
+    groups = [*project["optional-dependencies"].values(), settings["dependency-groups"]["dev"]]
+    optional_packages = {re.split("[<>=]", dependency)[0] for group in groups for dependency in group}
     if requirement in optional_packages:
         return
     found = re.fullmatch(r"(?P<name>[\w-]+|\.)(\[(?P<extras>[\w,-]+)\])?", requirement)

@@ -1,4 +1,4 @@
-"""Tests of the files in `deploy/`: they are valid, they work, and the documentation shows exactly these files."""
+"""Tests of the files in `deploy/`: they are valid, they work, and the documentation shows or names each."""
 
 from __future__ import annotations
 
@@ -20,11 +20,15 @@ from documents import PAGES, ROOT, read_code_blocks
 DEPLOY = ROOT / "deploy"
 
 
-def test_documentation_shows_these_files() -> None:
+def test_documentation_shows_or_names_these_files() -> None:
     shown = {block.file: block.text for page in PAGES for block in read_code_blocks(page) if block.file}
+    text = "".join(page.read_text() for page in (ROOT / "docs" / "guide").glob("*.md"))
 
     for path in DEPLOY.glob("*-etcd.*"):
-        assert shown[path.name] == path.read_text(), path.name
+        if path.name in shown:
+            assert shown[path.name] == path.read_text(), path.name
+        else:
+            assert f"deploy/{path.name}" in text
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,22 +13,23 @@ import pytest
 
 import dcos_etcd
 from conftest import find_etcd
+from dcos_etcd import dcos, repository, testing
+from dcos_etcd.cli import _flags
+from dcos_etcd.cli._help import COMMANDS
 from documents import (
     CODE,
     PAGES,
     ROOT,
-    find_anchors,
     find_link_error,
     find_links,
     page_name,
     read_code_blocks,
     read_inline_tokens,
 )
+from generated_docs import DOCS, generate_pages
 
 if TYPE_CHECKING:
     from page_runner import PageRunner
-
-DOCS = ROOT / "docs"
 
 
 @pytest.fixture
@@ -59,7 +62,7 @@ def test_links_work() -> None:
 
 
 def test_file_names_in_the_text_exist() -> None:
-    path = re.compile(r"(docs|src|tests|python|benches|demo|tools|\.ci)/[\w./-]*\w/?")
+    path = re.compile(r"(docs|src|tests|python|benches|demo|deploy|tools|\.ci)/[\w./-]*\w/?")
     named = [(page, line, token) for page in PAGES for line, token in read_inline_tokens(page)]
 
     assert [
@@ -72,37 +75,73 @@ def test_file_names_in_the_text_exist() -> None:
 # Completeness
 
 
-def read_reference() -> str:
-    """Returns the text of all pages of the API reference."""
-    return "".join(page.read_text(encoding="utf-8") for page in sorted((DOCS / "reference").glob("*.md")))
+def test_generated_pages_are_current() -> None:
+    for page, text in generate_pages().items():
+        if os.environ.get("DCOS_ETCD_UPDATE_DOCS") == "1":
+            page.write_text(text, encoding="utf-8")
+
+        assert page.read_text(encoding="utf-8") == text, "run this test with DCOS_ETCD_UPDATE_DOCS=1"
 
 
 def test_reference_lists_every_public_name() -> None:
-    listed = re.findall(r"^\.\. auto(?:function|class|exception):: (\w+)", read_reference(), re.MULTILINE)
+    text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "reference").glob("*.md"))
+    names = [name for module in (dcos_etcd, dcos, testing) for name in module.__all__]
 
-    assert sorted(listed) == sorted({*dcos_etcd.__all__} - {"__version__", "aio"})
-
-
-def test_dcos_reference_lists_every_public_name() -> None:
-    from dcos_etcd import dcos  # noqa: PLC0415
-
-    found = re.search(r"automodule:: dcos_etcd.dcos\n   :members: (.*)", read_reference())
-
-    assert found
-    assert set(found[1].split(", ")) == {*dcos.__all__}
+    assert Counter(re.findall(r"^### `(\w+)`", text, re.MULTILINE)) == Counter(names) - Counter(["__version__", "aio"])
 
 
-@pytest.mark.parametrize("module", ["dcos_etcd.aio", "dcos_etcd.testing"])
-def test_reference_includes_the_module(module: str) -> None:
-    assert f".. automodule:: {module}\n   :members:\n" in read_reference()
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_command_has_its_flags_and_an_example(command: str) -> None:
+    page = DOCS / "commands.md"
+
+    assert f"## {command}\n\n<!-- generated: flags of {command} -->" in page.read_text(encoding="utf-8")
+    assert any(f"dcos-etcdctl {command} " in block.text for block in read_code_blocks(page))
 
 
-def test_every_command_has_help_and_an_example() -> None:
-    text = (DOCS / "commands.md").read_text(encoding="utf-8")
-    commands = re.findall(r"^\$ (dcos-etcdctl .*--help)$", (DOCS / "cli_help.txt").read_text(), re.MULTILINE)
+def test_readme_links_to_every_page() -> None:
+    linked = {ROOT / target.partition("#")[0] for _, target in find_links(ROOT / "README.md")}
 
-    assert re.findall(r"^:start-at: \$ (.+)$", text, re.MULTILINE) == commands
-    for command in commands[1:]:
-        name = command.split()[1]
-        assert name in find_anchors(DOCS / "commands.md")
-        assert any(f"dcos-etcdctl {name} " in block.text for block in read_code_blocks(DOCS / "commands.md")), name
+    assert {*DOCS.glob("*.md"), *DOCS.glob("guide/*.md")} - linked == {DOCS / "index.md"}
+
+
+def read_values(heading: str, column: int = 0) -> list[str]:
+    """Returns the code in one column of the tables below a heading of the page of values."""
+    section = (DOCS / "values.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    cells = [line.split("|")[column + 1] for line in section.splitlines() if line.startswith("|")]
+    values = re.findall(r"`(.+?)`", " ".join(cells))
+    assert values
+    return values
+
+
+def search_sources(pattern: str, *paths: Path) -> set[str]:
+    return {found for path in paths for found in re.findall(pattern, path.read_text(encoding="utf-8"))}
+
+
+def test_every_finding_is_listed() -> None:
+    rules = [path for path in ROOT.glob("src/diagnose/rules/*.rs") if path.name != "tests.rs"]
+    if not rules:
+        pytest.skip("the Rust sources are missing")
+    ids = search_sources(r'(?:_finding\(|=> \(\n)\s*"([a-z-]+)",', *rules)
+    ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos.__file__).parent.glob("*.py"))
+
+    assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids)
+
+
+def test_every_alarm_is_listed() -> None:
+    ids = search_sources(r'RepositoryAlarm\(\s*id="(.+?)"', Path(repository.__file__))
+    ids |= {f"backup-{problem}" for problem in repository._MESSAGES_BY_PROBLEM}
+
+    assert sorted(read_values("Alarms of `check`")) == sorted(ids)
+
+
+@pytest.mark.parametrize(
+    ("heading", "parse"),
+    [
+        ("Times", _flags.parse_time_or_age),
+        ("Durations", _flags.parse_duration_to_seconds),
+        ("Sizes and rates", _flags.parse_bytes_per_second),
+    ],
+)
+def test_listed_forms_are_accepted(heading: str, parse: Callable[[str], object]) -> None:
+    for text in read_values(heading):
+        assert parse(text)

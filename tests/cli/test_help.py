@@ -10,30 +10,14 @@ import pytest
 from command_line import call_main
 from dcos_etcd.cli._help import COMMANDS
 
-HELP_FILE = Path(__file__).parents[2] / "docs" / "cli_help.txt"
 
+@pytest.mark.parametrize("command", ["", *COMMANDS])
+def test_help_fits_80_columns(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "200")
+    result = call_main(*command.split(), "--help")
 
-def collect_help_texts() -> str:
-    parts = []
-    for command in ((), *((name,) for name in COMMANDS)):
-        result = call_main(*command, "--help")
-        assert (result.returncode, result.stderr) == (0, "")
-        parts.append(f"$ {' '.join(['dcos-etcdctl', *command, '--help'])}\n{result.stdout}")
-    return "\n".join(parts)
-
-
-def test_help_matches_docs_cli_help(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Compare the help with docs/cli_help.txt. With DCOS_ETCD_UPDATE_HELP=1, write the file first."""
-    monkeypatch.setenv("COLUMNS", "40")
-    text = collect_help_texts()
-    if os.environ.get("DCOS_ETCD_UPDATE_HELP") == "1":
-        HELP_FILE.write_text(text, encoding="utf-8")
-
-    assert HELP_FILE.read_text(encoding="utf-8") == text
-
-
-def test_help_fits_80_columns() -> None:
-    assert max(map(len, HELP_FILE.read_text(encoding="utf-8").splitlines())) <= 80
+    assert (result.returncode, result.stderr) == (0, "")
+    assert max(map(len, result.stdout.splitlines())) <= 80
 
 
 def test_help_reports_a_full_disk() -> None:
