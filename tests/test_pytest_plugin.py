@@ -14,6 +14,7 @@ import trustme  # noqa: F401 - see below
 
 # pytester unloads modules that are first imported in its runs. These two can't be imported twice, so import them here.
 import dcos_etcd._core  # noqa: F401
+from command_line import run_program
 from dcos_etcd.testing import EtcdBinaries
 from dcos_etcd.testing._binaries import list_default_release_dirs
 from processes import is_running, wait_until_ended
@@ -346,3 +347,29 @@ def test_servers_end_when_the_test_run_is_killed_or_interrupted(
     assert wait_until_ended(pids)
     if number == signal.SIGINT:
         assert list((pytester.path / "temporary").rglob("*.log")) == []
+
+
+def test_loads_without_the_names_of_pytest_7():
+    program = """
+        import pytest
+        del pytest.Config, pytest.Metafunc, pytest.Parser, pytest.Stash, pytest.StashKey, pytest.TestReport
+        import dcos_etcd.pytest_plugin
+    """
+
+    assert run_program(program).stderr == ""
+
+
+def test_a_replaced_fixture_is_not_parametrized(pytester):
+    pytester.makepyfile("""
+        import pytest
+
+        @pytest.fixture
+        def etcd_members():
+            return 7
+
+        @pytest.mark.etcd(members=[1, 3])
+        def test_it(etcd_members):
+            assert etcd_members == 7
+    """)
+
+    run_suite(pytester).assert_outcomes(passed=1)

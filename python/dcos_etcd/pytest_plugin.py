@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import shutil
 from typing import TYPE_CHECKING, Any, TypeGuard
+from weakref import WeakKeyDictionary
 
 import pytest
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from _pytest import nodes
+    from pluggy import Result
 
     from dcos_etcd.testing import Cluster, ClusterFactory, EtcdBinaries, Releases, RestoredFactory, SnapshotFactory
     from dcos_etcd.testing._factories import SharedClusters
@@ -48,10 +50,11 @@ SHARED_MARK_ARGUMENTS = ("version", "members", "extra_args")
 LOG_LINES = 60
 """Number of log lines of each server in the report of a failed test."""
 
-_RELEASES = pytest.StashKey["Releases"]()
-_TEST_CLUSTERS = pytest.StashKey["list[Cluster]"]()
+# Any installed pytest loads this module. So it uses neither the stashes of pytest 7 nor the wrappers of pluggy 1.1.
+_RELEASES: WeakKeyDictionary[pytest.Config, Releases] = WeakKeyDictionary()
+_TEST_CLUSTERS: WeakKeyDictionary[object, list[Cluster]] = WeakKeyDictionary()
 """The clusters that a test created."""
-_SHARED_CLUSTER = pytest.StashKey["tuple[Cluster, list[int]]"]()
+_SHARED_CLUSTER: WeakKeyDictionary[object, tuple[Cluster, list[int]]] = WeakKeyDictionary()
 """The shared cluster of a test, and the sizes of its log files at the start of the test."""
 
 
@@ -83,13 +86,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _get_installed_releases(config: pytest.Config) -> Releases:
-    if _RELEASES not in config.stash:
+    if config not in _RELEASES:
         from dcos_etcd.testing import Releases  # noqa: PLC0415 - imported only if a fixture is used
 
         # The paths must be absolute, because tests can change the working directory.
         directories = [config.invocation_params.dir / directory for directory in config.option.etcd_bin]
-        config.stash[_RELEASES] = Releases(directories, config.option.etcd_version)
-    return config.stash[_RELEASES]
+        _RELEASES[config] = Releases(directories, config.option.etcd_version)
+    return _RELEASES[config]
 
 
 def _read_etcd_mark_arguments(test: nodes.Node) -> dict[str, Any]:
@@ -127,6 +130,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     # Fixtures that a mark or another plugin has already parametrized keep those values.
     parametrized = {name for call in getattr(metafunc, "_calls", ()) for name in call.params}
     fixtures = {"etcd_binaries", "etcd_members"}.intersection(metafunc.fixturenames) - parametrized
+    fixtures = {name for name in fixtures if not _is_replaced(metafunc, name)}
     if not fixtures:
         return
     arguments = _read_etcd_mark_arguments(metafunc.definition)
@@ -140,6 +144,12 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "etcd_members" in fixtures and _is_list(arguments.get("members")):
         names = [f"{count}-members" for count in arguments["members"]]
         metafunc.parametrize("etcd_members", arguments["members"], ids=names, indirect=True)
+
+
+def _is_replaced(metafunc: pytest.Metafunc, name: str) -> bool:
+    """Return whether the user has overridden a fixture with one that does not request the original."""
+    definitions: dict[str, Sequence[Any]] = getattr(metafunc, "_arg2fixturedefs", {})
+    return any(one.func.__module__ != __name__ and name not in one.argnames for one in definitions.get(name, ()))
 
 
 def _read_single_etcd_mark_argument(request: pytest.FixtureRequest, argument_name: str) -> Any:  # noqa: ANN401
@@ -223,7 +233,7 @@ def etcd_cluster(
     defaults = {name: value for name, value in _read_etcd_mark_arguments(request.node).items() if name != "version"}
     if etcd_members is not None:
         defaults["members"] = etcd_members
-    made = request.node.stash.setdefault(_TEST_CLUSTERS, [])
+    made = _TEST_CLUSTERS.setdefault(request.node, [])
     factory = ClusterFactory(etcd_binaries, etcd_releases, etcd_directory, defaults, made)
     yield factory
     factory.close()
@@ -291,17 +301,16 @@ def etcd_state(
     cluster = _shared_clusters.get_reset_cluster(
         etcd_state_snapshot, etcd_binaries, members=etcd_members or 1, extra_args=arguments.get("extra_args", ())
     )
-    request.node.stash[_SHARED_CLUSTER] = cluster, [member.log.stat().st_size for member in cluster.members]
+    _SHARED_CLUSTER[request.node] = cluster, [member.log.stat().st_size for member in cluster.members]
     return cluster
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport], None]:
     """Add the logs of the etcd servers to the report of a failed test."""
-    report = yield
-    if report.failed and report.when != "teardown":
+    outcome = yield
+    if outcome.excinfo is None and (report := outcome.get_result()).failed and report.when != "teardown":
         report.sections += _collect_server_log_sections(item)
-    return report
 
 
 def _collect_server_log_sections(item: pytest.Item) -> Iterator[tuple[str, str]]:
@@ -309,9 +318,9 @@ def _collect_server_log_sections(item: pytest.Item) -> Iterator[tuple[str, str]]
 
     If a server became ready, its startup messages are left out.
     """
-    clusters = item.stash.get(_TEST_CLUSTERS, None) or ()
+    clusters = _TEST_CLUSTERS.get(item, ())
     logs = [(cluster, member, member._startup_log_size) for cluster in clusters for member in cluster.members]
-    if shared := item.stash.get(_SHARED_CLUSTER, None):
+    if shared := _SHARED_CLUSTER.get(item):
         cluster, starts = shared
         logs += [(cluster, member, start) for member, start in zip(cluster.members, starts, strict=False)]
     for cluster, member, start in logs:
