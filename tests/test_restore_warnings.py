@@ -15,7 +15,7 @@ from command_line import call_main
 from conftest import each_line
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from etcd_flags import QUICK_START
-from gateway import connect
+from gateway import connect, delete_op, put_op
 
 BILLION = 1_000_000_000
 THREE = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3380"
@@ -247,3 +247,23 @@ def test_backup_warns_about_a_cluster_without_keys(etcd_cluster: ClusterFactory,
     assert back_up("filled.db") == []
     cluster.etcdctl("del", "key")
     assert back_up("emptied.db") == ["the snapshot has no keys"]
+
+
+def test_backup_warns_about_a_large_cluster_only_if_all_keys_are_deleted(
+    etcd_cluster: ClusterFactory, tmp_path: Path
+) -> None:
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    gateway = connect(cluster)
+    for batch in range(8):
+        gateway.transact([put_op(b"old/%d/%d" % (batch, number), bytes(10_000)) for number in range(100)])
+    gateway.put(b"small", b"")
+
+    def back_up(name: str) -> list[str]:
+        return [warning[:24] for warning in dcos_etcd.backup(tmp_path / name, **cluster.access).warnings]
+
+    assert back_up("full.tar.zst") == []
+    gateway.transact([delete_op(b"old/", b"old0")])
+    assert back_up("one-key.tar.zst") == []
+    gateway.transact([delete_op(b"small")])
+    assert back_up("emptied.tar.zst") == ["the snapshot has no keys"]

@@ -12,8 +12,8 @@ mod writer;
 
 use std::mem;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -28,6 +28,7 @@ use crate::encryption::{self, Recipients};
 use crate::error::{Error, Result};
 use crate::progress::{Progress, ProgressStage};
 use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::snapshot::NO_KEYS_WARNING;
 use crate::threads::{CancelFlag, run_despite_cancellation};
 
 /// Minimum size in bytes of a message to the writer thread. etcd sends only 32 KiB at a time. Larger messages wake the
@@ -130,7 +131,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
     let start = start_download_from_best_member(&connector, options.stall_timeout);
-    let StartedDownload { stream, manifest, skipped, mut warnings } =
+    let StartedDownload { stream, connection, manifest, skipped, mut warnings } =
         Box::pin(state.run_with_progress_reports(start)).await?;
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => {
@@ -165,8 +166,14 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         repository.clone().filter(|_| report.manifest.members.is_empty() && !options.allow_other_cluster);
     let writer = BackupFileWriter { format, recipients, report, unchecked_repository, state: Arc::clone(&state) };
     let WriterThreadChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
+    let mut is_cluster_empty = false;
     let work = async {
-        forward_snapshot_to_writer(stream, snapshot_sender, options.max_rate, &state).await?;
+        forward_snapshot_to_writer(stream, snapshot_sender.clone(), options.max_rate, &state).await?;
+        // A failed request must not prevent a backup. `verify` counts the keys again.
+        let has_keys = connection.has_keys(state.first_key.get().map(Vec::as_slice)).await;
+        is_cluster_empty = has_keys.is_ok_and(|has_keys| !has_keys);
+        // The writer commits the archive only now, so a cancellation during the request leaves no archive.
+        drop(snapshot_sender);
         let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
         result.recv().await.unwrap_or_else(|| Err(no_result()))
     };
@@ -185,6 +192,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         // The archive is complete, but a repository does not list it without its manifest.
         run_despite_cancellation(|| repository.add_manifest(&report.path, report.archive_size, &report.manifest))?;
     }
+    report.warnings.extend(is_cluster_empty.then(|| NO_KEYS_WARNING.to_owned()));
     report.duration_seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }
@@ -242,6 +250,8 @@ struct SharedBackupState {
     /// Size of the snapshot stream in bytes, or 0 if the size is not known yet.
     total_bytes: AtomicU64,
     is_snapshot_received: AtomicBool,
+    /// The first key that the writer thread has found in the snapshot. It may be deleted.
+    first_key: OnceLock<Vec<u8>>,
     /// True if the writer thread has begun to give the archive its name.
     is_commit_started: AtomicBool,
     is_cancelled: CancelFlag,
@@ -254,6 +264,7 @@ impl SharedBackupState {
             received_bytes: AtomicU64::default(),
             total_bytes: AtomicU64::default(),
             is_snapshot_received: AtomicBool::default(),
+            first_key: OnceLock::new(),
             is_commit_started: AtomicBool::default(),
             is_cancelled: Arc::default(),
         }

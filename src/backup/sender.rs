@@ -20,7 +20,6 @@ use crate::clock::{current_unix_seconds, format_rfc3339};
 use crate::error::{Error, Result};
 use crate::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::hex::hex_id;
-use crate::snapshot::NO_KEYS_WARNING;
 use crate::version::EtcdVersion;
 
 /// Maximum number of attempts to start the download. Behind a load balancer, the member that answers after the start
@@ -30,6 +29,7 @@ const MAX_ATTEMPTS: u32 = 3;
 /// The open stream of a snapshot, its manifest, and warnings about the member that sends it.
 pub(super) struct StartedDownload {
     pub(super) stream: SnapshotStream,
+    pub(super) connection: Connection,
     /// Manifest of the snapshot. Its SHA-256 is empty, because the SHA-256 is not known yet.
     pub(super) manifest: Manifest,
     /// Endpoints that could not be used.
@@ -205,7 +205,7 @@ async fn start_download(
     let mut attempt = 1;
     loop {
         // The status and the member list are read before the download, so that they are not newer than the snapshot.
-        let (list, key_count) = tokio::join!(connection.local_member_list(), connection.count_keys());
+        let list = connection.local_member_list().await;
         let stream = SnapshotStream::open(connection, stall_timeout).await?;
         let (first, second) = tokio::join!(connection.status(), connection.status());
         let later: Vec<MemberStatus> = [first, second].into_iter().flatten().collect();
@@ -227,10 +227,7 @@ async fn start_download(
             attempt += 1;
             continue;
         }
-        let mut download = add_manifest_and_warnings(source, status, &later, list, stream);
-        // A failed count must not prevent a backup. `verify` counts the keys again.
-        download.warnings.extend(key_count.is_ok_and(|count| count == 0).then(|| NO_KEYS_WARNING.to_owned()));
-        return Ok(download);
+        return Ok(add_manifest_and_warnings(source, status, &later, list, stream));
     }
 }
 
@@ -265,7 +262,7 @@ fn add_manifest_and_warnings(
     }
     let manifest =
         create_manifest_without_hash(source.connection.endpoint(), status, list.into_real_members(), &stream);
-    StartedDownload { stream, manifest, skipped: Vec::new(), warnings }
+    StartedDownload { stream, connection: source.connection.clone(), manifest, skipped: Vec::new(), warnings }
 }
 
 /// Returns each id once. The id 0 is left out, because it means an unknown member or cluster.

@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use bbolt::StreamedEntryFinder;
 use ring::digest::{Context, SHA256};
@@ -132,7 +132,7 @@ impl BackupFileWriter {
                 let (database, hash) =
                     chunk.split_at(chunk.len().min(usize::try_from(missing_bytes).unwrap_or(usize::MAX)));
                 hasher.update(database);
-                revision_finder.add_received_bytes(database);
+                revision_finder.add_received_bytes(database, &state.first_key);
                 missing_bytes -= database.len() as u64;
                 received_hash.extend_from_slice(hash);
             }
@@ -218,13 +218,16 @@ impl NewestRevisionFinder {
         Self { entries, key_revisions: collects_key_revisions.then(KeyRevisionCollector::default) }
     }
 
-    /// Adds the next bytes of the database.
-    fn add_received_bytes(&mut self, bytes: &[u8]) {
+    /// Adds the next bytes of the database. Sets `first_key` to the key of the first put.
+    fn add_received_bytes(&mut self, bytes: &[u8], first_key: &OnceLock<Vec<u8>>) {
         let Self { entries, key_revisions } = self;
         entries.add_received_bytes(bytes, &mut |key, value| {
             let (Ok(found), Ok(stored)) = (RevisionKey::parse_database_key(key), KeyValue::parse_message(value)) else {
                 return false;
             };
+            if !found.tombstone && !stored.key.is_empty() {
+                first_key.get_or_init(|| stored.key.to_vec());
+            }
             if let Some(key_revisions) = key_revisions {
                 key_revisions.add_entry(stored.key, found.revision.main);
             }
@@ -306,7 +309,7 @@ mod tests {
             received.extend(page.iter().chain(&[0; PAGE_SIZE]).take(PAGE_SIZE));
 
             let mut finder = NewestRevisionFinder::new(received.len() as u64, false);
-            received.chunks(32 << 10).for_each(|bytes| finder.add_received_bytes(bytes));
+            received.chunks(32 << 10).for_each(|bytes| finder.add_received_bytes(bytes, &OnceLock::new()));
 
             assert_eq!(finder.find_newest_revision_if_readable(), Some(last_revision.into()));
         }

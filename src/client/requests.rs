@@ -259,10 +259,18 @@ impl Connection {
         }
     }
 
-    /// Returns the number of live keys on this member. The request needs no leader.
-    pub async fn count_keys(&self) -> RequestResult<i64> {
-        let options = GetOptions::new().with_all_keys().with_count_only().with_serializable();
-        Ok(self.send_range_request("Range", SMALLEST_KEY, options).await?.0.count)
+    /// Returns whether this member has a live key. The requests need no leader.
+    ///
+    /// All keys are counted only if `likely_key` does not exist. etcd delays writes while it counts, and it visits every
+    /// key even if the request has a limit.
+    pub async fn has_keys(&self, likely_key: Option<&[u8]>) -> RequestResult<bool> {
+        let options = GetOptions::new().with_count_only().with_serializable();
+        if let Some(key) = likely_key
+            && self.send_range_request("Range", key, options.clone()).await?.0.count > 0
+        {
+            return Ok(true);
+        }
+        Ok(self.send_range_request("Range", SMALLEST_KEY, options.with_all_keys()).await?.0.count > 0)
     }
 
     /// Sends `Maintenance.HashKV`, which returns a hash of all keys at `positive_revision`.
