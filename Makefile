@@ -143,28 +143,29 @@ target/stores:
 etcd-binaries: $(TOOLS) ## Download the etcd releases for the tests to ~/.cache/dcos-etcd
 	$(BIN)/python tools/etcd_binaries.py
 
-bench: $(MODULE) etcd-binaries ## Compare the speed with etcdctl and etcdutl on 1.35 GiB. Takes 12 minutes and 8 GiB in TMPDIR
-	$(BIN)/python benches/bench.py $(ARGS)
+BENCH := PYTHONPATH=tests $(BIN)/python
 
-bench-small: $(MODULE) etcd-binaries ## Compare the speed on 120 MiB, in two minutes
-	$(BIN)/python benches/bench.py --keys 60000 --rounds 2 $(ARGS)
+bench: $(MODULE) etcd-binaries ## Compare backups and restores with those of etcdctl, etcdutl and cp. Needs zstd
+	$(BENCH) benches/bench.py $(ARGS)
 
-bench-large: $(MODULE) etcd-binaries ## Measure memory and time on 8 GiB. Takes 10 minutes and 27 GiB in TMPDIR
+bench-small: $(MODULE) etcd-binaries ## Do the same with a tenth of the data
+	$(BENCH) benches/bench.py --keys 50000 --rounds 2 $(ARGS)
+
+bench-large: $(MODULE) etcd-binaries ## Measure memory and time with 8 GiB
 	cargo build --release --quiet --no-default-features --example large_database
-	$(BIN)/python benches/bench.py --large $(ARGS)
+	$(BENCH) benches/memory.py $(ARGS)
 
-bench-reading: $(MODULE) ## Measure the reader on small keys and on a fragmented database. Takes 6 minutes and 2 GiB in TMPDIR
-	PYTHONPATH=tests $(BIN)/python benches/reading.py $(ARGS)
+bench-reading: $(MODULE) etcd-binaries ## Measure how fast Python reads the keys of a backup
+	$(BENCH) benches/reading.py $(ARGS)
 
-bench-loop: $(MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine. Takes 3 minutes and 8 GiB in TMPDIR
-	cargo build --release --quiet --no-default-features --example large_database
-	$(BIN)/python benches/event_loop.py $(ARGS)
+bench-loop: $(MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine
+	$(BENCH) benches/event_loop.py $(ARGS)
 
-bench-stores: $(MODULE) etcd-binaries target/stores ## Compare S3 with the local disk, and measure encryption. Takes 5 minutes and 10 GiB in TMPDIR
-	PYTHONPATH=tests $(BIN)/python benches/object_store.py $(ARGS)
+bench-stores: $(MODULE) etcd-binaries target/stores ## Compare S3 with the local disk, and measure encryption
+	$(BENCH) benches/object_store.py $(ARGS)
 
-bench-changes: $(MODULE) etcd-binaries ## Measure `archive` and restores of recorded changes. Takes 10 minutes and 8 GiB in TMPDIR
-	$(BIN)/python benches/change_log.py $(ARGS)
+bench-changes: $(MODULE) etcd-binaries ## Measure `record` and restores of recorded changes
+	$(BENCH) benches/change_log.py $(ARGS)
 
 bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE
 	cargo run --release --quiet --manifest-path benches/libraries/Cargo.toml -- $(FILE)

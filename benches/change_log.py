@@ -1,39 +1,37 @@
-"""Measures how much `dcos-etcdctl archive` costs, and how fast recorded changes are restored.
+"""Measures how much `dcos-etcdctl record` costs, and how fast recorded changes are restored.
 
 Run by `make bench-changes`; prints a Markdown table. The changes are those of a real etcd server.
 """
 
 from __future__ import annotations
 
-import argparse
 import itertools
 import os
 import re
 import signal
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from bench import (
+from bench import measure_restore
+from fill import run_server
+from put_revisions import ObjectsToPut, put_revisions
+from report import format_mib, format_table
+from runner import (
     OURS,
     Benchmark,
     MeasurementError,
     create_clean_environment,
-    find_binaries,
+    create_parser,
+    open_benchmark,
     print_progress,
-    remove_path,
 )
-from dcos_etcd.testing import Cluster
-from fill import SERVER_FLAGS, fill_etcd
-from put_revisions import ObjectsToPut, put_revisions
-from report import MIB, format_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MAX_MEMORY = 128 * MIB
+    from dcos_etcd.testing import Cluster
 
 MAX_WAIT = 60.0
 """Seconds until the first backup must be complete, and until all changes must be saved."""
@@ -57,36 +55,32 @@ class RestoreScenario(NamedTuple):
     Attributes:
         name: Name of the repository.
         title: Title in the table.
-        base_keys: Number of keys in the backup.
+        has_database: True if the backup has the aged database. Otherwise it is empty.
         revisions: Number of revisions after the backup.
         objects: The keys that these revisions write.
-        max_seconds: Target for the restore.
     """
 
     name: str
     title: str
-    base_keys: int
+    has_database: bool
     revisions: int
     objects: ObjectsToPut
-    max_seconds: float
 
 
 RESTORES = [
     RestoreScenario(
         "base",
-        "restore 344 MB and 131,812 revisions of 1.8 kB",
-        base_keys=161_000,
-        revisions=131_812,
+        "`restore` of the database and 100,000 revisions of 1.8 kB",
+        has_database=True,
+        revisions=100_000,
         objects=ObjectsToPut(keys=20_000, size=1750, changed=875),
-        max_seconds=3,
     ),
     RestoreScenario(
         "million",
-        "restore 1,000,000 revisions of 0.5 kB",
-        base_keys=512,
+        "`restore` of 1,000,000 revisions of 0.5 kB",
+        has_database=False,
         revisions=1_000_000,
         objects=ObjectsToPut(keys=100_000, size=440, changed=220),
-        max_seconds=10,
     ),
 ]
 
@@ -101,7 +95,7 @@ class ChangeFile(NamedTuple):
 
 
 class Recorder:
-    """A running `dcos-etcdctl archive`.
+    """A running `dcos-etcdctl record`.
 
     Args:
         repository: Directory for the recorded changes. It must not exist yet.
@@ -112,7 +106,7 @@ class Recorder:
         self.repository = repository
         self.log = repository.with_suffix(".log")
         with self.log.open("w") as log:
-            command = [OURS, "archive", str(repository), "--endpoints", url]
+            command = [OURS, "record", str(repository), "--endpoints", url]
             self.process = subprocess.Popen(command, stderr=log, env=create_clean_environment())
         self.wait_until_true(lambda: any(repository.glob("snapshots/*.json")))
 
@@ -170,24 +164,16 @@ def read_revision(cluster: Cluster) -> int:
     return int(cluster.etcdctl_json("get", "absent")["header"]["revision"])
 
 
-def start_cluster(bench: Benchmark) -> Cluster:
-    """Create a cluster with one member. Use it with `with`, which starts it."""
-    directory = bench.file_path("cluster")
-    remove_path(directory)
-    return Cluster(members=1, binaries=find_binaries(), directory=directory, extra_args=SERVER_FLAGS)
-
-
 def record_scenario(bench: Benchmark, scenario: RestoreScenario, repository: Path) -> None:
     """Write the data of a scenario to a server, and record it in `repository`."""
-    with start_cluster(bench) as cluster:
+    with run_server(bench.directory, bench.database() if scenario.has_database else None) as cluster:
         [member] = cluster.members
-        fill_etcd(member.client_url, scenario.base_keys)
         recorder = Recorder(repository, member.client_url)
         started = time.monotonic()
         put_revisions(member.client_url, scenario.objects, scenario.revisions, MAX_RATE)
         rate = scenario.revisions / (time.monotonic() - started)
         peak = recorder.stop_and_get_peak_memory(read_revision(cluster))
-        print_progress(f"recorded {scenario.revisions} revisions, {rate:.0f} per second, with {peak / MIB:.0f} MiB")
+        print_progress(f"recorded {scenario.revisions} revisions, {rate:.0f} per second, with {format_mib(peak)} MiB")
 
 
 def find_last_revision(repository: Path) -> int:
@@ -196,15 +182,12 @@ def find_last_revision(repository: Path) -> int:
     return max(int(name.split(".")[1].rpartition("-r")[2]) for name in names)
 
 
-def measure_restore(bench: Benchmark, scenario: RestoreScenario, repository: Path, rounds: int) -> list[str]:
+def measure_scenario(bench: Benchmark, scenario: RestoreScenario, repository: Path) -> list[str]:
     """Measure the restore of the last recorded revision. Return its row in the table."""
-    restored, revision = bench.file_path("restored"), find_last_revision(repository)
-    for _ in range(rounds):
-        command: list[str | Path] = [OURS, "restore", repository, "--revision", str(revision), "--data-dir", restored]
-        bench.measure_program(scenario.name, scenario.title, command, restored)
-        remove_path(restored)
-    step = bench[scenario.name]
-    return format_row(scenario.title, step.wall, scenario.max_seconds, "s", step.peak)
+    command: list[str | Path] = [OURS, "restore", repository, "--revision", str(find_last_revision(repository))]
+    bench.repeat([lambda: measure_restore(bench, scenario.title, command)])
+    step = bench[scenario.title]
+    return format_row(scenario.title, step.wall, "s", step.peak)
 
 
 def measure_server_and_recorder_cpu(cluster: Cluster, recorder: Recorder | None = None) -> tuple[float, float]:
@@ -236,17 +219,18 @@ def measure_server_cpu_with_etcdctl_watch(cluster: Cluster) -> float:
     return seconds
 
 
-def measure_recorder(bench: Benchmark, rounds: int) -> list[list[str]]:
+def measure_recorder(bench: Benchmark) -> list[list[str]]:
     """Measure the costs of a recorder, and the size of its files. Return the rows in the table."""
     alone, with_etcdctl, together, recorder_cpu = 0.0, 0.0, 0.0, 0.0
+    rounds = bench.options.rounds
     pauses, peaks, sizes = [], [], []
-    with start_cluster(bench) as cluster:
+    with run_server(bench.directory) as cluster:
         [member] = cluster.members
         put_revisions(member.client_url, LOAD, 10 * LOAD.keys)
         for number in range(rounds):
             alone += measure_server_and_recorder_cpu(cluster)[0]
             with_etcdctl += measure_server_cpu_with_etcdctl_watch(cluster)
-            recorder = Recorder(bench.file_path(f"recorded-{number}"), member.client_url)
+            recorder = Recorder(bench.directory / f"recorded-{number}", member.client_url)
             started = time.time()
             server, own = measure_server_and_recorder_cpu(cluster, recorder)
             together, recorder_cpu = together + server, recorder_cpu + own
@@ -257,15 +241,11 @@ def measure_recorder(bench: Benchmark, rounds: int) -> list[list[str]]:
             sizes.append(largest.size / (largest.last_revision - largest.first_revision + 1))
     core_share = 100 * recorder_cpu / (rounds * LOAD_SECONDS)
     return [
-        format_row(f"CPU of the recorder at {LOAD_RATE:,} puts per second", core_share, 5, "% of a core", max(peaks)),
-        format_row(
-            "more CPU time of the server; target: `etcdctl watch`",
-            100 * (together / alone - 1),
-            round(100 * (with_etcdctl / alone - 1), 1),
-            "%",
-        ),
-        format_row("age of the oldest change that is not saved", max(pauses), 2, "s"),
-        format_row("size of a revision of a Kubernetes object", max(sizes), 60, "bytes"),
+        format_row(f"CPU of the recorder at {LOAD_RATE:,} puts per second", core_share, "% of a core", max(peaks)),
+        format_row("more CPU time of etcd with the recorder", 100 * (together / alone - 1), "%"),
+        format_row("more CPU time of etcd with `etcdctl watch`", 100 * (with_etcdctl / alone - 1), "%"),
+        format_row("longest time between two saves", max(pauses), "s"),
+        format_row("stored size of a revision", max(sizes), "bytes"),
     ]
 
 
@@ -279,31 +259,24 @@ def find_longest_pause(files: list[ChangeFile]) -> float:
     return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
-def format_row(work: str, value: float, limit: float, unit: str, peak_memory: int = 0) -> list[str]:
-    """Return a row of the table. The targets are `limit` for the value, and `MAX_MEMORY` for the memory."""
-    is_reached = value <= limit and peak_memory <= MAX_MEMORY
-    memory = f"{peak_memory / MIB:.0f}" if peak_memory else ""
-    return [work, f"{value:.3g} {unit}", f"{limit:g} {unit}", "yes" if is_reached else "**no**", memory]
+def format_row(work: str, value: float, unit: str, peak_memory: int = 0) -> list[str]:
+    """Return a row of the table."""
+    return [work, f"{value:.3g} {unit}", format_mib(peak_memory)]
 
 
 def main() -> None:
     """Run the measurements and print the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--directory", type=Path, help="directory on a disk with 8 GiB of free space")
+    parser = create_parser(__doc__)
     parser.add_argument("--repositories", type=Path, help="existing directory in which recorded changes are kept")
     parser.add_argument("--only-restore", action="store_true", help="do not measure the recorder")
-    parser.add_argument("--rounds", type=int, default=3)
-    args = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="dcos-etcd-bench-", dir=args.directory) as name:
-        bench, rows = Benchmark(Path(name)), []
+    with open_benchmark(parser, gib=8) as bench:
+        rows = [] if bench.options.only_restore else measure_recorder(bench)
         for scenario in RESTORES:
-            repository = (args.repositories or bench.directory) / scenario.name
+            repository = (bench.options.repositories or bench.directory) / scenario.name
             if not repository.exists():
                 record_scenario(bench, scenario, repository)
-            rows.append(measure_restore(bench, scenario, repository, args.rounds))
-        if not args.only_restore:
-            rows += measure_recorder(bench, args.rounds)
-    print(format_table(["work", "measured", "target", "reached", "peak, MiB"], rows))
+            rows.append(measure_scenario(bench, scenario, repository))
+    print(format_table(["work", "measured", "memory, MiB"], rows))
 
 
 if __name__ == "__main__":

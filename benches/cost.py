@@ -70,12 +70,11 @@ class PutLatencies:
     def report(self) -> str:
         """Return a Markdown table with the put latencies for each kind of backup."""
         return format_table(
-            ["puts during", "seconds", "puts", "p50, ms", "p99, ms", "max, ms"],
+            ["puts during", "seconds", "median, ms", "p99, ms", "slowest, ms"],
             [
                 [
                     what,
                     f"{statistics.median(self.seconds[what]):.1f}",
-                    str(len(latencies)),
                     *(f"{1000 * value:.1f}" for value in (percentile(latencies, 50), percentile(latencies, 99))),
                     f"{1000 * max(latencies):.1f}",
                 ]

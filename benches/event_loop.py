@@ -6,33 +6,26 @@ idle process at the same time. Prints a Markdown table.
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import json
 import os
 import subprocess
 import sys
-import tempfile
 from functools import partial
-from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
-import dcos_etcd
-from bench import HERE, WRITER, remove_path
 from cost import percentile
 from dcos_etcd import aio
-from dcos_etcd.testing import Cluster, EtcdBinaries
-from fill import SERVER_FLAGS
+from fill import run_server
 from heartbeat import Beat, Heartbeat
 from report import format_table
+from runner import HERE, create_parser, open_benchmark, remove_path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
+    from pathlib import Path
 
     from dcos_etcd import Progress
-
-KEYS = 680_000
-"""Number of keys for a database of about 1.5 GiB."""
 
 IDLE = 5.0
 """Seconds to measure without a coroutine."""
@@ -131,29 +124,16 @@ def format_table_row(coroutine_name: str, heartbeat_process: str, beats: list[Be
 
 def main() -> None:
     """Run the measurements and print the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--directory", type=Path, help="directory on a disk with 8 GiB of free space")
-    parser.add_argument("--keys", type=int, default=KEYS)
-    parser.add_argument("--rounds", type=int, default=2)
-    args = parser.parse_args()
     beats: dict[tuple[str, str], list[Beat]] = {}
-    with tempfile.TemporaryDirectory(dir=args.directory) as name:
-        directory = Path(name)
-        written = directory / "written.db"
-        subprocess.run([HERE.parent / WRITER, written, str(args.keys)], check=True)
-        with Cluster(
-            members=1, binaries=EtcdBinaries.find("3.5"), directory=directory / "cluster", extra_args=SERVER_FLAGS
-        ) as cluster:
-            [member] = cluster.members
-            member.stop()
-            cluster.remove_data()
-            dcos_etcd.restore(written, **member.restore_arguments)
-            member.start()
-            for _ in range(args.rounds):
-                for what, work in list_coroutines(directory, written, cluster.access).items():
-                    ours, idle = measure_coroutine(work)
-                    beats.setdefault((what, "the same event loop"), []).extend(ours)
-                    beats.setdefault((what, "an idle process"), []).extend(idle)
+    with (
+        open_benchmark(create_parser(__doc__, rounds=2), gib=6) as bench,
+        run_server(bench.directory, bench.database()) as cluster,
+    ):
+        for _ in range(bench.options.rounds):
+            for what, work in list_coroutines(bench.directory, bench.database(), cluster.access).items():
+                ours, idle = measure_coroutine(work)
+                beats.setdefault((what, "the same event loop"), []).extend(ours)
+                beats.setdefault((what, "an idle process"), []).extend(idle)
     print(format_table(HEADINGS, [format_table_row(what, process, of) for (what, process), of in beats.items()]))
 
 

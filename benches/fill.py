@@ -1,26 +1,37 @@
-"""Fills a running etcd with test data: JSON documents of 0.2 to 3 KiB, like those of a container orchestrator."""
+"""Creates the database of the benchmarks, and servers that contain it.
+
+The database is like that of a cluster that has run for months: a real etcd has overwritten its keys and compacted the
+old versions many times, without a defragmentation. So its pages are partly empty, and are not in the order of their
+entries. A freshly filled database would hide slow reads of scattered pages.
+"""
 
 from __future__ import annotations
 
-import base64
-import http.client
-import json
+import itertools
 import random
-import urllib.parse
-from concurrent.futures import ThreadPoolExecutor
+import tempfile
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
 
-PUTS_PER_TXN = 512
-"""Number of keys in one transaction. The server needs `SERVER_FLAGS` to accept so many."""
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from gateway import connect, put_op
 
-SERVER_FLAGS = [
-    f"--max-txn-ops={PUTS_PER_TXN}",
-    "--max-request-bytes=8388608",
-    "--quota-backend-bytes=17179869184",
-    "--snapshot-count=1000",
-]
-"""Flags that the server needs for this amount of data."""
+if TYPE_CHECKING:
+    from collections.abc import Generator
 
-CONNECTIONS = 3
+ETCD_RELEASE = "3.5"
+
+SERVER_FLAGS = ["--quota-backend-bytes=17179869184", "--snapshot-count=1000"]
+"""Flags that a server needs for this amount of data."""
+
+KEYS = 500_000
+
+COMPACTIONS = 16
+"""Number of times that a tenth of the keys is overwritten, and the old versions are compacted."""
+
+PUTS_PER_TRANSACTION = 50
 
 SHORTEST, USUAL, LONGEST = 200, 850, 3072
 """Minimum, most frequent and maximum size of a value in bytes."""
@@ -34,10 +45,10 @@ WORDS = (  # noqa: SIM905 - one word per line would be too long
 ).split()
 
 
-def create_json_document(key_number: int) -> bytes:
-    """Return the value for a key. The same number always gives the same bytes."""
-    random_numbers = random.Random(key_number)  # noqa: S311 - the numbers must be repeatable
-    fields = [f'{{"id":"{random_numbers.getrandbits(128):032x}","version":{key_number}']
+def create_json_document(number: int) -> bytes:
+    """Return a value. The same number always gives the same bytes."""
+    random_numbers = random.Random(number)  # noqa: S311 - the numbers must be repeatable
+    fields = [f'{{"id":"{random_numbers.getrandbits(128):032x}","version":{number}']
     length = len(fields[0]) + 1
     wanted = random_numbers.triangular(SHORTEST, LONGEST, USUAL)
     while length < wanted:
@@ -48,40 +59,41 @@ def create_json_document(key_number: int) -> bytes:
     return "".join([*fields, "}"]).encode()
 
 
-def _encode_put_transaction(key_numbers: range) -> bytes:
-    puts = [
-        {
-            "requestPut": {
-                "key": base64.b64encode(f"/dcos/state/{key_number:08d}".encode()).decode(),
-                "value": base64.b64encode(create_json_document(key_number)).decode(),
-            }
-        }
-        for key_number in key_numbers
-    ]
-    return json.dumps({"success": puts}).encode()
+def key_name(number: int) -> str:
+    """Return the name of a key of the database."""
+    return f"/dcos/state/{number:08d}"
 
 
-def _put_key_ranges(url: str, key_ranges: list[range]) -> None:
-    connection = http.client.HTTPConnection(urllib.parse.urlsplit(url).netloc, timeout=120)
-    for key_numbers in key_ranges:
-        connection.request(
-            "POST", "/v3/kv/txn", _encode_put_transaction(key_numbers), {"Content-Type": "application/json"}
-        )
-        response = connection.getresponse()
-        body = response.read()
-        if response.status != http.HTTPStatus.OK:
-            raise RuntimeError(f"etcd rejected a transaction with status {response.status} {body[:300]!r}")
-    connection.close()
+def write_aged_database(path: Path, keys: int) -> None:
+    """Fill a server with `keys` JSON documents of 0.2 to 3 KiB, let it age, and save its snapshot as `path`."""
+    dice = random.Random(1)  # noqa: S311 - the data must be repeatable
+    values = map(create_json_document, itertools.count())
+    with run_server(path.parent) as cluster:
+        gateway = connect(cluster)
+        for count in [keys, *[keys // 10] * COMPACTIONS]:
+            numbers = dice.sample(range(keys), count)
+            for first in range(0, count, PUTS_PER_TRANSACTION):
+                batch = numbers[first : first + PUTS_PER_TRANSACTION]
+                gateway.transact([put_op(key_name(number).encode(), next(values)) for number in batch])
+            gateway.compact(gateway.read_revision())
+        cluster.etcdctl("snapshot", "save", str(path))
 
 
-def fill_etcd(client_url: str, key_count: int) -> None:
-    """Write `key_count` keys to the etcd server at `client_url`.
+@contextmanager
+def stopped_server(directory: Path) -> Generator[Cluster, None, None]:
+    """Create a cluster of one member in a temporary directory below `directory`, without starting it."""
+    with (
+        tempfile.TemporaryDirectory(dir=directory) as data,
+        closing(Cluster(1, ETCD_RELEASE, directory=Path(data), extra_args=SERVER_FLAGS)) as cluster,
+    ):
+        yield cluster
 
-    Raises:
-        RuntimeError: etcd returned an error.
-        OSError: etcd does not answer.
-    """
-    chunks = [range(first, min(first + PUTS_PER_TXN, key_count)) for first in range(0, key_count, PUTS_PER_TXN)]
-    with ThreadPoolExecutor(CONNECTIONS) as pool:
-        for done in [pool.submit(_put_key_ranges, client_url, chunks[n::CONNECTIONS]) for n in range(CONNECTIONS)]:
-            done.result()
+
+@contextmanager
+def run_server(directory: Path, snapshot: Path | None = None) -> Generator[Cluster, None, None]:
+    """Run a server that is empty, or has the data of `snapshot`. A restore keeps the order of the pages."""
+    with stopped_server(directory) as cluster:
+        if snapshot:
+            dcos_etcd.restore(snapshot, **cluster.members[0].restore_arguments)
+        cluster.start()
+        yield cluster
