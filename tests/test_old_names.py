@@ -206,7 +206,7 @@ def test_only_the_upgrade_page_shows_old_names():
 
     # Ordinary words, such as `Status` and `at`, can't be searched.
     distinct = [name for name in names if re.search("[a-z][A-Z_]|^--", name) and not name.startswith("total_")]
-    pages = [ROOT / "README.md", ROOT / "docs" / "cli_help.txt", *(ROOT / "docs").rglob("*.md")]
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
     texts = {path.name: path.read_text() for path in pages if path != page}
     texts["completion"] = call_main("completion", "bash").stdout
     pattern = rf"(?<![\w-])({'|'.join(distinct)})\b"

@@ -116,7 +116,7 @@ def compare(
         SnapshotWarning: A file can be read, but it is not a normal snapshot. See `open`.
     """
     if limit is not None:
-        check_integer("limit", min(limit, sys.maxsize) if isinstance(limit, int) else limit)
+        check_integer("limit", limit, bits=128)
     build_access = partial(
         ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
     )
