@@ -78,9 +78,11 @@ def test_expands_the_home_directory(cluster, cwd):
     restored = call_main("restore", "~/backups", "--data-dir=~/m1", "--wal-dir=~/wal")
     dcos_etcd.restore("~/backups", data_dir="~/m2")
     call_main("stats", "~/backups/", "--html=~/stats.html")
+    make_snapshot("~/a.db", {})
+    Cluster(1, directory="~/cluster").close()
 
     assert restored.returncode == 0, restored.stderr
-    assert {path.name for path in home.iterdir()} == {"backups", "m1", "m2", "stats.html", "wal"}
+    assert {path.name for path in home.iterdir()} == {"a.db", "backups", "cluster", "m1", "m2", "stats.html", "wal"}
     assert list(cwd.iterdir()) == []
 
 

@@ -7,6 +7,7 @@ import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
+from dcos_etcd._paths import clean_local_path
 from dcos_etcd.models import Tls
 
 
@@ -36,7 +37,7 @@ class Certificates:
         except ImportError as error:
             raise ImportError("certificates for tests need the package trustme: pip install trustme") from error
 
-        into = Path(directory)
+        into = Path(clean_local_path("directory", directory))
         into.mkdir(parents=True, exist_ok=True)
         made = cls(*(into / f"{name}.pem" for name in ("ca", "server", "server-key", "client", "client-key")))
         authority = trustme.CA()

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api
+from dcos_etcd._paths import clean_local_path
 from dcos_etcd.putting_back import put_back
 from dcos_etcd.testing._binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd.testing._certificates import Certificates
@@ -108,7 +109,9 @@ class Cluster:
         try:
             if directory is None:
                 self._temporary = tempfile.TemporaryDirectory(prefix="dcos-etcd-")
-            self.directory: Path = Path(self._temporary.name if self._temporary else directory or ".")
+            self.directory: Path = Path(
+                self._temporary.name if self._temporary else clean_local_path("directory", directory or ".")
+            )
             self.directory.mkdir(parents=True, exist_ok=True)
             self.certificates: Certificates | None = (
                 Certificates.create(self.directory / "tls") if tls is True else tls or None

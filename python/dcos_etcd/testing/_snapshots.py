@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dcos_etcd import _core
+from dcos_etcd._paths import clean_local_path
 from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
         TypeError: A key or a value is neither `str` nor `bytes`.
         OSError: The file could not be written.
     """
-    return _core.make_snapshot(os.fspath(path), list(_list_puts_and_deletes(keys)))
+    return _core.make_snapshot(clean_local_path("path", path), list(_list_puts_and_deletes(keys)))
 
 
 @contextmanager
