@@ -65,3 +65,11 @@ def test_diff_and_put_back(snapshot):
 def test_an_empty_list_does_not_mean_all_keys(snapshot):
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="the list is empty"):
         dcos_etcd.put_back(snapshot, "http://127.0.0.1:1", prefix=[], delete_extra=True)
+
+
+def test_diff_names_what_it_has_left_out(snapshot):
+    report = call_main("diff", snapshot, snapshot, "--prefix=/a/", "--prefix=/c/", "--ignore-rewritten").stdout
+
+    lines = [" ".join(line.split()) for line in report.splitlines()]
+    assert {"only with prefix: /a/", "only with prefix: /c/", "rewritten: counted as unchanged"} < set(lines)
+    assert "only with" not in call_main("diff", snapshot, snapshot).stdout

@@ -120,6 +120,7 @@ def compare(
     build_access = partial(
         ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
     )
+    prefixes = encode_prefixes(prefix)
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
@@ -145,6 +146,8 @@ def compare(
             state=tuple(state),
             compared=("keys", *parts),
             equal=not counts.total_different and not state,
+            prefixes=tuple(filter(None, prefixes)),
+            ignore_rewritten=ignore_rewritten,
             warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"], *proxy_warnings),
         )
 
@@ -154,7 +157,7 @@ def compare(
     core_task = _core.compare_key_spaces(
         side_a,
         side_b,
-        prefixes=encode_prefixes(prefix),
+        prefixes=prefixes,
         revision_a=moment_a.revision,
         revision_b=moment_b.revision,
         with_values=values,

@@ -204,7 +204,7 @@ def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport
 
 @build_printable_report.register
 def _build_printable_verify_report(report: models.VerifyReport) -> PrintableReport:
-    hash_result = "matches the hash in the snapshot" if report.hash_checked else "no hash in the snapshot to compare"
+    hash_result = "matches the hash in the snapshot" if report.hash_checked else "not checked"
     pairs: list[tuple[str, object]] = [
         ("snapshot", report.path),
         ("format", report.kind),
@@ -471,9 +471,10 @@ def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool
         ("removed", counts.removed),
         ("other value", counts.value),
         ("other lease", counts.lease),
-        ("rewritten", counts.rewritten),
+        ("rewritten", "counted as unchanged" if comparison.ignore_rewritten else counts.rewritten),
         ("unchanged", counts.same),
         ("compared", ", ".join(comparison.compared).replace("_", " ")),
+        *(("only with prefix", escape_as_text_or_base64(prefix)) for prefix in comparison.prefixes),
         ("verdict", "equal" if comparison.equal else "different"),
     ]
     key_rows = map(format_key_difference_cells, comparison.keys if with_keys else ())

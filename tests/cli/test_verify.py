@@ -5,7 +5,9 @@ import json
 import pytest
 
 from cli.conftest import FakeApiFunction, replace_api_function
+from command_line import call_main
 from dcos_etcd import cli, exceptions
+from dcos_etcd.testing import make_snapshot
 
 
 def test_verify_exits_0_for_an_undamaged_snapshot(verify: FakeApiFunction, capsys: pytest.CaptureFixture[str]) -> None:
@@ -48,3 +50,11 @@ def test_verify_lists_all_defects(monkeypatch: pytest.MonkeyPatch, capsys: pytes
         "page": 299,
         "offset": None,
     }
+
+
+def test_says_that_a_skipped_hash_was_not_checked(tmp_path):
+    path = tmp_path / "a.db"
+    make_snapshot(path, {"/a": "1"})
+    path.write_bytes(path.read_bytes()[:-32] + bytes(32))
+
+    assert "(not checked)\n" in call_main("verify", path, "--skip-hash-check").stdout

@@ -96,6 +96,8 @@ class Comparison(ReportDisplay):
         compared: The parts that were compared: `keys`, and the parts that `ClusterStateDifference` lists.
         equal: True if there is no difference.
         warnings: The warnings about both sides, for example that a repository has newer recorded changes.
+        prefixes: The prefixes of the compared keys. Empty if all keys were compared.
+        ignore_rewritten: True if rewritten keys were counted as `same`.
     """
 
     revision_a: int
@@ -106,6 +108,8 @@ class Comparison(ReportDisplay):
     compared: tuple[str, ...]
     equal: bool
     warnings: tuple[str, ...] = field(default=(), compare=False)
+    prefixes: tuple[bytes, ...] = field(default=(), compare=False)
+    ignore_rewritten: bool = field(default=False, compare=False)
 
     def __bool__(self) -> bool:
         """Return whether there is a difference."""
