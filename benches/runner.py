@@ -1,4 +1,4 @@
-"""What all benchmarks share: their options, their temporary directory, and the measurement of a program."""
+"""Parses the options of a benchmark, creates its temporary directory, and measures programs."""
 
 from __future__ import annotations
 
