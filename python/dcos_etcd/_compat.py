@@ -5,13 +5,12 @@
 
 import sys
 from abc import ABCMeta
-from collections import namedtuple
 from collections.abc import Callable
 from functools import wraps
 from importlib import import_module
 from opcode import opname
 from types import FrameType, ModuleType
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from dcos_etcd._notes import warn_caller
 
@@ -112,7 +111,12 @@ class Handover(Protocol):
         """Called like `DataDirMoveHooks.on_after_move`."""
 
 
-class KeyFigure(namedtuple("KeyFigure", "key figure"), metaclass=ABCMeta):  # noqa: PYI024 - `NamedTuple` allows no metaclass
+class _KeyFigureFields(NamedTuple):
+    key: bytes
+    figure: int
+
+
+class KeyFigure(_KeyFigureFields, metaclass=ABCMeta):
     """A key and a number. `KeyWithValueSize` and `KeyWithVersionCount` count as subclasses."""
 
     __slots__ = ()

@@ -137,7 +137,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     _reject_unknown_arguments(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
-    del flags.is_offline  # the parser of the command sets it
+    vars(flags).pop("is_offline")  # the parser of the command sets it
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_etcdctl_snapshot_command(flags.command)
     command = ALIASES.get(command, command)

@@ -8,6 +8,7 @@ import shlex
 from contextlib import nullcontext
 from datetime import datetime
 from functools import partial
+from typing import cast
 
 from dcos_etcd import api
 from dcos_etcd._arguments import get_local_path
@@ -175,7 +176,7 @@ def _list_data_arguments(report: RestoreReport, flags: argparse.Namespace) -> li
     path = str(flags.path if report.has_recorded_changes else report.path)
     arguments = [f"./{path}" if path.startswith("-") else path]
     for flag, value in values.items():
-        for one in value if isinstance(value, list) else [value]:
+        for one in cast("list[object]", value) if isinstance(value, list) else [value]:
             if one is True:
                 arguments.append(flag)
             elif one is not None and one is not False:
