@@ -10,7 +10,7 @@ from importlib import import_module
 import dcos_etcd
 from command_line import call_main, cluster_flags
 from dcos_etcd import _compat, pytest_plugin
-from dcos_etcd.cli._help import ALIASES, COMMANDS
+from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._parser import build_command_parser, build_parser_for_flags_before_command
 from dcos_etcd.testing import make_snapshot
 from dcos_profile.master import FakeMaster
@@ -73,7 +73,7 @@ def list_parameters(path, function):
 def list_flags():
     """Yields the commands with their flags, and what the pytest plugin offers."""
     parsers = {"*": build_parser_for_flags_before_command()} | {name: build_command_parser(name) for name in COMMANDS}
-    parsers |= {alias: parsers[name] for alias, name in ALIASES.items()}
+    parsers |= {alias: parsers[name] for alias, name in _compat.COMMANDS.items()}
     for command, parser in parsers.items():
         yield from (f"flag {command} {flag}" for flag in parser._option_string_actions)
         positionals = [action for action in parser._actions if not action.option_strings]

@@ -1,6 +1,7 @@
 """The names of earlier releases. Each works as before, and warns with today's name.
 
-`docs/upgrade.md` lists them for users, and `tests/public_api.txt` records them. No other module contains an old name.
+`docs/upgrade.md` lists them for users, and `tests/public_api.txt` records them. Only the methods `archive` and
+`archive_in_background` stand in the classes `Repository`, because they issue no warning.
 """
 
 import sys
@@ -89,6 +90,9 @@ PARAMETERS: dict[str, dict[str, str | None]] = {
     "SnapshotStats.plot": {"most": "max_prefix_bars"},
 }
 """Renamed keyword arguments by function. `None` stands for an option that is always on."""
+
+COMMANDS = {"archive": "record"}
+"""Renamed commands. They issue no warning."""
 
 SWITCHES = {"restore": ("--clear-alarms",)}
 """Flags by command whose effect is always on."""

@@ -186,11 +186,10 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
 def accept_unused_global_flags(parser: argparse.ArgumentParser) -> None:
     """Accept the global flags of etcdctl that the command does not need, because etcdctl accepts them everywhere."""
     add = partial(parser.add_argument, help=argparse.SUPPRESS, default=argparse.SUPPRESS)
-    unused = [name for name in _GLOBAL_FLAGS_OF_ETCDCTL if name not in parser._option_string_actions]
-    for name in unused:
-        add(name, dest=f"unused_{name[2:]}", action="append" if name == "--endpoints" else "store")
+    for name in _GLOBAL_FLAGS_OF_ETCDCTL:
+        if name not in parser._option_string_actions:
+            add(name, dest=f"unused_{name[2:]}", action="append" if name == "--endpoints" else "store")
     add("--debug", action="store_true")
-    parser.set_defaults(is_offline="--cacert" in unused)
 
 
 def _join_with_or(names: Sequence[str]) -> str:

@@ -20,9 +20,6 @@ COMMANDS = {
 }
 """The names and summaries of all commands, in the order of `--help`."""
 
-ALIASES = {"archive": "record"}
-"""Released names of commands. They work, but the help and the completion do not show them."""
-
 _COMMAND_LINES = "\n".join(f"  {name:12}{summary}" for name, summary in COMMANDS.items())
 
 PROGRAM_HELP = f"""\

@@ -92,17 +92,13 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
     failure_status = FAILED
     try:
         try:
-            flags = _parse_or_report_to_ping_url(arguments)
+            flags = _parse_flags(arguments)
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
             for identity in getattr(flags, "identity", None) or ():
                 warn_if_world_readable(identity)
             # Scripts for etcdctl pass the same cluster flags to all of its commands.
-            if (
-                flags.is_offline
-                and {"endpoints", "unused_endpoints"} & vars(flags).keys()
-                and not flags.is_etcdctl_command
-            ):
+            if flags.ignores_endpoints and not flags.is_etcdctl_command:
                 print_to_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
             with _exit_on_sigterm_and_sighup():
                 status: int = flags.run(flags)
@@ -120,7 +116,8 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
         return status
 
 
-def _parse_or_report_to_ping_url(arguments: Sequence[str]) -> argparse.Namespace:
+def _parse_flags(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the command line. A usage error is also reported to `--ping-url`."""
     try:
         return parse_command_line(arguments)
     except UsageError:

@@ -22,7 +22,7 @@ from dcos_etcd.cli._flags import (
     choose_output_format,
     normalize_boolean_flags,
 )
-from dcos_etcd.cli._help import ALIASES, COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._help import COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
 
 # Maps commands to the module that contains them. Each other command has a module with its own name.
@@ -137,16 +137,17 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     _reject_unknown_arguments(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
-    vars(flags).pop("is_offline")  # the parser of the command sets it
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_etcdctl_snapshot_command(flags.command)
-    command = ALIASES.get(command, command)
+    command = _compat.COMMANDS.get(command, command)
     if command not in COMMANDS:
         raise UsageError(f"unknown command: {command}", build_unknown_command_hint(command, COMMANDS))
     parser = build_command_parser(command)
     flags, unknown = parser.parse_known_args(normalize_boolean_flags(rest, parser), flags)
     _reject_unknown_arguments(unknown, parser)
     _clean_local_paths(flags, parser)
+    is_offline = parser._option_string_actions["--cacert"].dest != "cacert"
+    flags.ignores_endpoints = is_offline and (hasattr(flags, "endpoints") or hasattr(flags, "unused_endpoints"))
     if flags.is_etcdctl_command:
         flags.run = partial(run_etcdctl_snapshot_command, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
