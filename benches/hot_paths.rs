@@ -12,13 +12,13 @@ use std::sync::mpsc::channel;
 use bbolt::{
     BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, visit_entries_and_defects,
 };
-use dcos_etcd::archive::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, Manifest, SnapshotFile};
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::proto::{append_bytes_field, append_uint_field};
-use dcos_etcd::raft::{BootstrapConfig, InitialMembership, derive_membership, wal};
-use dcos_etcd::schema::{KeyValue, Revision};
-use dcos_etcd::snapshot::{DatabaseSummary, VerifyOptions, verify};
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::member::raft::{BootstrapConfig, InitialMembership, derive_membership, wal};
+use dcos_etcd::snapshot::file::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, Manifest, SnapshotFile};
+use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use dcos_etcd::snapshot::schema::{KeyValue, Revision};
+use dcos_etcd::snapshot::verify::{DatabaseSummary, VerifyOptions, verify};
+use dcos_etcd::storage::encryption::Identities;
 use divan::Bencher;
 use divan::counter::{BytesCount, ItemsCount};
 use tempfile::TempDir;

@@ -467,7 +467,7 @@ def test_advice_repairs_the_cluster(
 
 def test_each_finding_has_a_scenario() -> None:
     """Finds the ids in the Rust sources, so that a new finding also needs a scenario."""
-    sources = "".join(path.read_text() for path in (SOURCES / "src/diagnose/rules").glob("*.rs"))
+    sources = "".join(path.read_text() for path in (SOURCES / "src/commands/diagnose/rules").glob("*.rs"))
     found = set(re.findall(r'(?:create_\w+_finding|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))
 
     assert SCENARIOS.finding_ids == found

@@ -1,6 +1,6 @@
 """Tests that `verify` and `restore` reject damaged snapshots.
 
-The Rust tests in `src/archive/tests` flip every bit of an archive, and truncate it at every byte.
+The Rust tests in `src/snapshot/file/tests` flip every bit of an archive, and truncate it at every byte.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tests of `diagnose` with real clusters. The rules are tested in `src/diagnose/rules/tests.rs`."""
+"""Tests of `diagnose` with real clusters. The rules are tested in `src/commands/diagnose/rules/tests.rs`."""
 
 from __future__ import annotations
 

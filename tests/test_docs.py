@@ -118,7 +118,7 @@ def search_sources(pattern: str, *paths: Path) -> set[str]:
 
 
 def test_every_finding_is_listed() -> None:
-    rules = [path for path in ROOT.glob("src/diagnose/rules/*.rs") if path.name != "tests.rs"]
+    rules = [path for path in ROOT.glob("src/commands/diagnose/rules/*.rs") if path.name != "tests.rs"]
     if not rules:
         pytest.skip("the Rust sources are missing")
     ids = search_sources(r'(?:_finding\(|=> \(\n)\s*"([a-z-]+)",', *rules)

@@ -8,8 +8,8 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 
 use bbolt::NewDatabaseWriter;
-use dcos_etcd::proto::{append_bytes_field, append_uint_field};
-use dcos_etcd::schema::{Revision, buckets};
+use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use dcos_etcd::snapshot::schema::{Revision, buckets};
 use sha2::{Digest, Sha256};
 
 /// Range of value sizes. The values are JSON documents of 0.2 to 3 KiB, like those in `fill.py`.

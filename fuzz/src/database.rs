@@ -9,7 +9,7 @@ use bbolt::{
         PAGE_HEADER_SIZE, PAGE_ID, PAGE_OVERFLOW,
     },
 };
-use dcos_etcd::schema::{KeyValue, buckets};
+use dcos_etcd::snapshot::schema::{KeyValue, buckets};
 use fastrand::Rng;
 use sha2::{Digest, Sha256};
 

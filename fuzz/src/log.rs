@@ -1,6 +1,6 @@
 //! Mutates write-ahead logs and `.snap` files, and writes correct checksums afterwards.
 
-use dcos_etcd::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
+use dcos_etcd::snapshot::schema::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
 use fastrand::Rng;
 
 use crate::mutations::{mutate_bytes, pick_extreme_value, read_number, write_number};

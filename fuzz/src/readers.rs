@@ -5,13 +5,13 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::history::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::raft::BootstrapConfig;
-use dcos_etcd::restore::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions, restore};
-use dcos_etcd::schema::KeyVersion;
-use dcos_etcd::snapshot::{VerifyReport, check_database_and_get_status};
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::commands::restore::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions, restore};
+use dcos_etcd::member::raft::BootstrapConfig;
+use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
+use dcos_etcd::snapshot::schema::KeyVersion;
+use dcos_etcd::snapshot::verify::{VerifyReport, check_database_and_get_status};
+use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd::{Error, Result};
 
 use crate::temp_files;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use bbolt::ReadAt;
-use dcos_etcd::archive::{RandomAccessArchive, SnapshotFile};
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::history::SnapshotReader;
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::snapshot::{VerifyOptions, verify};
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::snapshot::file::{RandomAccessArchive, SnapshotFile};
+use dcos_etcd::snapshot::read::SnapshotReader;
+use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
+use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd_fuzz::{archive, memory_limit, readers, run_mutator, temp_files};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 

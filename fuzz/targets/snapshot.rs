@@ -5,10 +5,10 @@
 
 use std::io::Write;
 
-use dcos_etcd::archive::{SnapshotFile, SnapshotFileFormat};
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::snapshot::{VerifyOptions, VerifyReport, verify};
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileFormat};
+use dcos_etcd::snapshot::verify::{VerifyOptions, VerifyReport, verify};
+use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd::{Error, Result};
 use dcos_etcd_fuzz::{database, memory_limit, readers, run_mutator, temp_files};
 use flate2::Compression;

@@ -12,8 +12,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-use crate::durable::read_key_file;
-use crate::error::{Error, Result};
+use crate::base::error::{Error, Result};
+use crate::storage::disk::read_key_file;
 
 /// TLS options for connections to an etcd cluster. All fields are optional. Without a CA file, the client trusts the
 /// root certificates of the system.

@@ -10,7 +10,7 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::access::{ClusterAccess, EndpointUrl, load_tls_files};
 use super::failure::{ConnectionState, FailureKind, RequestFailure, RequestResult};
-use crate::error::{Error, Result};
+use crate::base::error::{Error, Result};
 
 /// HTTP/2 flow control window of one stream in bytes. The window is large enough for a fast network with a delay of 50
 /// ms, and it limits the memory use.

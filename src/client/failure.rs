@@ -12,7 +12,7 @@ use std::time::Duration;
 use tonic::Code;
 
 use super::access::EndpointUrl;
-use crate::error::Error;
+use crate::base::error::Error;
 
 /// Texts of etcd errors which mean that the request was not executed. The client can send the request again. etcd
 /// returns `ErrLeaderChanged` only for reads, and `ErrTooManyRequests` before it proposes the request. Raft returns

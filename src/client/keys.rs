@@ -7,8 +7,8 @@ use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
 use super::failure::RequestFailure;
 use super::requests::{ClusterMetadata, SMALLEST_KEY, connect_and_read_newest_revision};
-use crate::error::{Error, Result};
-use crate::schema::KeyVersion;
+use crate::base::error::{Error, Result};
+use crate::snapshot::schema::KeyVersion;
 
 /// Intended size of a page of keys in bytes, including the values.
 const TARGET_PAGE_BYTES: usize = 8 << 20;

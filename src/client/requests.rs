@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use super::access::ClusterAccess;
 use super::connect::{Connection, try_endpoints_in_order};
 use super::failure::{FailureKind, RequestFailure, RequestResult};
-use crate::error::Result;
-use crate::facts::{Alarm, HashKv, Member, MemberList, MemberStatus, ResponseHeaderWithoutRevision};
-use crate::hex::hex_id;
-use crate::schema::{StoredPermission, StoredRole, StoredUser};
+use crate::base::error::Result;
+use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberStatus, ResponseHeaderWithoutRevision};
+use crate::base::hex::hex_id;
+use crate::snapshot::schema::{StoredPermission, StoredRole, StoredUser};
 
 /// Maximum number of times that the client gets a new auth token before a request fails. A request only needs several
 /// tokens if users or roles change all the time.

@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connect::Connection;
 use super::failure::RequestFailure;
-use crate::error::{Error, Result};
-use crate::size::format_size;
+use crate::base::error::{Error, Result};
+use crate::base::size::format_size;
 
 /// Length of the SHA-256 hash at the end of the stream in bytes.
 const HASH_LEN: u64 = 32;

@@ -11,8 +11,8 @@ use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
 use super::failure::{RequestFailure, RequestResult};
 use super::requests::connect_and_read_newest_revision;
-use crate::error::Result;
-use crate::schema::KeyVersion;
+use crate::base::error::Result;
+use crate::snapshot::schema::KeyVersion;
 
 /// Maximum number of attempts to connect again, before a read or write is given up.
 const MAX_RETRIES: u32 = 3;

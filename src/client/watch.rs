@@ -10,7 +10,7 @@ use tonic::Code;
 use super::connect::Connection;
 use super::failure::{FailureKind, RequestFailure, RequestResult, failure_from_server_error};
 use super::requests::SMALLEST_KEY;
-use crate::schema::KeyValue;
+use crate::snapshot::schema::KeyValue;
 
 /// Maximum size of a message of a watch in bytes. etcd sends all changes of up to 1000 revisions in one message.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 
+use crate::base::error::{Error, Result};
 use crate::client::{ClusterAccess, TlsOptions};
-use crate::encryption::Identities;
-use crate::error::{Error, Result};
-use crate::store::ObjectUrl;
+use crate::storage::cloud::ObjectUrl;
+use crate::storage::encryption::Identities;
 
 /// Options for connecting to a cluster, from a `ClusterAccess` object in Python.
 #[derive(FromPyObject)]

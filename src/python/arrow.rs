@@ -18,11 +18,11 @@ use pyo3::prelude::*;
 use pyo3::types::PyCapsule;
 
 use super::error::thread_start_error;
-use crate::error::Result;
-use crate::history::{KeyRange, RevisionScan, SnapshotReader};
-use crate::progress::{NoProgress, Progress, ProgressStage};
-use crate::schema::KeyBucketEntry;
-use crate::threads::start_named_thread;
+use crate::base::error::Result;
+use crate::base::progress::{NoProgress, Progress, ProgressStage};
+use crate::base::threads::start_named_thread;
+use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
+use crate::snapshot::schema::KeyBucketEntry;
 
 /// Maximum number of rows in a record batch.
 const MAX_BATCH_ROWS: usize = 1 << 16;

@@ -9,12 +9,12 @@ use pyo3::prelude::*;
 
 use super::access::{ClusterAccessFromPython, seconds_to_duration};
 use super::work::{PyStartableTask, TaskReporter};
-use crate::archive::SnapshotFileFormat;
-use crate::backup::BackupOptions;
-use crate::change_recorder::{NoticeFunction, RecordingOptions, StartFunction};
+use crate::base::error::{Error, Result};
 use crate::client::EndpointConnector;
-use crate::diagnose::DiagnoseOptions;
-use crate::error::{Error, Result};
+use crate::commands::backup::BackupOptions;
+use crate::commands::diagnose::DiagnoseOptions;
+use crate::commands::record::{NoticeFunction, RecordingOptions, StartFunction};
+use crate::snapshot::file::SnapshotFileFormat;
 
 /// Time that the task waits for a cancelled backup or recorder. It is unlimited, because both have their own time
 /// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
@@ -36,7 +36,8 @@ pub(super) fn back_up_cluster(
     let access = access.into_cluster_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
-    let work = |reporter: Arc<TaskReporter>| async move { crate::backup::backup(&path, &options, reporter).await };
+    let work =
+        |reporter: Arc<TaskReporter>| async move { crate::commands::backup::backup(&path, &options, reporter).await };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
 
@@ -68,7 +69,7 @@ pub(super) fn record_changes_and_back_up(
         let notify: NoticeFunction =
             Arc::new(move |message: String| notice_reporter.send_event_without_pause("notice", (message,)));
         let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
-        crate::change_recorder::record_changes_and_back_up(&path, &options, reporter, notify, on_start).await
+        crate::commands::record::record_changes_and_back_up(&path, &options, reporter, notify, on_start).await
     };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
@@ -82,7 +83,7 @@ pub(super) fn diagnose_cluster(
 ) -> Result<PyStartableTask> {
     let options =
         DiagnoseOptions { access: access.into_cluster_access()?, expect: expected_members, refuse_unknown_members };
-    let work = |_| async move { crate::diagnose::diagnose(&options).await };
+    let work = |_| async move { crate::commands::diagnose::diagnose(&options).await };
     Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }
 
@@ -112,6 +113,6 @@ pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) ->
 #[pyfunction]
 #[pyo3(signature = (url, *, failure))]
 pub(super) fn report_result(url: String, failure: Option<String>) -> PyStartableTask {
-    let work = |_| async move { Ok(crate::ping::report_result(&url, failure).await.err()) };
+    let work = |_| async move { Ok(crate::commands::ping::report_result(&url, failure).await.err()) };
     PyStartableTask::from_async_function(Duration::ZERO, work)
 }

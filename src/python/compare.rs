@@ -10,11 +10,11 @@ use super::snapshot::{
     LazySnapshotReader, OpenSnapshotAtRevision, SnapshotInputFromPython, read_metadata_without_leases,
 };
 use super::work::{PyStartableTask, TaskReporter};
+use crate::base::error::Result;
+use crate::base::progress::Progress;
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
-use crate::compare::{KeyChangeKind, KeyDiffCounts, KeySource, KeySpaceComparer};
-use crate::error::Result;
-use crate::history::KeyRange;
-use crate::progress::Progress;
+use crate::commands::compare::{KeyChangeKind, KeyDiffCounts, KeySource, KeySpaceComparer};
+use crate::snapshot::read::KeyRange;
 
 /// A snapshot or a cluster, as Python passes it to a comparison.
 #[derive(FromPyObject)]

@@ -10,7 +10,7 @@ use pyo3::types::PyTuple;
 use rustix::io::Errno;
 
 use super::results::{dict, serialize_to_dict};
-use crate::error::Error;
+use crate::base::error::Error;
 
 impl From<Error> for PyErr {
     /// Converts an error to the corresponding exception in `dcos_etcd.exceptions`.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 
 use super::work::PyStartableTask;
-use crate::data_dir::MemberLockHolder;
+use crate::member::MemberLockHolder;
 
 /// Returns a description of the process that has locked the data directory, or `None` if the directory is not locked.
 #[pyfunction]
@@ -16,7 +16,7 @@ pub(super) fn find_lock_holder(
     data_dir: PathBuf,
     wal_dir: Option<PathBuf>,
 ) -> PyResult<Option<String>> {
-    let found = py.detach(|| crate::data_dir::find_member_lock(&data_dir, wal_dir.as_deref()));
+    let found = py.detach(|| crate::member::find_member_lock(&data_dir, wal_dir.as_deref()));
     Ok(found?.as_ref().map(MemberLockHolder::describe_lock_holder))
 }
 
@@ -24,7 +24,7 @@ pub(super) fn find_lock_holder(
 #[pyo3(signature = (data_dir, *, wal_dir, check_pages))]
 pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, check_pages: bool) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |reporter| {
-        crate::data_dir::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
+        crate::member::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
     })
 }
 
@@ -36,7 +36,7 @@ type UserAndGroupId = (u32, u32);
 /// Returns the content, the permissions and the owner of a regular file. Fails if the file has more than 64 KiB.
 #[pyfunction]
 pub(super) fn read_small_file(py: Python<'_>, path: PathBuf) -> PyResult<(Vec<u8>, PermissionBits, UserAndGroupId)> {
-    let file = py.detach(|| crate::durable::read_small_file(&path))?;
+    let file = py.detach(|| crate::storage::disk::read_small_file(&path))?;
     Ok((file.content, file.permissions, file.owner_ids))
 }
 
@@ -50,5 +50,5 @@ pub(super) fn create_or_replace_file(
     mode: PermissionBits,
     owner: Option<UserAndGroupId>,
 ) -> PyResult<()> {
-    Ok(py.detach(|| crate::durable::create_or_replace_file(&path, &content, mode, owner))?)
+    Ok(py.detach(|| crate::storage::disk::create_or_replace_file(&path, &content, mode, owner))?)
 }

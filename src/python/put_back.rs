@@ -11,7 +11,7 @@ use super::access::ClusterAccessFromPython;
 use super::results::dict;
 use super::snapshot::{OpenSnapshotAtRevision, SnapshotInputFromPython};
 use super::work::{PyStartableTask, TaskReporter};
-use crate::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
+use crate::commands::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 
 /// Maximum time that a cancelled task waits for the answer to its last transaction.
 const CLEANUP_TIME: Duration = Duration::from_millis(500);

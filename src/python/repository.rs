@@ -6,8 +6,8 @@ use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
-use crate::change_log::ChangeLog;
-use crate::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::repository::changes::ChangeLog;
 use crate::repository::{
     DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup, find_end_of_saved_data,
 };

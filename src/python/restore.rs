@@ -6,12 +6,12 @@ use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::{PyStartableTask, TaskReporter};
-use crate::error::{Error, Result};
-use crate::raft::BootstrapConfig;
-use crate::repository::restore_from_file_or_repository;
-use crate::restore::{
+use crate::base::error::{Error, Result};
+use crate::commands::restore::{
     AuthAndLeaseOptions, MoveHooks, NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions,
 };
+use crate::member::raft::BootstrapConfig;
+use crate::repository::restore_from_file_or_repository;
 
 /// Options of a restore, from a Python dictionary.
 #[derive(FromPyObject)]

@@ -9,19 +9,21 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use serde::Serialize;
 
-use crate::backup::BackupReport;
-use crate::change_recorder::RecordingReport;
+use crate::base::facts::{Alarm, HashKv, Member, MemberList};
 use crate::client::ClusterMetadata;
-use crate::compare::{KeyDiffCounts, KeyDifference};
-use crate::data_dir::{MemberInspection, MemberLockHolder};
-use crate::diagnose::Diagnosis;
-use crate::facts::{Alarm, HashKv, Member, MemberList};
-use crate::history::{KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey};
-use crate::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
+use crate::commands::backup::BackupReport;
+use crate::commands::compare::{KeyDiffCounts, KeyDifference};
+use crate::commands::diagnose::Diagnosis;
+use crate::commands::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
+use crate::commands::record::RecordingReport;
+use crate::commands::restore::RestoreReport;
+use crate::member::{MemberInspection, MemberLockHolder};
 use crate::repository::{DrillResult, PruneDecision, PruneReport, RecordedRevisionRange, StoredBackup};
-use crate::restore::RestoreReport;
-use crate::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
-use crate::snapshot::{StatusAndWarnings, VerifyReport};
+use crate::snapshot::read::{
+    KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey,
+};
+use crate::snapshot::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
+use crate::snapshot::verify::{StatusAndWarnings, VerifyReport};
 
 /// Creates a Python `dict`, for example `dict!(py, size: 7, name: "a")`.
 macro_rules! dict {

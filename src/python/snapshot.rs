@@ -13,17 +13,17 @@ use super::arrow::PySnapshotTable;
 use super::error::snapshot_closed_error;
 use super::results::dict;
 use super::work::{PyStartableTask, ValueForPython};
+use crate::base::error::{Error, Result};
+use crate::base::facts::{Alarm, Member};
+use crate::base::progress::{NoProgress, Progress};
+use crate::base::version::EtcdVersion;
 use crate::client::ClusterMetadata;
-use crate::compose::KeyChange;
-use crate::encryption::Identities;
-use crate::error::{Error, Result};
-use crate::facts::{Alarm, Member};
-use crate::history::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
-use crate::progress::{NoProgress, Progress};
 use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot, warn_about_newer_changes};
-use crate::schema::{KeyVersion, StoredAlarm};
-use crate::snapshot::VerifyOptions;
-use crate::version::EtcdVersion;
+use crate::snapshot::compose::KeyChange;
+use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
+use crate::snapshot::schema::{KeyVersion, StoredAlarm};
+use crate::snapshot::verify::VerifyOptions;
+use crate::storage::encryption::Identities;
 
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
@@ -31,7 +31,7 @@ use crate::version::EtcdVersion;
 pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |reporter| {
         let snapshot = find_or_build_snapshot(&path, Selection::default(), &identities.0, reporter)?;
-        crate::snapshot::check_database_and_get_status(&snapshot.path, &identities.0, reporter)
+        crate::snapshot::verify::check_database_and_get_status(&snapshot.path, &identities.0, reporter)
     })
 }
 
@@ -42,7 +42,7 @@ pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
     PyStartableTask::from_blocking_function(move |reporter| {
         let snapshot = find_or_build_snapshot(&path, Selection::default(), &options.identities, reporter)?;
-        crate::snapshot::verify(&snapshot.path, &options, reporter)
+        crate::snapshot::verify::verify(&snapshot.path, &options, reporter)
     })
 }
 
@@ -59,7 +59,7 @@ pub(super) fn make_snapshot_and_get_last_revision(
         .iter()
         .map(|(key, value)| KeyChange { key: key.to_vec(), value: value.as_ref().map(|value| value.to_vec()) })
         .collect();
-    Ok(py.detach(|| crate::compose::make_snapshot_and_get_last_revision(&path, &changes))?)
+    Ok(py.detach(|| crate::snapshot::compose::make_snapshot_and_get_last_revision(&path, &changes))?)
 }
 
 /// A range of keys, from a Python dictionary.

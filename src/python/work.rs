@@ -22,9 +22,9 @@ use tokio::runtime::Builder;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_start_error;
-use crate::error::{Error, Result};
-use crate::progress::{Progress, ProgressStage};
-use crate::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
+use crate::base::error::{Error, Result};
+use crate::base::progress::{Progress, ProgressStage};
+use crate::base::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
 
 /// Time between two progress events of a stage, and between two checks whether a task was cancelled. It is short enough
 /// for a fast reaction to Ctrl-C.

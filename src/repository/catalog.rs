@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use serde::{Serialize, Serializer};
 
 use super::BackupProblem;
-use crate::change_log::parse_revision_in_file_name;
-use crate::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
-use crate::hex::generate_random_hex;
-use crate::store::ListedFile;
+use crate::base::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
+use crate::base::hex::generate_random_hex;
+use crate::repository::changes::parse_revision_in_file_name;
+use crate::storage::cloud::ListedFile;
 
 /// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have
 /// different names, and no store must check whether a name exists.

@@ -14,9 +14,9 @@ use serde::Deserialize;
 use super::catalog::manifest_file_name;
 use super::problem::is_from_future;
 use super::{Repository, StoredBackup};
-use crate::archive::Manifest;
-use crate::error::{Error, Result};
-use crate::facts::Member;
+use crate::base::error::{Error, Result};
+use crate::base::facts::Member;
+use crate::snapshot::file::Manifest;
 
 /// Maximum number of backups whose clusters are compared with the cluster of a new backup.
 const MAX_COMPARED_BACKUPS: usize = 32;

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Repository;
 use super::catalog::{generate_drill_name, parse_end_time_of_drill, serialize_rfc3339};
-use crate::change_log::ChangeLog;
-use crate::clock::format_rfc3339;
-use crate::encryption::Identities;
-use crate::error::{Error, Result};
-use crate::store::LocalOrRemoteDir;
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::repository::changes::ChangeLog;
+use crate::storage::cloud::LocalOrRemoteDir;
+use crate::storage::encryption::Identities;
 
 /// Directory of the results of test restores.
 const DRILL_DIR: &str = "drills";

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.tar.zst` | an archive, as `backup FILE` writes it |
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.json` | its manifest, which is written last |
-//! | `changes/...` | all changes of the cluster, see [`change_log`](crate::change_log) |
+//! | `changes/...` | all changes of the cluster, see [`change_log`](crate::repository::changes) |
 //! | `drills/20261217T070000Z-83d10e.json` | the result of a test restore |
 //!
 //! Each name ends with a random part. So all names are unique, and several machines can back up at the same time.
@@ -15,6 +15,7 @@
 //! A backup counts only if its manifest exists. So an interrupted backup is never listed.
 
 mod catalog;
+pub mod changes;
 mod cluster_check;
 mod drill;
 mod nearest_revisions;
@@ -45,10 +46,10 @@ pub use self::recorded_ranges::{RecordedRevisionRange, find_end_of_saved_data};
 pub use self::restoring::restore_from_file_or_repository;
 pub use self::retention::KeepRules;
 pub use self::revision::{Selection, SnapshotFileAtRevision, find_or_build_snapshot};
-use crate::archive::Manifest;
-use crate::clock::{current_unix_seconds, format_rfc3339};
-use crate::error::{Error, Result};
-use crate::store::{LocalOrRemoteDir, ObjectUrl};
+use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::error::{Error, Result};
+use crate::snapshot::file::Manifest;
+use crate::storage::cloud::{LocalOrRemoteDir, ObjectUrl};
 
 /// Directory of the archives and their manifests.
 const SNAPSHOT_DIR: &str = "snapshots";
@@ -185,8 +186,8 @@ impl Repository {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encryption::Identities;
-    use crate::progress::NoProgress;
+    use crate::base::progress::NoProgress;
+    use crate::storage::encryption::Identities;
 
     fn add_backups(path: &Path, backups: &[(&str, bool)]) {
         fs::create_dir_all(path.join(SNAPSHOT_DIR)).unwrap();

@@ -2,9 +2,9 @@
 
 use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{Repository, StoredBackup};
-use crate::change_log::ChangeLog;
-use crate::clock::format_rfc3339;
-use crate::error::{Error, Result};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::repository::changes::ChangeLog;
 
 impl Repository {
     /// Adds advice to the error about a missing revision: either that the revision is later than `at` (Unix time in

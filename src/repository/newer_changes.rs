@@ -1,8 +1,8 @@
 //! Finds the changes that were recorded after the newest backup.
 
 use super::{RecordedRevisionRange, Repository, StoredBackup};
-use crate::clock::format_rfc3339;
-use crate::error::Result;
+use crate::base::clock::format_rfc3339;
+use crate::base::error::Result;
 
 /// The time that chooses the newest recorded data: that of `--at now` and `--revision latest`.
 pub const LATEST: u64 = u64::MAX;

@@ -12,8 +12,8 @@ use serde::Serialize;
 use super::catalog::manifest_file_name;
 use super::drill::find_backups_whose_last_drill_failed;
 use super::{DrillResult, Repository, StoredBackup};
-use crate::clock::current_unix_seconds;
-use crate::error::{Error, Result};
+use crate::base::clock::current_unix_seconds;
+use crate::base::error::{Error, Result};
 
 /// A backup can be this many seconds newer than the clock of this machine, because clocks differ.
 pub(super) const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;

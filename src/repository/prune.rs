@@ -7,8 +7,8 @@ use super::catalog::{BackupsAndOrphanedManifests, manifest_file_name};
 use super::problem::{MAX_CLOCK_DIFFERENCE, mark_future_and_unrestorable_backups};
 use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{BackupProblem, DrillResult, KeepRules, Repository, StoredBackup};
-use crate::change_log::{COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog};
-use crate::error::Result;
+use crate::base::error::Result;
+use crate::repository::changes::{COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog};
 
 /// Minimum age of a manifest without an archive before it is deleted. Another program may still copy the archive.
 const MIN_INCOMPLETE_AGE: Duration = Duration::from_hours(24);
@@ -222,7 +222,7 @@ mod tests {
 
     use super::super::catalog::generate_backup_name;
     use super::*;
-    use crate::clock::format_file_name_timestamp;
+    use crate::base::clock::format_file_name_timestamp;
 
     fn make_failed_drill(backup: &str, finished_at: u64) -> DrillResult {
         let (backup, failure) = (Some(backup.to_owned()), Some("damaged".to_owned()));

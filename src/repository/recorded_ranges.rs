@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::catalog::serialize_rfc3339;
 use super::problem::MAX_CLOCK_DIFFERENCE;
 use super::{Repository, StoredBackup};
-use crate::change_log::{ChangeFileList, ChangeFileName, ChangeLog, GapReason, RecordingStatus};
-use crate::error::Result;
+use crate::base::error::Result;
+use crate::repository::changes::{ChangeFileList, ChangeFileName, ChangeLog, GapReason, RecordingStatus};
 
 /// Consecutive revisions whose changes were recorded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -6,16 +6,16 @@ use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{LATEST, Repository, SNAPSHOT_DIR, SnapshotFileAtRevision, StoredBackup, warn_about_newer_changes};
-use crate::archive::SnapshotFile;
-use crate::change_log::{BackupWithChanges, ChangeLog};
-use crate::durable::{is_in_restore_temp_dir, remove_restore_leftovers};
-use crate::error::{Error, Result};
-use crate::progress::Progress;
-use crate::raft::derive_membership;
-use crate::restore::{
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::commands::restore::{
     DatabaseWithChanges, MoveHooks, RestoreDestination, RestoreOptions, RestoreReport, RestoreSource, SeenRevision,
     restore_to_destination,
 };
+use crate::member::raft::derive_membership;
+use crate::repository::changes::{BackupWithChanges, ChangeLog};
+use crate::snapshot::file::SnapshotFile;
+use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
 
 /// Says in a report what happens to the data that is not recorded.
 const UNRECORDED_DATA_NOTE: &str =

@@ -3,7 +3,7 @@
 use chrono::{DateTime, Datelike, Utc};
 
 use super::StoredBackup;
-use crate::error::{Error, Result};
+use crate::base::error::{Error, Result};
 
 /// The `--keep-*` flags of `prune`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

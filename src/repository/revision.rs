@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 
 use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{LATEST, Repository, StoredBackup};
-use crate::change_log::{
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::repository::changes::{
     BackupWithChanges, COMPARED_REVISIONS, ChangeFileList, ChangeFileName, ChangeLog, OTHER_HISTORY, RevisionAtTime,
 };
-use crate::clock::format_rfc3339;
-use crate::durable::proc_fd_path;
-use crate::encryption::Identities;
-use crate::error::{Error, Result};
-use crate::history::SnapshotReader;
-use crate::progress::Progress;
-use crate::snapshot::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::storage::disk::proc_fd_path;
+use crate::storage::encryption::Identities;
 
 /// The data that is wanted from a snapshot file or a repository. The default is the newest backup.
 #[derive(Debug, Clone, Copy, Default)]

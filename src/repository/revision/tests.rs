@@ -7,17 +7,17 @@ use sha2::{Digest, Sha256};
 use super::super::catalog::generate_backup_name;
 use super::super::restore_from_file_or_repository;
 use super::*;
-use crate::change_log::{
+use crate::base::progress::NoProgress;
+use crate::commands::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
+use crate::member::raft::fixture::create_single_member_config;
+use crate::repository::changes::{
     ChangeFile, ChangeFileId, GapReason, LateRevisions, MemberHash, MergedChangeFile, RecordedChange,
     RecordedCompaction, RecordingStatus, encode_revision,
 };
-use crate::compose::{KeyChange, make_snapshot_and_get_last_revision};
-use crate::encryption::Recipients;
-use crate::history::SnapshotReader;
-use crate::progress::NoProgress;
-use crate::raft::fixture::create_single_member_config;
-use crate::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
-use crate::schema::{KeyValue, Revision, RevisionKey, buckets};
+use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
+use crate::storage::encryption::Recipients;
 
 /// 2020-12-14T00:00:00Z.
 const START: u64 = 1_607_904_000;

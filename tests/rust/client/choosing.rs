@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dcos_etcd::Error;
-use dcos_etcd::backup::{BackupOptions, backup};
+use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::client::{ClusterAccess, member_list};
-use dcos_etcd::compose::{KeyChange, make_snapshot_and_get_last_revision};
-use dcos_etcd::diagnose::{DiagnoseOptions, diagnose};
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::snapshot::{VerifyOptions, verify};
+use dcos_etcd::commands::backup::{BackupOptions, backup};
+use dcos_etcd::commands::diagnose::{DiagnoseOptions, diagnose};
+use dcos_etcd::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
 use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpSocket};
 

@@ -16,12 +16,12 @@ use bbolt::{
     },
 };
 use dcos_etcd::Error;
-use dcos_etcd::backup::backup;
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::history::{KeyCursor, KeyRange, RevisionScan, SnapshotReader};
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::schema::KeyVersion;
-use dcos_etcd::snapshot::{VerifyOptions, verify};
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::commands::backup::backup;
+use dcos_etcd::snapshot::read::{KeyCursor, KeyRange, RevisionScan, SnapshotReader};
+use dcos_etcd::snapshot::schema::KeyVersion;
+use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
+use dcos_etcd::storage::encryption::Identities;
 use etcd_client::PutOptions;
 use sha2::{Digest, Sha256};
 

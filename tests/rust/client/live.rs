@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use dcos_etcd::Error;
-use dcos_etcd::backup::backup;
+use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::client::member_list;
-use dcos_etcd::diagnose::Diagnosis;
-use dcos_etcd::progress::NoProgress;
-use dcos_etcd::snapshot::{VerifyOptions, verify};
+use dcos_etcd::commands::backup::backup;
+use dcos_etcd::commands::diagnose::Diagnosis;
+use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, UserAddOptions};
 
 use crate::real_etcd::{Cluster, with_each_etcd};

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use dcos_etcd::backup::BackupOptions;
-use dcos_etcd::diagnose::{DiagnoseOptions, Diagnosis, diagnose};
+use dcos_etcd::commands::backup::BackupOptions;
+use dcos_etcd::commands::diagnose::{DiagnoseOptions, Diagnosis, diagnose};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dcos_etcd::backup::{BackupReport, backup};
-use dcos_etcd::progress::{NoProgress, ProgressStage};
+use dcos_etcd::base::progress::{NoProgress, ProgressStage};
+use dcos_etcd::commands::backup::{BackupReport, backup};
 use dcos_etcd::{Error, Result};
 use sha2::{Digest, Sha256};
 

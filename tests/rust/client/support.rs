@@ -7,11 +7,11 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use dcos_etcd::Result;
-use dcos_etcd::archive::{SnapshotFile, SnapshotFileInfo};
-use dcos_etcd::backup::{BackupOptions, BackupReport, backup};
+use dcos_etcd::base::progress::{NoProgress, Progress, ProgressStage};
 use dcos_etcd::client::ClusterAccess;
-use dcos_etcd::encryption::Identities;
-use dcos_etcd::progress::{NoProgress, Progress, ProgressStage};
+use dcos_etcd::commands::backup::{BackupOptions, BackupReport, backup};
+use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileInfo};
+use dcos_etcd::storage::encryption::Identities;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;

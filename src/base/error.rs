@@ -1,0 +1,375 @@
+//! The error type of the crate.
+//!
+//! Errors that a caller handles differently have different variants. Messages begin in lower case and have no full stop
+//! at the end. The cause of an error follows after `": "`. Messages never contain passwords, or keys and values of the
+//! database.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bbolt::{Defect, ReadError};
+
+use crate::base::size::format_size;
+
+/// Result of a function that returns an [`Error`](enum@Error) of this crate.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// Code and message of a defect, without its position in the file.
+pub(crate) type DefectCodeAndMessage = (&'static str, String);
+
+/// Number of bytes in a megabyte, for error messages.
+const MEGABYTE: u64 = 1_000_000;
+
+/// Returns the message of the innermost error, because the messages of the outer errors only repeat it.
+#[cfg(feature = "client")]
+pub(crate) fn innermost_message(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut cause = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+/// All errors of the crate.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// An operation on a file, a directory or an object store failed, for example because a permission, free space or
+    /// the connection is missing.
+    #[error("{action} {}: {source}", path.display())]
+    Io {
+        /// The failed operation as the first word of the message, for example `"writing"`.
+        action: &'static str,
+        /// The file or directory of the failed operation, or the URL of the object.
+        path: PathBuf,
+        /// The error of the operating system. Python gets its `raw_os_error` as `errno`.
+        #[source]
+        source: io::Error,
+    },
+
+    /// The archive file of a backup exists already. A backup never overwrites a file.
+    #[error("{} exists already; choose another name or move it away", path.display())]
+    ArchiveExists {
+        /// Path of the archive file that exists.
+        path: PathBuf,
+    },
+
+    /// The data directory or the WAL directory of a restore is not empty.
+    #[error("{message}")]
+    DataDirNotEmpty {
+        /// The data or WAL directory.
+        path: PathBuf,
+        /// The error message. It begins like the message of `etcdutl snapshot restore`.
+        message: String,
+    },
+
+    /// The data directory is in use by a running etcd or by a second restore.
+    #[error("{message}")]
+    InUse {
+        /// The data or WAL directory.
+        path: PathBuf,
+        /// The error message. It names the process that uses the data directory.
+        message: String,
+    },
+
+    /// The file system does not have enough free space.
+    #[error(
+        "not enough space in {}: the restore needs {} MB, and {} MB are free; free some space, or restore to another \
+         disk",
+        path.display(),
+        needed.div_ceil(MEGABYTE),
+        free / MEGABYTE
+    )]
+    NoSpace {
+        /// Path on the file system with too little free space: the data directory, the WAL directory, or the directory
+        /// for temporary files.
+        path: PathBuf,
+        /// Required space in bytes.
+        needed: u64,
+        /// Free space in bytes.
+        free: u64,
+    },
+
+    /// An argument is invalid, or two arguments can't be used together.
+    #[error("{message}")]
+    InvalidArgument {
+        /// The error message. It names the option as on the command line, for example `--max-rate`.
+        message: String,
+    },
+
+    /// The options of the new cluster, such as `--initial-cluster`, contradict each other. etcd makes the same checks
+    /// in `VerifyBootstrap`.
+    #[error("{message}")]
+    Bootstrap {
+        /// The message of etcd.
+        message: String,
+    },
+
+    /// The file does not contain an etcd snapshot.
+    #[error("{} is not an etcd snapshot: {reason}", path.display())]
+    NotASnapshot {
+        /// The file that was opened.
+        path: PathBuf,
+        /// Describes what the file contains instead of a snapshot.
+        reason: String,
+    },
+
+    /// The snapshot has no SHA-256 at its end, so it can't be checked for damage.
+    #[error(
+        "{}: snapshot missing hash but --skip-hash-check=false (a database file from a data directory has no hash)",
+        path.display()
+    )]
+    MissingHash {
+        /// The snapshot file.
+        path: PathBuf,
+    },
+
+    /// The file is a damaged snapshot.
+    #[error("{} is damaged: {}", path.display(), summarize_defects(defects))]
+    Corrupt {
+        /// The damaged file.
+        path: PathBuf,
+        /// The defects in the snapshot. There is at least one.
+        defects: Vec<Defect>,
+    },
+
+    /// The database was written by an etcd that is newer than this release supports.
+    #[error(
+        "{}: storage version {found} is newer than {supported}, the newest that this release supports",
+        path.display()
+    )]
+    StorageVersion {
+        /// The snapshot file.
+        path: PathBuf,
+        /// The storage version of the database, for example `3.6`.
+        found: String,
+        /// The newest storage version that this release supports.
+        supported: &'static str,
+    },
+
+    /// The requested revision was removed by a compaction.
+    #[error("required revision has been compacted: revision {revision} is below {compact_revision}")]
+    Compacted {
+        /// The requested revision.
+        revision: i64,
+        /// The oldest revision that can be read.
+        compact_revision: i64,
+    },
+
+    /// The requested revision is higher than the newest one.
+    #[error("required revision is a future revision: revision {revision} is above {current_revision}")]
+    FutureRevision {
+        /// The requested revision.
+        revision: i64,
+        /// The current revision of the database, which is the newest one that can be read.
+        current_revision: i64,
+    },
+
+    /// A revision of a repository can't be restored, because changes before it are missing or damaged.
+    #[error("{message}")]
+    RevisionNotRestorable {
+        /// The error message. It names the nearest revisions that can be restored.
+        message: String,
+        /// The underlying error, which decides the type of the Python exception: [`Error::Compacted`],
+        /// [`Error::FutureRevision`] or [`Error::Corrupt`].
+        cause: Box<Error>,
+    },
+
+    /// A different process wrote to the database file while it was read.
+    #[error(
+        "{} changed while it was read (transaction {before} became {now}); stop etcd first, or use a backup",
+        path.display()
+    )]
+    Changed {
+        /// The database file.
+        path: PathBuf,
+        /// Transaction id of the database when it was opened.
+        before: u64,
+        /// Transaction id of the database after the other process wrote to it.
+        now: u64,
+    },
+
+    /// No endpoint could be used.
+    #[error("no endpoint answered: {}", join_endpoint_errors(tried))]
+    Unavailable {
+        /// Pairs of an endpoint and the reason why the endpoint could not be used.
+        tried: Vec<(String, String)>,
+    },
+
+    /// etcd rejected the certificate, user, password or role of the caller.
+    #[error("{endpoint}: {message}")]
+    Denied {
+        /// The endpoint that rejected the request.
+        endpoint: String,
+        /// The message of etcd or of the TLS library, with advice for the user.
+        message: String,
+    },
+
+    /// etcd returned an error that is not about missing permissions, for example because its database is full.
+    #[error("{endpoint}: {message}")]
+    Refused {
+        /// The endpoint that answered.
+        endpoint: String,
+        /// The message of etcd.
+        message: String,
+    },
+
+    /// Writing keys back to a cluster failed before all keys were written. The changes that were made are not undone.
+    #[error(
+        "stopped with {done} of {planned} changes confirmed: {cause}; fix the cause and run the command again: \
+         finished changes are skipped{}",
+        format_skipped_keys_warning(conflicts.len())
+    )]
+    PutBackStopped {
+        /// Number of planned changes that etcd has confirmed, or that were not necessary because the key already had
+        /// the right value.
+        ///
+        /// The changes of the failed transaction are not counted in `done`, although etcd may have applied them. For
+        /// example, the answer can be lost on the network. And if a write exceeds the quota, etcd applies the write but
+        /// returns an error (`quotaApplierV3` in `server/etcdserver/apply`).
+        done: u64,
+        /// Number of changes that were planned, including those that were not made.
+        planned: u64,
+        /// Keys that were skipped, because a different client changed them at the same time.
+        conflicts: Vec<Vec<u8>>,
+        /// The error that stopped the put-back before all keys were written.
+        #[source]
+        cause: Box<Error>,
+    },
+
+    /// A recorder has stopped, and the repository may lack changes that the cluster had at this moment.
+    #[error("the recording has stopped, and changes may be missing: {reason}; {}", describe_saved(path, *saved_revision))]
+    UnsavedChanges {
+        /// The repository.
+        path: PathBuf,
+        /// Last revision that the recorder has saved or continued, and that has a backup. `None` if there is none.
+        saved_revision: Option<i64>,
+        /// Reason why later changes are not saved, or are not known.
+        reason: String,
+    },
+
+    /// The snapshot stream ended early, or its size or SHA-256 was wrong.
+    #[error("{endpoint}: snapshot stream broken after {}: {reason}", format_size(*received))]
+    SnapshotTransfer {
+        /// The endpoint that sent the snapshot.
+        endpoint: String,
+        /// Number of bytes received from the server, including the SHA-256 at the end of the stream.
+        received: u64,
+        /// Reason why the stream is invalid, for example a wrong SHA-256.
+        reason: String,
+    },
+
+    /// The server sent no data for longer than the timeout.
+    #[error(
+        "{endpoint}: no progress for {} s after {} of {}",
+        after.as_secs_f64(),
+        format_size(*received),
+        expected.map_or_else(|| "an unknown total".to_owned(), format_size)
+    )]
+    Stalled {
+        /// The endpoint that sent no more data.
+        endpoint: String,
+        /// The timeout that expired.
+        after: Duration,
+        /// Number of received bytes.
+        received: u64,
+        /// Total size of the stream in bytes, or `None` if the server sent no data at all.
+        expected: Option<u64>,
+    },
+
+    /// The verification found defects in the new data directory. The new data directory was deleted.
+    #[error(
+        "the restored files did not pass verification and were deleted, {} was not changed: {}",
+        path.display(),
+        summarize_defects(defects)
+    )]
+    RestoredData {
+        /// The data directory that the restore should have created or replaced. It was not changed.
+        path: PathBuf,
+        /// The defects that were found in the restored files.
+        defects: Vec<Defect>,
+    },
+
+    /// The operation was cancelled by a signal (for example Ctrl-C) or by the progress callback. Temporary files were
+    /// deleted.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+impl Error {
+    /// Returns a function for `map_err` that adds the failed action and the path to an error of the operating system.
+    pub fn io(failed_action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
+        let path = path.to_owned();
+        move |source| Self::Io { action: failed_action, path: resolve_proc_fd_path(&path), source }
+    }
+
+    /// Replaces the path in an [`Error::Io`], for errors from functions that get an open file but not its path. Other
+    /// errors stay unchanged.
+    pub(crate) fn replace_io_error_path(self, path: &Path) -> Self {
+        match self {
+            Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },
+            other => other,
+        }
+    }
+
+    /// Creates an [`Error::InvalidArgument`].
+    pub fn invalid_argument(message: impl Into<String>) -> Self {
+        Self::InvalidArgument { message: message.into() }
+    }
+}
+
+/// Converts an error while reading the file `path` to [`Error::Corrupt`] if it contains a [`Defect`], and else to
+/// [`Error::Io`].
+pub(crate) fn convert_read_error(error: impl Into<ReadError>, path: &Path) -> Error {
+    match error.into() {
+        ReadError::Damaged(defects) => Error::Corrupt { path: path.to_owned(), defects },
+        ReadError::Io(error) => Error::io("reading", path)(error),
+    }
+}
+
+/// Converts a path below `/proc/self/fd/N` to the ordinary path of the file, for messages.
+/// [`PinnedDir`](crate::storage::disk::PinnedDir) uses such paths. All other paths are returned unchanged.
+pub(crate) fn resolve_proc_fd_path(path: &Path) -> PathBuf {
+    let Ok(inside) = path.strip_prefix("/proc/self/fd") else { return path.to_owned() };
+    let mut names = inside.components();
+    let directory = names.next().and_then(|number| Path::new("/proc/self/fd").join(number).read_link().ok());
+    directory.map_or_else(|| path.to_owned(), |directory| directory.join(names.as_path()))
+}
+
+/// Returns the end of the message of [`Error::PutBackStopped`], which warns about the keys that were skipped because
+/// other clients changed them. Returns an empty string if there are none.
+///
+/// The next run would overwrite these keys, because it plans its changes from their new values.
+fn format_skipped_keys_warning(conflict_count: usize) -> String {
+    match conflict_count {
+        0 => String::new(),
+        1 => "; 1 key was skipped because another client changed it, but the next run would overwrite it".to_owned(),
+        _ => format!(
+            "; {conflict_count} keys were skipped because other clients changed them, but the next run would overwrite \
+             them"
+        ),
+    }
+}
+
+/// Returns the end of the message of [`Error::UnsavedChanges`].
+fn describe_saved(repository: &Path, saved_revision: Option<i64>) -> String {
+    match saved_revision {
+        Some(revision) => format!("the data up to revision {revision} is saved in {}", repository.display()),
+        None => format!("this run has saved nothing in {} that can be restored", repository.display()),
+    }
+}
+
+fn summarize_defects(defects: &[Defect]) -> String {
+    match defects {
+        [] => "unknown defect".to_owned(),
+        [only] => only.to_string(),
+        [first, rest @ ..] => format!("{first} (and {} more)", rest.len()),
+    }
+}
+
+fn join_endpoint_errors(endpoints_with_errors: &[(String, String)]) -> String {
+    let each: Vec<String> =
+        endpoints_with_errors.iter().map(|(endpoint, reason)| format!("{endpoint}: {reason}")).collect();
+    each.join("; ")
+}

@@ -1,0 +1,10 @@
+//! Errors, progress reports, threads, and the formats of times, sizes and ids.
+
+pub mod clock;
+pub mod error;
+pub mod facts;
+pub mod hex;
+pub mod progress;
+pub(crate) mod size;
+pub(crate) mod threads;
+pub mod version;

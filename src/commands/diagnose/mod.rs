@@ -1,0 +1,280 @@
+//! Checks the health of an etcd cluster. The result is a list of findings, each with a severity and advice.
+//!
+//! [`diagnose`](fn@diagnose) first sends requests to all members in parallel, and then derives the findings from the
+//! answers. The rules need no connection, so each rule can be tested without a server.
+
+mod gather;
+mod key_probe;
+mod rules;
+
+use serde::{Serialize, Serializer};
+
+use crate::base::error::Result;
+use crate::base::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
+use crate::base::hex::{hex_id, serialize_hex_id};
+use crate::client::{ClusterAccess, EndpointConnector};
+
+/// Options for the diagnosis of a cluster.
+#[derive(Debug, Clone)]
+pub struct DiagnoseOptions {
+    /// Options for connecting to the cluster. A few endpoints are enough, because the member lists contain the
+    /// remaining members.
+    pub access: ClusterAccess,
+    /// Members that the cluster should have. Each entry is a member name, a URL, or a host with or without a port. If
+    /// the list is empty, all members are accepted.
+    pub expect: Vec<String>,
+    /// True if it is an error, and not a finding, that no member matches `expect`.
+    pub refuse_unknown_members: bool,
+}
+
+/// Result of reading one key to test if a member answers.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct TestReadResult {
+    /// True if the server answered. The answer "permission denied" counts, too.
+    pub healthy: bool,
+    /// Seconds from the read request to the answer or the failure.
+    pub took_seconds: f64,
+    /// Reason why the test read failed.
+    pub error: Option<String>,
+}
+
+/// Answers of one etcd endpoint to all requests of the diagnosis, or the reason why answers are missing.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields are the keys of the JSON report")]
+pub struct EndpointFacts {
+    /// Address of the endpoint. It was given by the caller, or it is a client URL from the member list.
+    pub endpoint: String,
+    /// True if the caller gave this endpoint, false if the endpoint is from the member list.
+    pub given: bool,
+    /// True if the endpoint answered at least one request.
+    pub reachable: bool,
+    /// True if the server rejected the certificate, user or password.
+    pub denied: bool,
+    /// Reason why the endpoint did not answer all requests.
+    pub error: Option<String>,
+    /// Id of the member at this endpoint. The id is from the member list if the member does not answer.
+    #[serde(serialize_with = "serialize_hex_id")]
+    pub member_id: Option<u64>,
+    /// Id of the cluster to which the member belongs.
+    #[serde(serialize_with = "serialize_hex_id")]
+    pub cluster_id: Option<u64>,
+    /// Name of the member.
+    pub name: Option<String>,
+    /// Version of the server.
+    pub version: Option<String>,
+    /// Storage version of the database, for example `3.6.0`. Only etcd 3.6 and later have one.
+    pub storage_version: Option<String>,
+    /// Size of the database in bytes, including free pages.
+    pub db_size: Option<i64>,
+    /// Size of the database in bytes, without free pages.
+    pub db_size_in_use: Option<i64>,
+    /// Maximum size of the database in bytes (`--quota-backend-bytes`). Only etcd 3.6 and later report it.
+    pub db_size_quota: Option<i64>,
+    /// Id of the leader that the member follows, or 0 if there is no leader.
+    #[serde(serialize_with = "serialize_hex_id")]
+    pub leader: Option<u64>,
+    /// True if the member is a learner, which has no vote.
+    pub is_learner: Option<bool>,
+    /// Raft term.
+    pub raft_term: Option<u64>,
+    /// Committed raft index.
+    pub raft_index: Option<u64>,
+    /// Committed raft index in a second status request. The second request is sent only if `raft_index` was much lower
+    /// than that of another member.
+    pub raft_index_later: Option<u64>,
+    /// Applied raft index.
+    pub raft_applied_index: Option<u64>,
+    /// Revision of the key space.
+    pub revision: Option<i64>,
+    /// Types of the active alarms of this member, for example `NOSPACE`.
+    pub alarms: Vec<String>,
+    /// Errors that the member reports: that it has no leader, and all active alarms of the cluster.
+    pub errors: Vec<String>,
+    /// Result of a linearizable test read, which needs a quorum of the members.
+    pub linearizable: Option<TestReadResult>,
+    /// Result of a serializable test read, which needs only this member.
+    pub serializable: Option<TestReadResult>,
+    /// Hash of the member's keys at a revision that all members have reached.
+    pub hash_kv: Option<HashKv>,
+    /// Reason why the hash of the member's keys is missing.
+    pub hash_kv_error: Option<String>,
+    /// Member list that this endpoint returned. The JSON form contains only the hexadecimal ids of the members.
+    #[serde(rename = "members", serialize_with = "serialize_member_ids")]
+    pub member_list: Option<MemberList>,
+    /// True if the endpoint is `etcd grpc-proxy`. The status then comes from any member behind it.
+    pub is_proxy: bool,
+    /// Digest of the member's keys, or the reason why they could not be read. The keys are read only if the hashes of
+    /// the members prove nothing.
+    #[serde(skip)]
+    pub key_digest: Option<std::result::Result<KeyDigest, String>>,
+    /// Position of the member in the raft log and in the key space, shortly before the keys were compared.
+    #[serde(skip)]
+    pub position: Option<MemberPosition>,
+    /// Alarms of all members, as this endpoint returned them.
+    #[serde(skip)]
+    pub cluster_alarms: Vec<Alarm>,
+    /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
+    /// id. Empty if no other server has this member id.
+    #[serde(skip)]
+    pub duplicate_id_proof: Vec<EndpointStatusSample>,
+}
+
+impl EndpointFacts {
+    /// Returns the member name and the endpoint, for example `m1 (http://10.0.0.1:2379)`. Returns only the endpoint if
+    /// the name is unknown.
+    pub fn name_and_endpoint(&self) -> String {
+        match &self.name {
+            Some(name) if !name.is_empty() => format!("{name} ({})", self.endpoint),
+            _ => self.endpoint.clone(),
+        }
+    }
+}
+
+/// Digest of all keys of a member at one revision, with their values, revisions, versions and leases.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyDigest {
+    /// Revision at which the keys were read.
+    pub revision: i64,
+    /// Number of keys.
+    pub key_count: usize,
+    /// The digest in hexadecimal.
+    pub digest: String,
+}
+
+/// Revision of a member, and the range of raft indexes to which this revision belongs.
+///
+/// The values of one status answer are not from one moment. So the three values come from three answers in a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberPosition {
+    /// The revision includes all raft entries up to this index.
+    pub applied_before: u64,
+    /// Revision of the key space.
+    pub revision: i64,
+    /// The revision includes no raft entry after this index.
+    pub committed_after: u64,
+}
+
+impl MemberPosition {
+    /// Returns true if this member has a lower revision than `other`, although it has applied all entries that `other`
+    /// has. A slow member can't cause this, only different data can.
+    fn contradicts(self, other: Self) -> bool {
+        self.revision < other.revision && self.applied_before >= other.committed_after
+    }
+}
+
+/// Raft term, raft index and revision of an endpoint at one moment. On one server, these numbers normally never
+/// decrease. Decreases between samples show that two servers use the same member id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct EndpointStatusSample {
+    /// Endpoint that returned the status.
+    pub endpoint: String,
+    /// Raft term.
+    pub raft_term: u64,
+    /// Committed raft index.
+    pub raft_index: u64,
+    /// Revision of the key space.
+    pub revision: i64,
+}
+
+#[expect(clippy::ref_option, reason = "serde passes a reference")]
+fn serialize_member_ids<S: Serializer>(
+    list: &Option<MemberList>,
+    serializer: S,
+) -> std::result::Result<S::Ok, S::Error> {
+    let member_ids = |list: &MemberList| list.members.iter().map(|member| hex_id(member.id)).collect::<Vec<_>>();
+    list.as_ref().map(member_ids).serialize(serializer)
+}
+
+/// Severity of a finding. The worst severity comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// The cluster or a member does not work, or members have contradictory data.
+    Critical,
+    /// A problem will occur later, or a check was not possible.
+    Warning,
+    /// A fact that is useful to know, but no problem.
+    Info,
+}
+
+/// A problem of a cluster, or a fact that an operator should know.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// Name of the finding, for example `quorum-lost`. The name never changes, so scripts can use it.
+    pub id: &'static str,
+    /// Severity of the finding.
+    pub severity: Severity,
+    /// Endpoint that has the problem. `None` means that the finding is about the whole cluster.
+    pub endpoint: Option<String>,
+    /// Text that describes the problem for the operator.
+    pub message: String,
+    /// Measured values that prove the finding, for example raft indexes.
+    pub evidence: String,
+    /// Steps with which the operator can solve the problem.
+    pub advice: String,
+}
+
+impl Severity {
+    /// Creates a finding with this severity about the whole cluster.
+    fn create_cluster_finding(
+        self,
+        id: &'static str,
+        message: impl Into<String>,
+        evidence: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Finding {
+        let (message, evidence, advice) = (message.into(), evidence.into(), advice.into());
+        Finding { id, severity: self, endpoint: None, message, evidence, advice }
+    }
+
+    /// Creates a finding with this severity about the endpoint of `facts`.
+    fn create_endpoint_finding(
+        self,
+        id: &'static str,
+        facts: &EndpointFacts,
+        message: impl Into<String>,
+        evidence: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Finding {
+        let endpoint = Some(facts.endpoint.clone());
+        Finding { endpoint, ..self.create_cluster_finding(id, message, evidence, advice) }
+    }
+}
+
+/// Report of a cluster diagnosis. It contains the members, the facts about each endpoint, and the findings.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Diagnosis {
+    /// Header of the member list, or `None` if no member returned a list.
+    pub header: Option<ResponseHeaderWithoutRevision>,
+    /// Members of the cluster, from the first member list that an endpoint returned.
+    pub members: Vec<Member>,
+    /// Facts about each endpoint.
+    pub endpoints: Vec<EndpointFacts>,
+    /// Findings, sorted by severity.
+    pub findings: Vec<Finding>,
+    /// True if the cluster is healthy, which means that it has no critical finding.
+    pub healthy: bool,
+    /// True if the keys of all members were compared, or if the cluster has only one member.
+    pub keys_compared: bool,
+}
+
+/// Sends requests to all members of a cluster, and checks the answers.
+///
+/// If no member answers, the function returns a diagnosis with a critical finding, and no error.
+///
+/// # Errors
+/// `InvalidArgument` and `Io` for options and files that can't be used. `InvalidArgument` also for
+/// [`DiagnoseOptions::refuse_unknown_members`].
+pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
+    let connector = EndpointConnector::new(&options.access)?;
+    let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
+    if options.refuse_unknown_members {
+        rules::fail_if_no_expected_member_exists(&endpoints, &options.expect)?;
+    }
+    let findings = rules::check_endpoint_facts(&endpoints, &options.expect);
+    let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
+    let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));
+    let healthy = findings.iter().all(|finding| finding.severity != Severity::Critical);
+    let keys_compared = rules::are_all_keys_compared(&endpoints);
+    Ok(Diagnosis { header, members, endpoints, findings, healthy, keys_compared })
+}

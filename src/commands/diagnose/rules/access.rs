@@ -1,0 +1,232 @@
+//! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader and answers
+//! reads.
+
+use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
+use super::{has_no_leader, is_member_reachable, known_members, reachable_endpoints_by_cluster};
+use crate::commands::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
+
+pub(super) fn check_for_lost_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+        let votes = VoterReachability::new(reachable, None);
+        if votes.is_read_possible || votes.voters.is_empty() || votes.has_majority() {
+            continue;
+        }
+        let answering: Vec<String> = votes.answering.iter().map(|entry| entry.name_and_endpoint()).collect();
+        let (answering_count, voter_count, needed) = (answering.len(), votes.voters.len(), votes.needed_votes());
+        let answering = if answering.is_empty() { "none".to_owned() } else { answering.join(", ") };
+        let mut errors: Vec<String> = endpoints
+            .iter()
+            .filter(|entry| !entry.reachable)
+            .map(|entry| format!("; {}: {}", entry.name_and_endpoint(), entry.error.as_deref().unwrap_or("no answer")))
+            .collect();
+        errors.sort();
+        findings.push(Severity::Critical.create_cluster_finding(
+            "quorum-lost",
+            format!("quorum lost: {answering_count} of {voter_count} voting members answer, and {needed} are needed"),
+            format!("answering: {answering}{}", errors.concat()),
+            steps::steps_to_regain_quorum(&votes.voters, &votes.answering, needed),
+        ));
+    }
+}
+
+/// Reports that no answer shows a working cluster, unless a critical finding explains this already.
+///
+/// Only a linearizable read shows a quorum. A learner answers none, and keeps naming a leader that is gone.
+pub(super) fn check_for_unproven_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let has_read = endpoints.iter().any(|entry| entry.linearizable.as_ref().is_some_and(|read| read.healthy));
+    if has_read || findings.iter().any(|finding| finding.severity == Severity::Critical) {
+        return;
+    }
+    let describe = |entry: &EndpointFacts| {
+        let reason = entry.error.as_deref().unwrap_or("a learner can't show whether the voting members run");
+        format!("{}: {reason}", entry.name_and_endpoint())
+    };
+    findings.push(Severity::Critical.create_cluster_finding(
+        "quorum-unknown",
+        "no voting member answered a read, so the cluster may be down",
+        endpoints.iter().map(describe).collect::<Vec<_>>().join("; "),
+        "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
+    ));
+}
+
+pub(super) fn check_for_members_without_leader(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+        let without_leader: Vec<String> = reachable
+            .iter()
+            .filter(|entry| has_no_leader(entry))
+            .map(|entry| format!("{} in term {}", entry.name_and_endpoint(), entry.raft_term.unwrap_or_default()))
+            .collect();
+        if !without_leader.is_empty() {
+            findings.push(Severity::Critical.create_cluster_finding(
+                "no-leader",
+                format!("{} of {} members that answer have no leader", without_leader.len(), reachable.len()),
+                without_leader.join("; "),
+                "An election may be in progress: run this diagnosis again in a few seconds. If there is still no \
+                 leader, check that all members can reach each other's peer URLs.",
+            ));
+        }
+    }
+}
+
+/// Maximum time that a read of one key should take, in seconds. etcd logs requests that take more than 0.1 s as slow.
+/// The maximum is five times higher, because the measured time includes the network delay.
+const SLOW_READ_SECONDS: f64 = 0.5;
+
+pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    if !endpoints.iter().any(|entry| entry.reachable || entry.denied) {
+        let error =
+            |entry: &EndpointFacts| format!("{}: {}", entry.endpoint, entry.error.as_deref().unwrap_or("no answer"));
+        findings.push(Severity::Critical.create_cluster_finding(
+            "cluster-unreachable",
+            "no endpoint answered",
+            endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
+            format!(
+                "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
+                 start etcd on all members that have their data: after a start, etcd answers only when a majority of \
+                 the members runs. {NEVER_START_WITHOUT_DATA} If most members have lost their data, restore all \
+                 members from the data that is left, or from a backup."
+            ),
+        ));
+        return;
+    }
+    let has_member_list = endpoints.iter().any(|entry| entry.member_list.is_some());
+    for entry in endpoints {
+        let error = entry.error.clone().unwrap_or_default();
+        if entry.denied {
+            findings.push(Severity::Critical.create_endpoint_finding(
+                "access-denied",
+                entry,
+                format!("{} denies access", entry.name_and_endpoint()),
+                error,
+                "This endpoint could not be checked. Give a CA file (--cacert), a client certificate (--cert, --key) \
+                 or a user with the role root (--user) that it accepts.",
+            ));
+        } else if !entry.reachable {
+            findings.push(unreachable_endpoint_finding(endpoints, entry, &error));
+        } else if (!error.is_empty() || !(has_member_list || entry.is_proxy))
+            && describe_read_if_failed(linearizable_read_unless_learner(entry)).is_none()
+        {
+            // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
+            // explains both failures.
+            let (evidence, advice) = if error.is_empty() {
+                ("a learner does not return the member list".to_owned(), "Give the endpoints of all members.")
+            } else {
+                (
+                    error,
+                    "If authentication is enabled, use a user with the role root (--user). Otherwise, run this \
+                     diagnosis again.",
+                )
+            };
+            findings.push(Severity::Warning.create_endpoint_finding(
+                "facts-incomplete",
+                entry,
+                format!("{} did not answer all requests, so some checks are missing", entry.name_and_endpoint()),
+                evidence,
+                advice,
+            ));
+        }
+    }
+    // A member can be unreachable although all endpoints answer. This happens if a different member answers at its
+    // client URLs.
+    for member in known_members(endpoints).values() {
+        if !member.has_never_started() && !endpoints.iter().any(|entry| entry.member_id == Some(member.id)) {
+            findings.push(Severity::Critical.create_cluster_finding(
+                "member-unreachable",
+                format!("member {} can't be reached", member.name_and_id()),
+                format!("no client URL reaches it: {}", member.client_urls.join(", ")),
+                "Check that it runs, and set its --advertise-client-urls to addresses that other machines can reach. \
+                 localhost is not such an address.",
+            ));
+        }
+    }
+}
+
+fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error: &str) -> Finding {
+    let (severity, advice) = match entry.member_id {
+        Some(id) if !is_member_reachable(endpoints, id) => {
+            let members = known_members(endpoints);
+            let name = members.get(&id).map_or_else(|| entry.name_and_endpoint(), |member| member.name_and_id());
+            return Severity::Critical.create_endpoint_finding(
+                "member-unreachable",
+                entry,
+                format!("member {name} can't be reached"),
+                format!("{}: {error}", entry.endpoint),
+                format!(
+                    "Start etcd there again if it has its data; if it does not start, its log says why. {}",
+                    steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,")
+                ),
+            );
+        }
+        Some(_) => (Severity::Warning, "The member answers at another URL. Remove this endpoint or repair it."),
+        None => (
+            Severity::Critical,
+            "Check the address, and that etcd is running there. No known member has this client URL.",
+        ),
+    };
+    let message = format!("endpoint {} can't be reached", entry.endpoint);
+    severity.create_endpoint_finding("endpoint-unreachable", entry, message, error, advice)
+}
+
+pub(super) fn check_for_failed_or_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
+        let label = entry.name_and_endpoint();
+        let linearizable = linearizable_read_unless_learner(entry);
+        // A failed linearizable read is not reported if its cause is known: the member can't read its own data, or it
+        // has no leader.
+        if let Some(evidence) = describe_read_if_failed(entry.serializable.as_ref()) {
+            findings.push(Severity::Critical.create_endpoint_finding(
+                "serializable-read-failed",
+                entry,
+                format!("{label} does not answer a read of its own data"),
+                evidence,
+                "A member does not answer reads while its database is defragmented: wait until this ends. Otherwise, \
+                 check its log and its disk. If it stops, this diagnosis shows how to replace it.",
+            ));
+        } else if let Some(evidence) = describe_read_if_failed(linearizable).filter(|_| !has_no_leader(entry)) {
+            findings.push(Severity::Critical.create_endpoint_finding(
+                "linearizable-read-failed",
+                entry,
+                format!("{label} does not answer a linearizable read"),
+                evidence,
+                if entry.is_proxy {
+                    "This endpoint is etcd grpc-proxy. The cluster behind it is down, or the proxy can't reach it. Run \
+                     this diagnosis with the addresses of the members (--endpoints)."
+                        .to_owned()
+                } else {
+                    format!(
+                        "This read needs a leader and a majority of the members. Start etcd on all members that have \
+                         their data. {NEVER_START_WITHOUT_DATA} If they all run, check the network between the members, \
+                         and the log of this member. Do not remove or add a member before this read works again."
+                    )
+                },
+            ));
+        }
+        let reads = [("linearizable", linearizable), ("serializable", entry.serializable.as_ref())];
+        let slow_reads: Vec<String> = reads
+            .into_iter()
+            .filter_map(|(kind, read)| Some((kind, read.filter(|read| read.healthy)?.took_seconds)))
+            .filter(|(_, seconds)| *seconds >= SLOW_READ_SECONDS)
+            .map(|(kind, seconds)| format!("{kind} read of one key: {seconds:.3} s"))
+            .collect();
+        if !slow_reads.is_empty() {
+            findings.push(Severity::Warning.create_endpoint_finding(
+                "slow-read",
+                entry,
+                format!("{label} answers slowly"),
+                format!("{}, limit {SLOW_READ_SECONDS} s", slow_reads.join("; ")),
+                "Check the disk latency (etcd_disk_wal_fsync_duration_seconds), the network delay between the members, \
+                 and the CPU load of this machine.",
+            ));
+        }
+    }
+}
+
+/// Returns the result of the linearizable read. A learner never answers such a read, so its result is left out.
+fn linearizable_read_unless_learner(entry: &EndpointFacts) -> Option<&TestReadResult> {
+    entry.linearizable.as_ref().filter(|_| entry.is_learner != Some(true))
+}
+
+fn describe_read_if_failed(read: Option<&TestReadResult>) -> Option<String> {
+    let failed = read.filter(|read| !read.healthy)?;
+    Some(failed.error.clone().unwrap_or_else(|| "no reason given".to_owned()))
+}

@@ -1,0 +1,228 @@
+//! Checks the data of each member: raft log, alarms, database size and etcd version.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
+use crate::base::facts::Alarm;
+use crate::base::size::format_size;
+use crate::base::version::EtcdVersion;
+use crate::commands::diagnose::{EndpointFacts, Finding, Severity};
+use crate::snapshot::schema::DEFAULT_QUOTA;
+
+/// Minimum number of missing raft entries for which the diagnosis requests the status of a member again. Fewer missing
+/// entries are normal, because the diagnosis itself adds some entries to the raft log.
+pub(in crate::commands::diagnose) const MIN_INDEX_LAG: u64 = 16;
+
+/// Maximum number of raft entries that a member may lack without a warning, if its status was requested only once. The
+/// members answer at slightly different times, and a busy cluster commits thousands of entries per second.
+const MAX_INDEX_LAG: u64 = 1000;
+
+/// The diagnosis warns if a member has more than this many raft entries that are committed but not yet applied. From
+/// 5000 entries on, etcd rejects writes with the error "too many requests".
+const MAX_APPLIED_LAG: u64 = 1000;
+
+/// Percentage of the quota at which the diagnosis warns. If a database reaches its quota, the whole cluster rejects
+/// writes.
+const NEAR_QUOTA_PERCENT: i64 = 80;
+
+/// Percentage of free space at which the diagnosis advises to defragment a database.
+const MAX_FREE_PERCENT: i64 = 50;
+
+/// Minimum free space in bytes for the advice to defragment a database. Less free space is soon used again, because
+/// etcd grows its database file in steps of 16 MiB.
+const MIN_WARNED_FREE_BYTES: i64 = 100 * 1024 * 1024;
+
+/// Reports active alarms of a cluster. While an alarm is active, etcd rejects writes or all requests.
+pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let members = known_members(endpoints);
+    let alarms: BTreeSet<&Alarm> = endpoints.iter().flat_map(|entry| &entry.cluster_alarms).collect();
+    for Alarm { member_id, name: alarm } in alarms {
+        let member = members.get(member_id);
+        let name = match member {
+            Some(member) => member.name_and_id(),
+            None if members.is_empty() => format!("{member_id:x}"),
+            None => format!("{member_id:x}, which is not a member any more"),
+        };
+        let (finding_id, message, mut advice) = match alarm.as_str() {
+            "NOSPACE" => (
+                "alarm-nospace",
+                format!("the database of member {name} reached its quota: the cluster rejects writes"),
+                format!(
+                    "{}\nThen clear the alarm:\n  etcdctl alarm disarm\nIf the alarm comes back at once, the current \
+                     values need the space: delete keys, or start every member with a larger --quota-backend-bytes. \
+                     Old versions fill the database again unless the members run with --auto-compaction-retention.",
+                    steps::steps_to_compact_and_defragment(endpoints)
+                ),
+            ),
+            "CORRUPT" => (
+                "alarm-corrupt",
+                format!(
+                    "the data of member {name} differs from the other members: the cluster rejects reads and writes"
+                ),
+                "If there is a finding key-space-mismatch, follow its advice first. When all members have the same \
+                 keys, clear the alarm:\n  etcdctl alarm disarm"
+                    .to_owned(),
+            ),
+            other => (
+                "alarm-unknown",
+                format!("member {name} has an alarm of the unknown type {other}"),
+                "Read about this alarm in the documentation of your etcd version. When its cause is repaired, clear \
+                 it:\n  etcdctl alarm disarm"
+                    .to_owned(),
+            ),
+        };
+        if member.is_none() && !members.is_empty() {
+            advice = String::from(
+                "The alarm is left over from a removed member, or from before a restore. Clear it:\n  etcdctl alarm \
+                 disarm",
+            );
+        }
+        let entry = endpoints.iter().find(|entry| entry.member_id == Some(*member_id));
+        let size = entry.and_then(|entry| entry.db_size);
+        let size = size.map_or_else(String::new, |size| format!("; its database has {}", format_size(size)));
+        let evidence = format!("alarm {alarm} of member {member_id:x}{size}");
+        let finding = Severity::Critical.create_cluster_finding(finding_id, message, evidence, advice);
+        findings.push(Finding { endpoint: entry.map(|entry| entry.endpoint.clone()), ..finding });
+    }
+}
+
+/// Reports members that lack entries of the raft log or apply them too slowly.
+pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for members in reachable_endpoints_by_cluster(endpoints).values() {
+        let newest = members.iter().filter_map(|entry| entry.raft_index).max().unwrap_or_default();
+        for entry in members.iter().filter(|entry| !has_no_leader(entry) && !entry.is_proxy) {
+            let Some(index) = entry.raft_index else { continue };
+            let lag = newest.saturating_sub(index);
+            let (is_lagging, later) = match entry.raft_index_later {
+                Some(later) => (later < newest, format!(", and {later} when asked again")),
+                None => (lag > MAX_INDEX_LAG, format!("; limit {MAX_INDEX_LAG} entries")),
+            };
+            if lag >= MIN_INDEX_LAG && is_lagging {
+                findings.push(Severity::Warning.create_endpoint_finding(
+                    "raft-index-lagging",
+                    entry,
+                    format!("{} lags behind the others", entry.name_and_endpoint()),
+                    format!("raft index {index}, while another member had {newest}: {lag} entries{later}"),
+                    "If this does not end, check the network between the members, and the disk and the log of this \
+                     member.",
+                ));
+            }
+            let applied = entry.raft_applied_index.unwrap_or(index);
+            let unapplied = index.saturating_sub(applied);
+            if unapplied > MAX_APPLIED_LAG {
+                findings.push(Severity::Warning.create_endpoint_finding(
+                    "applied-index-lagging",
+                    entry,
+                    format!("{} applies committed entries slowly", entry.name_and_endpoint()),
+                    format!("raft index {index}, applied {applied}: {unapplied} entries; limit {MAX_APPLIED_LAG}"),
+                    "Check its disk (etcd_disk_backend_commit_duration_seconds) and CPU, and look for expensive \
+                     requests.",
+                ));
+            }
+        }
+    }
+}
+
+/// Reports databases that are near their quota, or contain much free space.
+pub(super) fn check_quota_and_fragmentation(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for entry in endpoints.iter().filter(|entry| entry.reachable) {
+        let Some(size) = entry.db_size else { continue };
+        findings.extend(check_database_quota(endpoints, entry, size));
+        let free = size.saturating_sub(entry.db_size_in_use.unwrap_or(size));
+        let percent = percent_of(free, size);
+        // A proxy would send the advised command to any member.
+        if !entry.is_proxy && free >= MIN_WARNED_FREE_BYTES && percent >= MAX_FREE_PERCENT {
+            findings.push(Severity::Warning.create_endpoint_finding(
+                "database-fragmented",
+                entry,
+                format!("much of the database of {} is free space", entry.name_and_endpoint()),
+                format!(
+                    "{} of {} are free, {percent} %; limits {MAX_FREE_PERCENT} % and {}",
+                    format_size(free),
+                    format_size(size),
+                    format_size(MIN_WARNED_FREE_BYTES)
+                ),
+                format!(
+                    "Defragment the database. The member does not answer during this time, so do one member after the \
+                     other, and the leader last:\n  {}",
+                    steps::command_to_defragment(&entry.endpoint)
+                ),
+            ));
+        }
+    }
+}
+
+fn check_database_quota(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_bytes: i64) -> Option<Finding> {
+    // Servers before etcd 3.6 don't report their quota, so the default quota is assumed. A negative quota means that
+    // the size is not limited.
+    let reported_quota = entry.db_size_quota.filter(|quota| *quota != 0);
+    let quota = reported_quota.unwrap_or(DEFAULT_QUOTA);
+    let percent = percent_of(database_bytes, quota);
+    // If the server reports no quota and its database exceeds the default quota, a larger quota must be configured. Its
+    // value is unknown, so there is no warning.
+    if percent < NEAR_QUOTA_PERCENT || (reported_quota.is_none() && database_bytes > DEFAULT_QUOTA) {
+        return None;
+    }
+    let (quota_name, note) = match reported_quota {
+        Some(_) => ("its quota", ""),
+        None => ("the default quota", "; this server does not report its quota, another one may be set"),
+    };
+    Some(Severity::Warning.create_endpoint_finding(
+        "database-near-quota",
+        entry,
+        format!("the database of {} is near {quota_name}", entry.name_and_endpoint()),
+        format!(
+            "{} of {}, {percent} %; limit {NEAR_QUOTA_PERCENT} %{note}",
+            format_size(database_bytes),
+            format_size(quota)
+        ),
+        format!(
+            "{}\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes.",
+            steps::steps_to_compact_and_defragment(endpoints)
+        ),
+    ))
+}
+
+/// Returns `part` as a percentage of `whole`. Returns 0 if `whole` is 0 or negative.
+fn percent_of(part: i64, whole: i64) -> i64 {
+    if whole <= 0 { 0 } else { i64::try_from(i128::from(part) * 100 / i128::from(whole)).unwrap_or(i64::MAX) }
+}
+
+/// Warns about different etcd versions in one cluster, and about versions that can lose data.
+pub(super) fn check_for_mixed_or_buggy_versions(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let mut members_by_version: BTreeMap<&str, Vec<&EndpointFacts>> = BTreeMap::new();
+    for entry in endpoints.iter().filter(|entry| entry.reachable) {
+        if let Some(version) = entry.version.as_deref().filter(|version| !version.is_empty()) {
+            members_by_version.entry(version).or_default().push(entry);
+        }
+    }
+    let describe = |is_included: fn(&str) -> bool| {
+        let included = members_by_version.iter().filter(|(version, _)| is_included(version));
+        included.map(|(version, members)| format!("{version}: {}", join_names_and_endpoints(members))).collect()
+    };
+    if members_by_version.len() > 1 {
+        let minor_version =
+            |version: &&str| EtcdVersion::parse_version(version).map(|version| (version.major, version.minor));
+        let minor_versions: BTreeSet<_> = members_by_version.keys().map(minor_version).collect();
+        let all: Vec<String> = describe(|_| true);
+        let severity = if minor_versions.len() > 1 { Severity::Warning } else { Severity::Info };
+        findings.push(severity.create_cluster_finding(
+            "mixed-versions",
+            format!("the members run {} different versions", members_by_version.len()),
+            all.join("; "),
+            "Different versions are meant only for the time of an upgrade: upgrade all members, one after the other, \
+             to the newest release of the highest minor version here. Before members of 3.5 are upgraded to 3.6, all \
+             of them must run 3.5.26 or later. Otherwise, removed members can come back and stop the cluster.",
+        ));
+    }
+    let affected = describe(|version| EtcdVersion::parse_version(version).is_some_and(EtcdVersion::has_data_loss_bug));
+    if !affected.is_empty() {
+        findings.push(Severity::Warning.create_cluster_finding(
+            "version-loses-data",
+            "etcd 3.5.0 to 3.5.2 can lose data, or members can get different data, if a server is killed",
+            affected.join("; "),
+            "Upgrade to the newest 3.5 release. Run this diagnosis before and after the upgrade to compare the keys of \
+             the members.",
+        ));
+    }
+}

@@ -1,0 +1,191 @@
+//! Checks that all members have equal keys, and reports if this could not be checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
+use crate::base::facts::HashKv;
+use crate::base::hex::hex_id;
+use crate::base::version::EtcdVersion;
+use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Severity};
+use crate::snapshot::read::HashKvVariant;
+
+/// Members that have equal results, by the description of the result.
+type Groups<'a> = BTreeMap<String, Vec<&'a EndpointFacts>>;
+
+/// Reports members with different keys, or else the reasons why keys could not be compared.
+pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let clusters = members_by_cluster(endpoints);
+    let mismatches: Vec<_> = clusters.iter().filter_map(|members| find_mismatch(members)).collect();
+    for (subject, groups) in &mismatches {
+        findings.push(Severity::Critical.create_cluster_finding(
+            "key-space-mismatch",
+            "the members have different keys",
+            format!("{subject}: {}", describe_groups(groups)),
+            advice_for_different_keys(endpoints, groups),
+        ));
+    }
+    if !mismatches.is_empty() || are_all_keys_compared(endpoints) {
+        return;
+    }
+    // Members that are down or deny access have their own findings, and the keys can be compared after their repair.
+    let has_cause = findings.iter().any(|finding| finding.severity == Severity::Critical);
+    if !has_cause {
+        let (evidence, advice) = explain_missing_comparison(endpoints);
+        findings.push(Severity::Warning.create_cluster_finding(
+            "key-space-not-compared",
+            "the keys of some members could not be compared with the other members",
+            evidence,
+            advice,
+        ));
+    }
+}
+
+/// Returns true if the keys of all members were compared, whatever the result is. A single member needs no comparison.
+pub(in crate::commands::diagnose) fn are_all_keys_compared(endpoints: &[EndpointFacts]) -> bool {
+    let mut known = known_members(endpoints);
+    known.retain(|_, member| !(member.is_learner && member.has_never_started()));
+    let is_complete = |members: &Vec<&EndpointFacts>| {
+        let is_compared = members.len() == 1
+            || can_compare_hashes(members)
+            || members.iter().all(|entry| matches!(entry.key_digest, Some(Ok(_))))
+            || find_mismatch(members).is_some();
+        is_compared && known.keys().all(|id| members.iter().any(|entry| entry.member_id == Some(*id)))
+    };
+    !known.is_empty() && members_by_cluster(endpoints).iter().any(is_complete)
+}
+
+/// Returns true if the hashes of these members show whether their keys are equal.
+pub(in crate::commands::diagnose) fn can_compare_hashes(members: &[&EndpointFacts]) -> bool {
+    let usable = members.iter().map(|entry| {
+        let hash = usable_hash(entry)?;
+        Some((describe_how_keys_were_hashed(entry, hash), hash.hash))
+    });
+    let Some((methods, hashes)) = usable.collect::<Option<(BTreeSet<_>, BTreeSet<_>)>>() else { return false };
+    methods.len() == 1 || hashes.len() == 1
+}
+
+/// Returns the hash of a member, unless it is for the revision of a compaction. The releases of etcd differ in what they
+/// hash for this revision.
+fn usable_hash(entry: &EndpointFacts) -> Option<&HashKv> {
+    entry.hash_kv.as_ref().filter(|hash| hash.revision > hash.compact_revision)
+}
+
+/// Returns the members of each cluster that answer, without proxies.
+fn members_by_cluster(endpoints: &[EndpointFacts]) -> Vec<Vec<&EndpointFacts>> {
+    let mut clusters: Vec<_> = reachable_endpoints_by_cluster(endpoints).into_values().collect();
+    for members in &mut clusters {
+        members.retain(|entry| !entry.is_proxy);
+    }
+    clusters
+}
+
+/// Returns what differs between the members of one cluster, and the groups of members that agree.
+fn find_mismatch<'a>(members: &[&'a EndpointFacts]) -> Option<(String, Groups<'a>)> {
+    let by_digest = group_by(members, |entry| {
+        let keys = entry.key_digest.as_ref()?.as_ref().ok()?;
+        Some(format!("{} keys with the digest {} at revision {}", keys.key_count, keys.digest, keys.revision))
+    });
+    if by_digest.len() > 1 {
+        return Some(("keys that were read".to_owned(), by_digest));
+    }
+    // Different hashes mean different keys only if they were computed in the same way.
+    let by_method = group_by(members, |entry| Some(describe_how_keys_were_hashed(entry, usable_hash(entry)?)));
+    for (method, members) in by_method {
+        let by_hash = group_by(&members, |entry| Some(entry.hash_kv.as_ref()?.hash.to_string()));
+        if by_hash.len() > 1 {
+            return Some((format!("hashes at {method}"), by_hash));
+        }
+    }
+    let positions: Vec<MemberPosition> = members.iter().filter_map(|entry| entry.position).collect();
+    let behind = positions.iter().find(|one| positions.iter().any(|other| one.contradicts(*other)))?;
+    let by_revision = group_by(members, |entry| Some(format!("revision {}", entry.position?.revision)));
+    Some((format!("the revisions differ after the same raft entries, up to {}", behind.applied_before), by_revision))
+}
+
+/// Groups members by a description. Members without one are left out.
+fn group_by<'a>(members: &[&'a EndpointFacts], describe: impl Fn(&EndpointFacts) -> Option<String>) -> Groups<'a> {
+    let mut groups = Groups::new();
+    for entry in members {
+        if let Some(description) = describe(entry) {
+            groups.entry(description).or_default().push(entry);
+        }
+    }
+    groups
+}
+
+fn describe_groups(groups: &Groups<'_>) -> String {
+    let parts = groups.iter().map(|(result, members)| format!("{result}: {}", join_names_and_endpoints(members)));
+    parts.collect::<Vec<_>>().join("; ")
+}
+
+/// Describes the revision, the compaction, the cluster and the method of a key hash. Two hashes can only be compared if
+/// their descriptions are equal.
+fn describe_how_keys_were_hashed(entry: &EndpointFacts, hash: &HashKv) -> String {
+    let rule = entry.version.as_deref().and_then(EtcdVersion::parse_version).map(HashKvVariant::select_hash_kv_variant);
+    let method = match rule {
+        Some(HashKvVariant::SkipsTombstone) => "hashed with the method of 3.4.34, 3.5.16 and later",
+        Some(_) => "hashed with the method before 3.4.34 and 3.5.16",
+        None => "of unknown version",
+    };
+    let cluster = entry.cluster_id.map_or_else(|| "unknown".to_owned(), hex_id);
+    format!("revision {}, compacted at {}, cluster {cluster}, {method}", hash.revision, hash.compact_revision)
+}
+
+/// Returns the reasons why keys were not compared, and the advice.
+fn explain_missing_comparison(endpoints: &[EndpointFacts]) -> (String, &'static str) {
+    let proxies: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.is_proxy).collect();
+    let members = members_by_cluster(endpoints).concat();
+    if !proxies.is_empty() && members.len() < known_members(endpoints).len().max(1) {
+        return (
+            format!("{}: etcd grpc-proxy hides the members behind it", join_names_and_endpoints(&proxies)),
+            "The cluster answers reads through the proxy, but single members may be down or have other keys. Give the \
+             address of a member (--endpoints).",
+        );
+    }
+    let reasons = group_by(&members, |entry| match (&entry.key_digest, &entry.hash_kv) {
+        (Some(Ok(_)), _) => None,
+        (Some(Err(error)), _) => Some(error.clone()),
+        (None, Some(hash)) => Some(describe_how_keys_were_hashed(entry, hash)),
+        (None, None) => entry.error.clone().or_else(|| entry.hash_kv_error.clone()),
+    });
+    (
+        if known_members(endpoints).is_empty() {
+            "the members are unknown".to_owned()
+        } else {
+            describe_groups(&reasons)
+        },
+        "Give the endpoints of all members, and run this again when no member lags behind. If authentication is \
+         enabled, use a user with the role root (--user); a learner accepts only a client certificate with this name. \
+         For a large database, increase --command-timeout.",
+    )
+}
+
+/// Returns steps to repair a cluster whose members have different keys.
+///
+/// The steps replace a member only if a majority of all members agrees, and no other member has a higher revision. Such
+/// a member may have the only copy of newer data, so the operator must choose.
+fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> String {
+    let members = known_members(endpoints);
+    let member_count = members.len().max(groups.values().map(Vec::len).sum());
+    let (right, wrong): (Vec<_>, Vec<_>) = groups.values().partition(|members| members.len() * 2 > member_count);
+    let [right, wrong] = [right, wrong].map(|groups| groups.into_iter().flatten().copied().collect::<Vec<_>>());
+    let is_ahead = |entry: &&EndpointFacts| {
+        let mut others = right.iter().filter_map(|other| other.position);
+        entry.position.is_some_and(|position| others.any(|other| other.contradicts(position)))
+    };
+    let reason = match wrong.first().and_then(|entry| entry.member_id) {
+        _ if wrong.iter().any(is_ahead) => "Most members agree, but another one has more revisions",
+        Some(id) if !right.is_empty() => {
+            return format!(
+                "Most members agree, so {} is wrong. Keep its data directory until you are sure that it has no keys \
+                 that you need. {}",
+                join_names_and_endpoints(&wrong),
+                steps::advice_for_replacing_member(endpoints, id, "To repair it,")
+            );
+        }
+        _ => "No majority agrees",
+    };
+    let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable && !entry.is_proxy).collect();
+    let steps = steps::steps_to_choose_and_restore_data(&servers, &steps::initial_cluster_value_of_voters(&members));
+    format!("{reason}, so the correct data is unknown. {steps}")
+}

@@ -1,0 +1,15 @@
+//! One module for each thing that a user can ask for.
+
+#[cfg(feature = "client")]
+pub mod backup;
+#[cfg(feature = "client")]
+pub mod compare;
+#[cfg(feature = "client")]
+pub mod diagnose;
+#[cfg(feature = "client")]
+pub mod ping;
+#[cfg(feature = "client")]
+pub mod put_back;
+#[cfg(feature = "client")]
+pub mod record;
+pub mod restore;

@@ -1,0 +1,201 @@
+//! Writes keys of a snapshot back into a live cluster.
+//!
+//! [`PutBackPlan`] compares the snapshot with the cluster. The plan contains the changes that the cluster needs, and
+//! the current `mod_revision` of each key. [`PutBackPlan::apply_planned_changes`] writes the changes in transactions.
+//! Each transaction requires that the keys still have these revisions, so changes of other clients are never
+//! overwritten. A key that another client changed is reported as a [`KeyConflict`].
+//!
+//! Keys that already have the right value are skipped, so an interrupted put-back can be repeated. If etcd rejects a
+//! key because it is too large or the user may not write it, the other keys are still written. But the put-back stops
+//! after 16 denied transactions in a row, because the user probably has no write permission at all.
+//!
+//! The leases of the snapshot are not restored: a lease may not exist any more, or its id may belong to a new lease. An
+//! existing key keeps the lease that it has in the cluster. If this lease does not exist any more, the key has no lease
+//! afterwards.
+
+mod apply;
+
+pub use apply::{KeyConflict, PutBackReport, UnansweredWrites};
+
+use std::sync::Arc;
+
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::client::{ClusterAccess, ClusterKeyReader};
+use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
+use crate::snapshot::read::{KeyRange, SnapshotReader};
+
+/// Options for writing keys of a snapshot back into a live cluster (put-back).
+#[derive(Debug, Clone)]
+pub struct PutBackOptions {
+    /// Cluster to write to.
+    pub access: ClusterAccess,
+    /// Prefixes of the keys to put back, sorted. None begins with another one. An empty prefix selects all keys.
+    pub prefixes: Vec<Vec<u8>>,
+    /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
+    pub revision: Option<i64>,
+    /// If true, keys of the cluster that begin with one of `prefixes` and are not in the snapshot are deleted.
+    pub delete_extra: bool,
+    /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
+    pub skip_hash_check: bool,
+}
+
+/// Planned action for a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PlannedChangeKind {
+    /// Creates a key that does not exist in the cluster.
+    Create,
+    /// Replaces the value of an existing key.
+    Update,
+    /// Deletes a key of the cluster that is not in the snapshot.
+    Delete,
+}
+
+impl PlannedChangeKind {
+    /// Returns the name of the action, for example `create`.
+    #[must_use]
+    pub fn action_name(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Update => "update",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+/// Planned change of one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedChange {
+    /// Name of the key.
+    pub key: Vec<u8>,
+    /// Planned action for the key.
+    pub action: PlannedChangeKind,
+    /// `mod_revision` that the key had in the cluster when the plan was made, 0 if the key did not exist.
+    pub mod_revision: i64,
+    /// Size of the new value in bytes, 0 for a deletion.
+    pub size: u64,
+    /// Id of the lease that the key had in the cluster when the plan was made, 0 for none.
+    pub lease: i64,
+}
+
+impl PlannedChange {
+    /// Returns whether the change writes a value: it creates or updates the key.
+    fn is_put(&self) -> bool {
+        self.action != PlannedChangeKind::Delete
+    }
+}
+
+/// How many keys a put-back will create, update and delete, and how many keys stay as they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
+pub struct PutBackPlanCounts {
+    /// Number of keys to create in the cluster.
+    pub create: u64,
+    /// Number of keys in the cluster whose value will be replaced.
+    pub update: u64,
+    /// Number of keys to delete from the cluster.
+    pub delete: u64,
+    /// Number of keys that have the right value in the cluster already.
+    pub unchanged: u64,
+    /// Number of keys in the cluster that are not in the snapshot and will not be deleted.
+    pub extra: u64,
+    /// Number of keys that will be created without the lease that they have in the snapshot.
+    pub leased: u64,
+    /// Total size of the keys and values to write, in bytes.
+    pub bytes: u64,
+}
+
+/// The changes that a cluster needs to have the keys of a snapshot. The plan contains no values.
+#[derive(Debug)]
+pub struct PutBackPlan {
+    store: Arc<SnapshotReader>,
+    access: ClusterAccess,
+    start: Vec<u8>,
+    cluster_id: u64,
+    /// Revision of the snapshot at which the keys are read.
+    pub snapshot_revision: i64,
+    /// Revision of the cluster at which the plan was made.
+    pub cluster_revision: i64,
+    /// Endpoint from which the keys of the cluster were read.
+    pub endpoint: String,
+    /// The planned changes in key order.
+    pub changes: Vec<PlannedChange>,
+    /// Numbers of the keys that will be created, updated and deleted, and of the keys that stay as they are.
+    pub counts: PutBackPlanCounts,
+}
+
+impl PutBackPlan {
+    /// Compares the snapshot with the cluster, and returns the needed changes. Nothing is written.
+    ///
+    /// # Errors
+    /// The errors of [`SnapshotReader::check_hash_trailer_if_uncompressed`], [`KeySource::from_snapshot`],
+    /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
+    pub async fn new(store: Arc<SnapshotReader>, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
+        let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
+        let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
+        let revision = store.resolve_revision(options.revision)?;
+        let open = || ClusterKeyReader::open(&options.access, first.start(), first.end_key(), None);
+        // The cluster is opened before the snapshot is read. Reading can take minutes, and an unreachable endpoint
+        // should be reported immediately.
+        open().await?;
+        if !options.skip_hash_check {
+            store.check_hash_trailer_if_uncompressed(progress)?;
+        }
+        let stored = KeySource::from_snapshot(Arc::clone(&store), first, Some(revision), progress)?;
+        // The cluster is opened a second time, because the revision that was found the first time may be compacted by
+        // now.
+        let live = open().await?;
+        let mut plan = Self {
+            store,
+            snapshot_revision: revision,
+            access: options.access.clone(),
+            start: first.start().to_vec(),
+            cluster_id: live.cluster_id(),
+            cluster_revision: live.revision_of_read_keys(),
+            endpoint: live.endpoint().to_string(),
+            changes: Vec::new(),
+            counts: PutBackPlanCounts::default(),
+        };
+        let mut comparer =
+            KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));
+        while let Some(differences) = comparer.next_differences(progress).await? {
+            for difference in differences {
+                plan.count_key_and_plan_change(difference, options.delete_extra);
+            }
+        }
+        plan.counts.unchanged += comparer.counts_so_far().same;
+        Ok(plan)
+    }
+
+    /// Adds the change that a key needs if it differs between the cluster (A) and the snapshot (B). Only counts the key
+    /// if it needs no change.
+    fn count_key_and_plan_change(&mut self, difference: KeyDifference, delete_extra: bool) {
+        let KeyDifference { key, change, a: live, b: stored, .. } = difference;
+        let (mod_revision, lease) = live.map_or((0, 0), |live| (live.mod_revision, live.lease));
+        let size = stored.map_or(0, |stored| stored.size);
+        let action = match change {
+            KeyChangeKind::Added => PlannedChangeKind::Create,
+            KeyChangeKind::Value => PlannedChangeKind::Update,
+            KeyChangeKind::Removed if delete_extra => PlannedChangeKind::Delete,
+            KeyChangeKind::Removed => {
+                self.counts.extra += 1;
+                return;
+            }
+            KeyChangeKind::Lease | KeyChangeKind::Rewritten => {
+                self.counts.unchanged += 1;
+                return;
+            }
+        };
+        match action {
+            PlannedChangeKind::Create => {
+                self.counts.create += 1;
+                self.counts.leased += u64::from(stored.is_some_and(|stored| stored.lease != 0));
+            }
+            PlannedChangeKind::Update => self.counts.update += 1,
+            PlannedChangeKind::Delete => self.counts.delete += 1,
+        }
+        if action != PlannedChangeKind::Delete {
+            self.counts.bytes += key.len() as u64 + size;
+        }
+        self.changes.push(PlannedChange { key, action, mod_revision, size, lease });
+    }
+}

@@ -1,0 +1,87 @@
+//! Records all changes of a running cluster in a repository, next to its backups.
+//!
+//! The recorder watches all keys. It writes the changes to a new [`ChangeFile`](crate::repository::changes::ChangeFile) at least
+//! every few seconds, and takes a backup regularly. After each interruption, it compares the last recorded revisions
+//! with the cluster. If they are equal, it continues after them. Otherwise it begins a new history with a new backup:
+//! the cluster was restored, or changes were compacted before they could be recorded.
+//!
+//! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
+//! again later. So the servers never keep changes for the recorder.
+
+mod background_work;
+mod backup_schedule;
+mod connection_end;
+mod delayed_cancellation;
+mod history_position;
+mod member_hash;
+mod recorder;
+mod superseded_files;
+mod writer;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use self::delayed_cancellation::DelayedCancellation;
+use self::recorder::Recorder;
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::commands::backup::BackupOptions;
+
+/// Function that receives messages about the work of the recorder, for a log.
+pub type NoticeFunction = Arc<dyn Fn(String) + Send + Sync>;
+
+/// Function that is called once. All changes of the cluster after this call are recorded and can be restored.
+pub type StartFunction = Box<dyn Fn() + Send + Sync>;
+
+/// Time after which the recorder repeats a message about a failure that lasts.
+const NOTICE_INTERVAL: Duration = Duration::from_mins(10);
+
+/// Options of [`record_changes_and_back_up`].
+#[derive(Debug, Clone)]
+pub struct RecordingOptions {
+    /// Endpoints and credentials of the cluster, public keys, and other options of the backups.
+    pub backup: BackupOptions,
+    /// Time for which changes are collected until they are written to the repository.
+    pub max_delay: Duration,
+    /// Time between two backups.
+    pub backup_interval: Duration,
+}
+
+/// Report of a recorder that was stopped.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct RecordingReport {
+    /// Last recorded revision, or 0 if there were no changes.
+    pub last_revision: i64,
+    /// Number of files that were written.
+    pub files: u64,
+    /// Size of these files in bytes.
+    pub size: u64,
+}
+
+/// Records all changes of a cluster in the repository `path`, and backs it up regularly, until `progress` returns
+/// false. Then saves all changes that were made until this moment. This takes a few seconds, and at most a minute if
+/// the repository fails.
+///
+/// # Errors
+/// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.
+/// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
+/// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running.
+/// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
+/// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
+/// supervisor can start it with new ones.
+pub async fn record_changes_and_back_up(
+    path: &Path,
+    options: &RecordingOptions,
+    progress: Arc<dyn Progress>,
+    notify: NoticeFunction,
+    on_start: StartFunction,
+) -> Result<RecordingReport> {
+    if options.max_delay.is_zero() || options.backup_interval.is_zero() {
+        return Err(Error::invalid_argument("--max-delay and --backup-every must be greater than 0"));
+    }
+    let progress = Arc::new(DelayedCancellation::new(progress, on_start));
+    Box::pin(Recorder::start(path, options, progress, notify)?.record_until_cancelled()).await
+}

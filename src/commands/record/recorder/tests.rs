@@ -1,0 +1,85 @@
+//! Tests of a recorder that need no etcd server.
+
+use tokio::runtime::Builder;
+
+use super::*;
+use crate::base::progress::CancelAtOnce;
+use crate::client::{ClusterAccess, ReceivedChange};
+use crate::commands::backup::BackupOptions;
+use crate::commands::record::RecordingReport;
+
+/// Lets a recorder receive the old revision 6, which is the newest one, and stops it. `prepare` is called first.
+fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport> {
+    let repository = tempfile::tempdir().unwrap();
+    let backup = BackupOptions {
+        access: ClusterAccess::new(vec!["http://127.0.0.1:1".to_owned()]),
+        stall_timeout: Duration::from_mins(1),
+        max_rate: None,
+        format: None,
+        recipients: Vec::new(),
+        allow_other_cluster: false,
+    };
+    let options = RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) };
+    let progress = Arc::new(DelayedCancellation::new(Arc::new(CancelAtOnce), Box::new(|| ())));
+    let mut recorder = Recorder::start(repository.path(), &options, progress, Arc::new(|_| ())).unwrap();
+    recorder.has_started = true;
+    let position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
+    recorder.position = Some(position);
+    recorder.mark_backed_up(5);
+    recorder.final_revision_to_record = Some(6);
+    let late = LateRevisions { first: 6, last: 6, written_after: 0 };
+    recorder.before_watch = RevisionsToCatchUp { late, can_lack_deletions: false };
+    prepare(&mut recorder);
+    let changes = vec![ReceivedChange { is_deletion: false, lease: 0, stored_value: b"value".to_vec() }];
+    assert!(recorder.handle_received_revision(&ReceivedRevision { revision: 6, changes }).is_ok());
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(recorder.record_until_cancelled())
+}
+
+#[test]
+fn saves_old_revisions_when_it_stops() {
+    assert_eq!(stop_after_old_revision(|_| ()).unwrap().last_revision, 6);
+}
+
+/// Checks that the stop fails, with the given saved revision and a reason that contains `expected`.
+fn assert_unsaved(prepare: fn(&mut Recorder), saved: i64, expected: &str) {
+    let error = stop_after_old_revision(prepare).unwrap_err();
+    let Error::UnsavedChanges { saved_revision, reason, .. } = error else { panic!("{error}") };
+    assert!(reason.contains(expected), "{reason}");
+    assert_eq!(saved_revision, Some(saved), "{reason}");
+}
+
+#[test]
+fn fails_if_it_discards_unchecked_revisions_when_it_stops() {
+    assert_unsaved(|recorder| recorder.before_watch.can_lack_deletions = true, 5, "were discarded");
+}
+
+#[test]
+fn fails_if_it_stops_before_a_new_history_has_a_backup() {
+    let begin_history = |recorder: &mut Recorder| {
+        recorder.history += 1;
+        recorder.position.as_mut().unwrap().has_backup = false;
+        recorder.backup_failure = Some("disk full".to_owned());
+    };
+    assert_unsaved(begin_history, 5, "there is no backup after the last gap (disk full)");
+}
+
+#[test]
+fn fails_if_it_stops_after_it_has_found_a_gap() {
+    let find_gap = |recorder: &mut Recorder| recorder.restart_reason = Some((GapReason::Compacted, "why".to_owned()));
+    assert_unsaved(find_gap, 6, "there is no backup after the last gap (why)");
+}
+
+#[test]
+fn fails_if_it_stops_behind_the_cluster() {
+    let expected = "the cluster is at revision 9, but only the revisions up to 6 were received";
+    assert_unsaved(|recorder| recorder.final_revision_to_record = Some(9), 6, expected);
+}
+
+#[test]
+fn fails_if_the_repository_refuses_the_last_file() {
+    let refuse_writes = |recorder: &mut Recorder| {
+        std::fs::write(recorder.path.join("changes"), "").unwrap();
+        recorder.max_stop_time = TICK;
+    };
+    assert_unsaved(refuse_writes, 5, "the changes up to revision 6 were received, but not written");
+}

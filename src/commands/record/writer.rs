@@ -1,0 +1,337 @@
+//! Writes change files to the repository on a separate thread, so that a slow store does not delay the watch.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc;
+
+use super::background_work::CancellableThread;
+use super::superseded_files::SupersededFileCleaner;
+use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
+use crate::base::error::{Error, Result};
+use crate::base::threads::is_this_thread_cancelled;
+use crate::repository::changes::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
+use crate::storage::cloud::has_expired_credentials;
+use crate::storage::encryption::Recipients;
+
+/// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
+const MAX_QUEUED_TASKS: usize = 4;
+
+/// Number of small change files between two writes of a merged file. Each merged file contains all changes since the
+/// last full one. So a restore reads few files, although a small file is written every few seconds.
+const FILES_PER_MERGE: usize = 100;
+
+/// Uncompressed length in bytes at which a merged change file is full, and the next one begins. Large files save space,
+/// because later versions of a value compress well if an earlier version is in the same file.
+const MAX_MERGED_LEN: usize = 128 << 20;
+
+/// Compressed length in bytes at which a merged change file is full, and the next one begins. The limit is needed
+/// because the compressed changes stay in memory, and are written again with each new version of the file.
+const MAX_COMPRESSED_MERGED_LEN: usize = 8 << 20;
+
+/// Time between two attempts to write a file.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// A complete change file that was not written yet.
+pub(super) struct UnwrittenFile {
+    pub(super) name: ChangeFileName,
+    pub(super) file: ChangeFile,
+    /// Number of the history that the changes belong to. Revisions of different histories can't be compared.
+    pub(super) history: u64,
+}
+
+/// The results of the writer thread so far.
+#[derive(Clone, Default)]
+pub(super) struct WrittenFiles {
+    pub(super) report: RecordingReport,
+    last_revision_by_history: BTreeMap<u64, i64>,
+    /// Error of the last attempt to write a change file, if it has failed.
+    pub(super) failure: Option<String>,
+}
+
+impl WrittenFiles {
+    /// Returns the last written revision of a history, or 0.
+    pub(super) fn last_revision(&self, history: u64) -> i64 {
+        self.last_revision_by_history.get(&history).copied().unwrap_or_default()
+    }
+}
+
+fn lock(written: &Mutex<WrittenFiles>) -> MutexGuard<'_, WrittenFiles> {
+    written.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Task of the writer thread.
+enum WriterTask {
+    WriteFile(Box<UnwrittenFile>),
+    WriteStatus(RecordingStatus),
+    Finish,
+}
+
+/// Merges small files.
+#[derive(Default)]
+struct ChangeFileMerger {
+    merged: Option<(ChangeFileName, MergedChangeFile)>,
+    /// Number of files that were added since the merged file was written.
+    unwritten_files: usize,
+}
+
+impl ChangeFileMerger {
+    /// Adds a file. Returns the name and the bytes of the merged file if it must be written now.
+    fn merge_next_file(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
+        let continued = self.merged.take().filter(|(name, _)| name.id == small.name.previous_id);
+        let (name, merged) = if let Some((name, mut merged)) = continued {
+            let ChangeFileName { first_arrival, first_revision, previous_id, .. } = name;
+            merged.append_file(&small.file)?;
+            self.unwritten_files += 1;
+            (ChangeFileName { first_arrival, first_revision, previous_id, ..small.name }, merged)
+        } else {
+            self.unwritten_files = 1;
+            (small.name, MergedChangeFile::new(&small.file)?)
+        };
+        let is_complete = merged.encoded_changes_len() >= MAX_MERGED_LEN
+            || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
+        let mut due = None;
+        // A file that was large enough from the start is not written again.
+        if (is_complete || self.unwritten_files >= FILES_PER_MERGE) && name != small.name {
+            self.unwritten_files = 0;
+            due = Some((name, merged.to_bytes()?));
+        }
+        self.merged = (!is_complete).then_some((name, merged));
+        Ok(due)
+    }
+}
+
+/// Thread that writes change files. It ends when all tasks are done, when it is cancelled, or when the credentials
+/// of the store have expired.
+struct WriterThread {
+    change_log: ChangeLog,
+    recipients: Recipients,
+    notify: NoticeFunction,
+    written: Arc<Mutex<WrittenFiles>>,
+}
+
+impl WriterThread {
+    fn run_all_tasks(&self, mut tasks: mpsc::Receiver<WriterTask>) -> io::Result<()> {
+        let mut merger = ChangeFileMerger::default();
+        let mut cleaner = SupersededFileCleaner::new(Instant::now());
+        let mut has_status_failed = false;
+        while let Some(task) = tasks.blocking_recv() {
+            let queued = match task {
+                WriterTask::WriteFile(queued) => queued,
+                WriterTask::Finish => break,
+                WriterTask::WriteStatus(status) => {
+                    let failure = self.change_log.write_status(status).err();
+                    if let Some(error) = failure.as_ref().filter(|error| has_expired_credentials(error)) {
+                        return Err(io::Error::other(error.to_string()));
+                    }
+                    if let Some(error) = failure.as_ref().filter(|_| !has_status_failed) {
+                        (self.notify)(format!("{error}; until this works, 'check' reports missing changes"));
+                    }
+                    has_status_failed = failure.is_some();
+                    continue;
+                }
+            };
+            self.write_until_successful(&queued.name, &queued.file.compress()?)?;
+            lock(&self.written).last_revision_by_history.insert(queued.history, queued.name.last_revision);
+            if let Some((name, compressed)) = merger.merge_next_file(&queued)? {
+                self.write_until_successful(&name, &compressed)?;
+            }
+            cleaner.delete_some_files(&self.change_log, Instant::now());
+        }
+        Ok(())
+    }
+
+    /// Writes a compressed change file, and retries until the write succeeds. Returns an error only if the thread was
+    /// cancelled, or if the credentials have expired.
+    fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<()> {
+        let mut notice_at: Option<Instant> = None;
+        let size = loop {
+            match self.change_log.write_file(name, compressed, &self.recipients) {
+                Ok(size) => break size,
+                Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
+                Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
+                Err(error) => {
+                    lock(&self.written).failure = Some(error.to_string());
+                    if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+                        notice_at = Some(Instant::now());
+                        (self.notify)(format!("{error}; trying again until it succeeds"));
+                    }
+                }
+            }
+            thread::sleep(RETRY_PAUSE);
+        };
+        if notice_at.is_some() {
+            (self.notify)("the repository can be written again".to_owned());
+        }
+        let WrittenFiles { report, failure, .. } = &mut *lock(&self.written);
+        *failure = None;
+        report.last_revision = name.last_revision;
+        report.files += 1;
+        report.size += size;
+        Ok(())
+    }
+}
+
+/// Sends change files and the recording status to the thread that writes them in their order. Dropping it cancels the
+/// writes.
+pub(super) struct ChangeFileWriter {
+    /// `None` after `finish`.
+    thread: Option<CancellableThread<io::Result<()>>>,
+    queue: mpsc::Sender<WriterTask>,
+    written: Arc<Mutex<WrittenFiles>>,
+}
+
+impl ChangeFileWriter {
+    pub(super) fn start(path: &Path, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
+        let change_log = ChangeLog::at_path_or_url(path)?;
+        let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
+        let written = Arc::default();
+        let writer = WriterThread { change_log, recipients, notify, written: Arc::clone(&written) };
+        let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
+        Ok(Self { thread: Some(thread.map_err(Error::io("writing", path))?), queue, written })
+    }
+
+    /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
+    /// `unqueued_file`.
+    pub(super) async fn queue_file(&self, unqueued_file: &mut Option<UnwrittenFile>) -> Result<()> {
+        let permit = self.queue.reserve().await.map_err(|_| thread_ended_error())?;
+        if let Some(file) = unqueued_file.take() {
+            permit.send(WriterTask::WriteFile(Box::new(file)));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the thread has ended. Before `finish`, this means that it has failed.
+    pub(super) fn has_ended(&self) -> bool {
+        self.queue.is_closed()
+    }
+
+    /// Returns whether the queue has room for a file.
+    pub(super) fn has_room_in_queue(&self) -> bool {
+        self.queue.capacity() > 0
+    }
+
+    /// Queues a status, which is written after all files that were queued before it. Returns false if the queue is
+    /// full.
+    pub(super) fn queue_status_if_room(&self, status: RecordingStatus) -> bool {
+        self.queue.try_send(WriterTask::WriteStatus(status)).is_ok()
+    }
+
+    /// Returns the size of the files that were written so far, in bytes.
+    pub(super) fn written_size(&self) -> u64 {
+        lock(&self.written).report.size
+    }
+
+    pub(super) fn written_files(&self) -> WrittenFiles {
+        lock(&self.written).clone()
+    }
+
+    /// Waits until all queued files and `last_file` are written, and ends the thread.
+    ///
+    /// # Errors
+    /// The reason why the thread has ended earlier.
+    pub(super) async fn finish(&mut self, last_file: &mut Option<UnwrittenFile>) -> io::Result<()> {
+        // The queue is closed only if the thread has ended. Then its result has the reason.
+        if self.queue_file(last_file).await.is_ok() {
+            let _ = self.queue.send(WriterTask::Finish).await;
+        }
+        let Some(thread) = self.thread.take() else { return Ok(()) };
+        thread.wait_for_result().await.unwrap_or_else(|| Err(io::Error::other("the writer thread has panicked")))
+    }
+}
+
+fn thread_ended_error() -> Error {
+    Error::io("writing", Path::new("changes"))(io::Error::other("the writer thread has ended"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repository::changes::{ChangeFileId, CompressedChangeFile, RecordedChange, encode_revision};
+
+    /// Returns a file with a single revision, which follows the file with the id `previous_id`.
+    fn make_file(revision: i64, previous_id: ChangeFileId, stored_value: &[u8]) -> UnwrittenFile {
+        let arrival = revision.unsigned_abs();
+        let name = ChangeFileName {
+            last_arrival: arrival,
+            first_arrival: arrival,
+            first_revision: revision,
+            last_revision: revision,
+            previous_id,
+            id: ChangeFileId::generate(),
+            is_encrypted: false,
+        };
+        let mut file = ChangeFile::new(String::new(), revision);
+        let change = RecordedChange { is_deletion: false, stored_value };
+        file.append_encoded_revision(&encode_revision([change]));
+        UnwrittenFile { name, file, history: 0 }
+    }
+
+    fn make_random_bytes(len: usize) -> Vec<u8> {
+        let mut bytes = vec![0; len];
+        blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn writes_all_files_before_it_ends() {
+        let repository = tempfile::tempdir().unwrap();
+        let notify: NoticeFunction = Arc::new(|_| ());
+        let mut writer = ChangeFileWriter::start(repository.path(), Recipients::default(), notify).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let [mut first, mut last] = [2, 3].map(|revision| Some(make_file(revision, ChangeFileId::NONE, b"")));
+        let report = runtime.block_on(async {
+            writer.queue_file(&mut first).await.unwrap();
+            writer.finish(&mut last).await.unwrap();
+            writer.written_files().report
+        });
+        assert_eq!((report.last_revision, report.files), (3, 2));
+    }
+
+    #[test]
+    fn merges_files_since_last_large_one() {
+        let mut merger = ChangeFileMerger::default();
+        let (mut previous_id, mut merged_revisions) = (ChangeFileId::NONE, Vec::new());
+        for revision in 2..=350 {
+            let value = match revision {
+                250 => vec![0; MAX_MERGED_LEN],
+                330 => make_random_bytes(MAX_COMPRESSED_MERGED_LEN),
+                _ => Vec::new(),
+            };
+            let file = make_file(revision, previous_id, &value);
+            previous_id = file.name.id;
+            if let Some((name, content)) = merger.merge_next_file(&file).unwrap() {
+                assert_eq!((name.id, name.last_revision), (previous_id, revision));
+                assert_eq!(
+                    [name.first_arrival, name.last_arrival],
+                    [name.first_revision, revision].map(i64::unsigned_abs)
+                );
+                let stored = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
+                assert_eq!(
+                    (stored.header.first_revision, stored.header.last_revision),
+                    (name.first_revision, revision)
+                );
+                stored.visit_revisions(i64::MAX, |_| Ok(())).unwrap();
+                merged_revisions.push((name.first_revision, name.last_revision));
+            }
+        }
+        assert_eq!(merged_revisions, [(2, 101), (2, 201), (2, 250), (251, 330)]);
+    }
+
+    #[test]
+    fn merges_only_small_files_without_gap() {
+        let mut merger = ChangeFileMerger::default();
+        let large = make_random_bytes(MAX_COMPRESSED_MERGED_LEN);
+        for file in [
+            make_file(2, ChangeFileId::NONE, b""),
+            make_file(3, ChangeFileId::NONE, &large),
+            make_file(9, ChangeFileId::NONE, &large),
+        ] {
+            assert!(merger.merge_next_file(&file).unwrap().is_none());
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Checks the options and directories of a restore before anything is written.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf, absolute};
+
+use bbolt::Defect;
+
+use super::old_revisions::{SeenRevision, find_highest_local_revision};
+use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
+use crate::base::error::{Error, Result};
+use crate::base::progress::NoProgress;
+use crate::member::raft::derive_membership;
+use crate::member::{MemberInspection, find_member_lock, inspect_member_dir};
+use crate::storage::disk::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
+
+/// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with
+/// `.restore-`.
+pub(super) const DISABLED_SEGMENT: &str = ".restore-unfinished.wal";
+
+/// The data directory and the WAL directory of a restore, after they were checked.
+pub struct RestoreDestination {
+    pub(super) data_dir: DirDestination,
+    pub(super) wal_dir: WalDestination,
+}
+
+/// Destination of the new WAL directory.
+pub(super) enum WalDestination {
+    /// Path of the WAL directory relative to the data directory.
+    InDataDir(PathBuf),
+    /// A directory outside of the data directory (`--wal-dir`).
+    Separate(DirDestination),
+}
+
+impl RestoreDestination {
+    /// Checks the options, and the data and WAL directories. Changes nothing.
+    ///
+    /// Call it before a repository is searched for a revision, so that wrong options are reported early.
+    pub fn check_options_and_dirs(options: &RestoreOptions) -> Result<Self> {
+        options.check_restore_options()?;
+        let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
+        derive_membership(&options.bootstrap)?;
+        let may_replace_content = options.existing != NonEmptyDataDirPolicy::Refuse;
+        let data_dir =
+            DirDestination::check_dir_is_missing_or_empty(&options.data_dir, "data-dir", may_replace_content)
+                .map_err(|error| explain_error_after_interrupted_restore(error, options))?;
+        let wal_dir = match wal_dir_in_data_dir {
+            Some(inside) => WalDestination::InDataDir(inside),
+            None => WalDestination::Separate(DirDestination::check_dir_is_missing_or_empty(
+                &options.wal_dir_or_default(),
+                "wal-dir",
+                false,
+            )?),
+        };
+        let destination = Self { data_dir, wal_dir };
+        destination.fail_if_data_dir_in_use(options)?;
+        if destination.will_delete_old_dir(options) {
+            fail_if_old_dir_has_no_member(destination.data_dir.absolute_path(), options)?;
+        }
+        Ok(destination)
+    }
+
+    /// Returns an error if a running etcd uses the data directory that the restore will replace.
+    pub(super) fn fail_if_data_dir_in_use(&self, options: &RestoreOptions) -> Result<()> {
+        if !self.data_dir.has_content() {
+            return Ok(());
+        }
+        // The old member may have a separate WAL directory whose path is unknown. The lock on its database file is
+        // enough to detect a running etcd.
+        match find_member_lock(&options.data_dir, None)? {
+            Some(found) => Err(found.into_in_use_error()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns an error if the restore would delete the snapshot file or the repository at `path`.
+    pub fn fail_if_restore_would_delete(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
+        // The real path is empty for a URL.
+        let real_path = path.canonicalize().unwrap_or_default();
+        if is_in_restore_temp_dir(&real_path) {
+            return Err(Error::invalid_argument(format!(
+                "{} is in a temporary directory that an interrupted restore left, and the next restore deletes it: \
+                 move the snapshot to another directory",
+                path.display()
+            )));
+        }
+        let data_dir = self.data_dir.absolute_path();
+        if self.will_delete_old_dir(options)
+            && (real_path.starts_with(data_dir) || contains_all_hard_links_to(data_dir, &real_path))
+        {
+            return Err(Error::invalid_argument(format!(
+                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
+                 --replace",
+                path.display(),
+                options.data_dir.display()
+            )));
+        }
+        Ok(())
+    }
+
+    fn will_delete_old_dir(&self, options: &RestoreOptions) -> bool {
+        options.existing == NonEmptyDataDirPolicy::Discard && self.data_dir.has_content()
+    }
+}
+
+/// The source, the destination and the options of a restore, after they were checked.
+pub(super) struct CheckedRestoreInputs<'o> {
+    pub(super) source: RestoreSource<'o>,
+    pub(super) destination: &'o RestoreDestination,
+    pub(super) options: &'o RestoreOptions,
+    /// Path of the source relative to the old data directory, if the source is in this directory.
+    pub(super) snapshot_in_old_dir: Option<PathBuf>,
+    /// The member in the directory that is replaced. `None` if nothing is replaced, or if the files can't be read.
+    pub(super) replaced_member: Option<MemberInspection>,
+    /// The highest revision of the old data on this machine. It is searched only with `--bump-revision`.
+    pub(super) local_revision: Option<SeenRevision>,
+}
+
+impl<'o> CheckedRestoreInputs<'o> {
+    /// Checks that the restore will not delete its own source. The source is not read, and nothing is changed.
+    pub(super) fn check_that_source_is_kept(
+        source: RestoreSource<'o>,
+        destination: &'o RestoreDestination,
+        options: &'o RestoreOptions,
+    ) -> Result<Self> {
+        destination.fail_if_restore_would_delete(source.snapshot_file_path(), options)?;
+        let real_path = source.requested_path().canonicalize().unwrap_or_default();
+        let snapshot_in_old_dir = real_path.strip_prefix(destination.data_dir.absolute_path()).ok().map(Path::to_owned);
+        // Old data that can't be read must not prevent its replacement.
+        let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
+        let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
+        let local_revision = options
+            .bump_revision
+            .and_then(|_| find_highest_local_revision(destination.data_dir.absolute_path(), replaced_member.as_ref()));
+        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, local_revision })
+    }
+
+    /// Returns an error if `defects`, the defects in the files of the new member, is not empty.
+    pub(super) fn fail_if_member_has_defects(&self, defects: Vec<Defect>) -> Result<()> {
+        if defects.is_empty() {
+            return Ok(());
+        }
+        Err(Error::RestoredData { path: self.options.data_dir.clone(), defects })
+    }
+}
+
+/// Returns an error if the old data directory, which `--discard-old` would delete, contains no etcd member. A directory
+/// without a member is accepted if `copy_entries` lists all of its entries, because they are then copied to the new
+/// data directory.
+fn fail_if_old_dir_has_no_member(data_dir: &Path, options: &RestoreOptions) -> Result<()> {
+    if ["member/snap", "member/wal"].iter().any(|path| data_dir.join(path).exists()) {
+        return Ok(());
+    }
+    let names = PinnedDir::open(data_dir).and_then(|directory| list_names_without_restore_leftovers(&directory));
+    let names = names.map_err(Error::io("reading directory", data_dir))?;
+    let Some(lost) = names.iter().find(|name| !options.copy_entries.iter().any(|copied| *name == &**copied)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "--discard-old: data-dir \"{}\" is not deleted, because it contains {} but no etcd member (member/snap or \
+         member/wal): use --replace to keep it, or choose another directory",
+        options.data_dir.display(),
+        lost.display()
+    );
+    Err(Error::DataDirNotEmpty { path: options.data_dir.clone(), message })
+}
+
+/// Returns the path of the new WAL directory relative to the data directory, or `None` if `--wal-dir` is outside of the
+/// data directory.
+fn get_wal_path_inside_data_dir(options: &RestoreOptions) -> Result<Option<PathBuf>> {
+    let Some(wal_dir) = &options.wal_dir else { return Ok(Some(DEFAULT_WAL_DIR.into())) };
+    let (data_dir, wal_dir) =
+        (resolve_possibly_missing_path(&options.data_dir), resolve_possibly_missing_path(wal_dir));
+    if data_dir.starts_with(&wal_dir) {
+        return Err(Error::invalid_argument(
+            "--data-dir is inside of --wal-dir; a WAL directory must contain only WAL files",
+        ));
+    }
+    let Ok(inside) = wal_dir.strip_prefix(&data_dir) else { return Ok(None) };
+    if !inside.starts_with("member") || inside.starts_with("member/snap") || inside.components().count() < 2 {
+        return Err(Error::invalid_argument(
+            "--wal-dir is inside of --data-dir, but not inside of its member directory (the default is member/wal)",
+        ));
+    }
+    Ok(Some(inside.to_owned()))
+}
+
+/// Returns `path` as an absolute path without symbolic links and `..`. The end of the path may not exist yet.
+pub(super) fn resolve_possibly_missing_path(path: &Path) -> PathBuf {
+    let mut real = PathBuf::new();
+    for component in absolute(path).unwrap_or_else(|_| path.to_owned()).components() {
+        match component {
+            Component::ParentDir => drop(real.pop()),
+            other => real.push(other),
+        }
+        real = real.canonicalize().unwrap_or(real);
+    }
+    real
+}
+
+/// If a killed restore left a disabled WAL, adds an explanation to the error about a data directory with content.
+fn explain_error_after_interrupted_restore(error: Error, options: &RestoreOptions) -> Error {
+    let wal_dir = options.wal_dir_or_default();
+    match error {
+        Error::DataDirNotEmpty { path, message } if wal_dir.join(DISABLED_SEGMENT).exists() => {
+            let message = format!(
+                "{message}: an interrupted restore left an incomplete WAL in {}, so etcd can't start. Run the restore \
+                 again with --replace, which keeps the old data directory",
+                wal_dir.display()
+            );
+            Error::DataDirNotEmpty { path, message }
+        }
+        error => error,
+    }
+}
+
+/// Returns true if all hard links to `file` are in `directory` or its subdirectories, so that deleting `directory`
+/// would delete the file. Inodes are compared instead of paths, because a bind mount can give the file a second path.
+fn contains_all_hard_links_to(directory: &Path, file: &Path) -> bool {
+    let Ok(file) = fs::metadata(file) else { return false };
+    let is_same_file = |found: &Metadata| (found.dev(), found.ino()) == (file.dev(), file.ino());
+    let mut links = 0;
+    let mut pending = vec![directory.to_owned()];
+    while let Some(directory) = pending.pop() {
+        // The owner of the directory may replace it by a symbolic link at any time. If this process runs as the root
+        // user, `PinnedDir` refuses to follow a symbolic link that another user owns.
+        let entries = PinnedDir::open(&directory).and_then(|opened| fs::read_dir(opened.proc_fd_path()));
+        for entry in entries.into_iter().flatten().flatten() {
+            let Ok(metadata) = entry.metadata() else { continue };
+            if metadata.is_dir() {
+                pending.push(directory.join(entry.file_name()));
+            }
+            links += u64::from(is_same_file(&metadata));
+        }
+    }
+    file.is_file() && links >= file.nlink()
+}

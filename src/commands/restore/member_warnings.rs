@@ -1,0 +1,144 @@
+//! Warns about names, URLs and tokens that are valid, but probably give another cluster than the operator wants.
+
+use std::env;
+use std::path::Path;
+
+use super::inputs::resolve_possibly_missing_path;
+use super::plan::RestorePlan;
+use crate::base::hex::hex_id;
+use crate::member::raft::{BootstrapConfig, derive_membership};
+use crate::snapshot::schema::{StoredMember, buckets};
+
+/// Returns all warnings about the members of the new cluster.
+pub(super) fn warn_about_members(plan: &RestorePlan<'_>) -> Vec<String> {
+    // The snapshot is verified, and so are its members.
+    let entries = buckets::read_entries_if_exists(plan.snapshot.database(), buckets::MEMBERS).unwrap_or_default();
+    let old_members: Vec<_> = entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect();
+    let warnings = [
+        warn_about_other_member(plan),
+        warn_about_default_member(plan, &old_members),
+        warn_about_client_urls(plan, &old_members),
+        warn_about_given_token(plan),
+        warn_about_same_cluster_id(plan),
+    ];
+    warnings.into_iter().flatten().chain(warn_about_etcd_variables(plan)).collect()
+}
+
+/// Returns a warning if the replaced directory belongs to a member with another name or other peer URLs.
+fn warn_about_other_member(plan: &RestorePlan<'_>) -> Option<String> {
+    let replaced = plan.inputs.replaced_member.as_ref()?;
+    let mut known = replaced.members.iter().chain(&replaced.log_members);
+    let mut old_urls = known.find(|member| Some(&member.id) == replaced.member_id.as_ref())?.peer_urls.clone();
+    old_urls.sort_unstable();
+    let new = plan.membership.members.iter().find(|member| member.id == plan.membership.local_id)?;
+    let has_other_name = replaced.name.as_ref().is_some_and(|name| *name != new.name);
+    (has_other_name || old_urls != new.peer_urls).then(|| {
+        format!(
+            "the old data in {} belongs to the member {} ({}), but the restored member is {} ({}). Unless this machine \
+             has a new name or address, correct --name and --initial-cluster, and restore before you start etcd",
+            plan.inputs.options.data_dir.display(),
+            replaced.name.as_deref().unwrap_or("without a name"),
+            old_urls.join(","),
+            new.name,
+            new.peer_urls.join(",")
+        )
+    })
+}
+
+/// Returns a warning if a snapshot of several members becomes the only member `default`.
+fn warn_about_default_member(plan: &RestorePlan<'_>, old_members: &[StoredMember]) -> Option<String> {
+    let [only] = &plan.membership.members[..] else { return None };
+    (only.name == "default" && old_members.len() > 1).then(|| {
+        format!(
+            "the snapshot is from a cluster with {} members, but the restored member \"default\" is a cluster of its \
+             own. To restore the whole cluster, pass --name and --initial-cluster on every member",
+            old_members.len()
+        )
+    })
+}
+
+/// Returns a warning if a new peer URL has the address and the port at which an old member served clients.
+fn warn_about_client_urls(plan: &RestorePlan<'_>, old_members: &[StoredMember]) -> Option<String> {
+    let address = |url: &str| url.split_once("://").map(|(_, address)| address.to_owned());
+    let client_addresses: Vec<_> =
+        old_members.iter().flat_map(|old| &old.client_urls).map(|url| address(url)).collect();
+    let peer_urls = plan.membership.members.iter().flat_map(|member| &member.peer_urls);
+    let wrong: Vec<_> = peer_urls.filter(|url| client_addresses.contains(&address(url))).map(String::as_str).collect();
+    let mut old_peer_urls: Vec<_> = old_members.iter().flat_map(|old| &old.peer_urls).map(String::as_str).collect();
+    old_peer_urls.sort_unstable();
+    (!wrong.is_empty()).then(|| {
+        format!(
+            "--initial-cluster needs peer URLs, but the snapshot lists {} as client URLs, at which members can't reach \
+             each other. The peer URLs in the snapshot are {}",
+            wrong.join(", "),
+            old_peer_urls.join(", ")
+        )
+    })
+}
+
+fn warn_about_given_token(plan: &RestorePlan<'_>) -> Option<String> {
+    (!plan.inputs.options.derive_token).then(|| {
+        "--initial-cluster-token switches off a protection: members that are restored from different backups, or with \
+         different flags, can then form one cluster with different keys. Omit it on every member, so that the token \
+         is derived from the data"
+            .to_owned()
+    })
+}
+
+/// Returns a warning if the new cluster has the id of the replaced one, so that old and new members accept each other.
+fn warn_about_same_cluster_id(plan: &RestorePlan<'_>) -> Option<String> {
+    let old_id = plan.inputs.replaced_member.as_ref()?.cluster_id.as_ref()?;
+    let (cause, remedy) = if plan.inputs.options.derive_token {
+        (
+            "this data was restored here before",
+            "A higher --bump-revision with --mark-compacted, the same on every member,",
+        )
+    } else {
+        ("it has the same token", "A restore without --initial-cluster-token")
+    };
+    (*old_id == hex_id(plan.membership.cluster_id) && plan.membership.members.len() > 1).then(|| {
+        format!(
+            "the old data belongs to the same cluster {old_id}, because {cause}. Restore every member before you start \
+             etcd: a member that you skip would join this cluster with its other data. {remedy} prevents this"
+        )
+    })
+}
+
+/// Returns a warning for each environment variable of etcd that contradicts the restored member.
+fn warn_about_etcd_variables(plan: &RestorePlan<'_>) -> Vec<String> {
+    let options = plan.inputs.options;
+    let config = &options.bootstrap;
+    let is_same_cluster = |other: BootstrapConfig| derive_membership(&other).ok() == derive_membership(config).ok();
+    let is_same_dir =
+        |dir: &Path, other: &str| resolve_possibly_missing_path(dir) == resolve_possibly_missing_path(other.as_ref());
+    let mut warnings = Vec::new();
+    let mut compare = |variable: &str, flag: &str, used: &str, agrees: &dyn Fn(&str) -> bool| {
+        if let Some(value) = env::var(variable).ok().filter(|value| !value.is_empty() && !agrees(value)) {
+            warnings.push(format!(
+                "{variable} is {value}, but a restore does not read etcd's variables, and uses {used}. If etcd starts \
+                 with this variable, restore with {flag} \"${variable}\""
+            ));
+        }
+    };
+    let (data_dir, wal_dir) = (&options.data_dir, options.wal_dir_or_default());
+    compare("ETCD_NAME", "--name", &config.name, &|name| name == config.name);
+    compare("ETCD_DATA_DIR", "--data-dir", &data_dir.to_string_lossy(), &|dir| is_same_dir(data_dir, dir));
+    compare("ETCD_WAL_DIR", "--wal-dir", &wal_dir.to_string_lossy(), &|dir| is_same_dir(&wal_dir, dir));
+    compare("ETCD_INITIAL_CLUSTER", "--initial-cluster", &config.initial_cluster, &|members| {
+        is_same_cluster(BootstrapConfig { initial_cluster: members.to_owned(), ..config.clone() })
+    });
+    let flag = "the same URLs in --initial-cluster, and --initial-advertise-peer-urls";
+    compare("ETCD_INITIAL_ADVERTISE_PEER_URLS", flag, &config.initial_advertise_peer_urls, &|urls| {
+        is_same_cluster(BootstrapConfig { initial_advertise_peer_urls: urls.to_owned(), ..config.clone() })
+    });
+    // These are the texts that Go's `ParseBool` reads as true.
+    let is_true = |value: String| ["1", "t", "T", "true", "True", "TRUE"].contains(&value.as_str());
+    if plan.membership.members.len() > 1 && env::var("ETCD_FORCE_NEW_CLUSTER").is_ok_and(is_true) {
+        warnings.push(
+            "ETCD_FORCE_NEW_CLUSTER is set: if etcd starts with this variable, the member leaves the restored cluster \
+             and accepts writes alone. Remove it from the settings of etcd"
+                .to_owned(),
+        );
+    }
+    warnings
+}

@@ -1,0 +1,38 @@
+//! Restores a [`VerifiedSnapshot`](crate::snapshot::verify::VerifiedSnapshot) into a new data directory.
+//!
+//! etcd 3.4 to 3.7 can start with the restored data directory. The members of the old cluster are removed from it. A
+//! restore writes these files:
+//!
+//! | file | content |
+//! |---|---|
+//! | `member/snap/db` | the snapshot's database with a few changed pages ([`database_patch`]), or a new database with a part of the data ([`RewriteOptions`]) |
+//! | `member/snap/*.snap`, `member/wal/*.wal` | the same as etcd's own restore writes |
+//!
+//! The main function is in `run.rs`. The new directory is built in a temporary directory, verified, synced, and then
+//! moved to its destination. So a restore that fails or is killed doesn't prevent the next restore. An existing data
+//! directory is replaced only if the options allow it ([`NonEmptyDataDirPolicy`]) and no etcd is using the directory.
+
+mod cluster_token;
+pub mod database_patch;
+mod extras;
+mod free_space;
+mod inputs;
+mod live_versions;
+mod member_warnings;
+mod old_revisions;
+mod options;
+mod plan;
+mod report;
+mod rewrite;
+mod run;
+mod source;
+mod staged_member;
+
+pub use inputs::RestoreDestination;
+pub use old_revisions::SeenRevision;
+pub use options::{
+    AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource, RewriteOptions,
+};
+pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
+pub use run::{restore, restore_to_destination};
+pub use staged_member::{MoveHooks, NoMoveHooks};

@@ -1,0 +1,115 @@
+//! Warns if the restored cluster starts at a revision that clients have already seen.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::plan::RestorePlan;
+use crate::base::progress::NoProgress;
+use crate::member::{MemberInspection, inspect_member_dir};
+use crate::snapshot::verify::DatabaseSummary;
+use crate::storage::disk::is_old_dir_name;
+
+/// The value of `--bump-revision` in the guides. Every advised value is a multiple of it.
+pub(super) const USUAL_BUMP: i64 = 1_000_000_000;
+
+/// The highest revision in a data directory or a repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeenRevision {
+    /// The highest revision. For a data directory it is an upper limit, because a write in the WAL may change no key.
+    pub revision: i64,
+    /// Path or URL of the directory or the repository.
+    pub path: PathBuf,
+}
+
+impl SeenRevision {
+    fn in_member(member: &MemberInspection) -> Option<Self> {
+        Some(Self { revision: member.revision_with_wal?, path: member.data_dir.clone() })
+    }
+}
+
+/// Returns the highest revision in the replaced member, and in the directories `NAME.old-DATE` of earlier restores.
+///
+/// These directories count, because a repeated restore replaces only the result of the first attempt.
+pub(super) fn find_highest_local_revision(
+    data_dir: &Path,
+    replaced: Option<&MemberInspection>,
+) -> Option<SeenRevision> {
+    let name = data_dir.file_name()?;
+    let siblings = fs::read_dir(data_dir.parent()?).into_iter().flatten().flatten();
+    siblings
+        .filter(|entry| is_old_dir_name(&entry.file_name(), name))
+        .filter_map(|entry| inspect_member_dir(&entry.path(), None, false, &NoProgress).ok())
+        .filter_map(|member| SeenRevision::in_member(&member))
+        .chain(replaced.and_then(SeenRevision::in_member))
+        .max_by_key(|seen| seen.revision)
+}
+
+/// Returns warnings if the revision after `--bump-revision` is not above all known revisions of the old cluster.
+pub(super) fn warn_about_bump(plan: &RestorePlan<'_>) -> Vec<String> {
+    let Some(to) = plan.bumped_revision else { return Vec::new() };
+    let (inputs, from) = (plan.inputs, plan.revision);
+    let in_snapshot = plan.snapshot.contents().current_revision();
+    let elsewhere = inputs.local_revision.iter().chain(&inputs.options.repository_revision);
+    let elsewhere = elsewhere.max_by_key(|seen| seen.revision).filter(|seen| seen.revision > in_snapshot);
+    let seen = elsewhere.map_or(in_snapshot, |seen| seen.revision);
+    let mut warnings = Vec::new();
+    if to <= seen {
+        let least = seen.saturating_sub(from);
+        let enough = round_up_bump(least);
+        let problem = match elsewhere {
+            None => format!(
+                "clients have seen revision {seen}: they won't notice that the data is older. Use a value above \
+                 {least}, such as {enough}"
+            ),
+            Some(SeenRevision { path, .. }) => format!(
+                "{} has revisions up to {seen}: clients won't notice that the data is older. Restore every member with \
+                 --bump-revision {enough}, or with the highest value that another member names. Keep your value only \
+                 if the other members already run with it",
+                path.display()
+            ),
+        };
+        warnings.push(format!("--bump-revision raises the revision from {from} to {to}, but {problem}"));
+    }
+    let data_dir = &inputs.options.data_dir;
+    let is_unread = inputs.replaced_member.as_ref().is_none_or(|member| member.revision_with_wal.is_none());
+    if is_unread && inputs.destination.data_dir.has_content() && data_dir.join("member/snap/db").exists() {
+        warnings.push(format!(
+            "the revision of the old data in {} can't be read, so it was not compared with the new revision {to}: \
+             look for a warning about --bump-revision on the other members",
+            data_dir.display()
+        ));
+    }
+    warnings
+}
+
+/// Returns a warning if data of Kubernetes is restored without `--bump-revision`.
+pub(super) fn warn_about_missing_bump(plan: &RestorePlan<'_>, restored: &DatabaseSummary) -> Option<String> {
+    (restored.has_kubernetes_keys && plan.bumped_revision.is_none()).then(|| {
+        let replaced = plan.inputs.replaced_member.as_ref().and_then(|member| member.revision_with_wal);
+        let seen = replaced.unwrap_or_default().max(plan.snapshot.contents().current_revision());
+        format!(
+            "this is data of Kubernetes, whose controllers miss changes if the revision goes back: restore every \
+             member with --bump-revision {} --mark-compacted",
+            round_up_bump(seen.saturating_sub(plan.revision))
+        )
+    })
+}
+
+/// Returns a round value that is at least half of [`USUAL_BUMP`] above `least`.
+///
+/// The members of a cluster stop at slightly different revisions, close to a multiple of the usual value. With this
+/// rounding, they all name the same value, and it also covers the writes that only another member has.
+fn round_up_bump(least: i64) -> i64 {
+    (least.saturating_add(USUAL_BUMP / 2) / USUAL_BUMP + 1).saturating_mul(USUAL_BUMP)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_with_similar_revisions_name_the_same_bump() {
+        assert_eq!([0, 2, 499_999_999].map(round_up_bump), [1_000_000_000; 3]);
+        assert_eq!([2_999_999_990, 3_000_000_000, 3_000_000_010].map(round_up_bump), [4_000_000_000; 3]);
+    }
+}

@@ -1,0 +1,172 @@
+//! Plans and writes the database of a restored member.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use bbolt::{DatabasePatch, Defect};
+
+use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::progress::Progress;
+use crate::member::raft::{BootstrapConfig, InitialMembership, derive_membership};
+use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
+use crate::storage::disk::run_while_repeatedly_syncing_file;
+
+use super::cluster_token::build_cluster_token;
+use super::database_patch;
+use super::inputs::CheckedRestoreInputs;
+use super::options::quote_prefixes_and_join_with_or;
+use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome};
+
+/// The changes that turn a snapshot into the database of a restored member.
+pub(super) struct RestorePlan<'p> {
+    pub(super) inputs: &'p CheckedRestoreInputs<'p>,
+    pub(super) snapshot: &'p VerifiedSnapshot,
+    /// Token of the new cluster.
+    pub(super) cluster_token: String,
+    /// Id and members of the new cluster, and the id of the restored member.
+    pub(super) membership: InitialMembership,
+    /// The restored revision: the value of `--revision`, or the revision of the snapshot.
+    pub(super) revision: i64,
+    /// The revision after `--bump-revision`, or `None` without this option.
+    pub(super) bumped_revision: Option<i64>,
+    /// The new content of the buckets that the restore replaces, and the entry that `--bump-revision` appends.
+    changes: DatabasePatch,
+}
+
+impl<'p> RestorePlan<'p> {
+    pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, snapshot: &'p VerifiedSnapshot) -> Result<Self> {
+        let options = inputs.options;
+        let cluster_token = build_cluster_token(inputs, snapshot);
+        let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
+        let membership = derive_membership(&bootstrap)?;
+        let revision = options.rewrite.choose_revision_to_restore(snapshot.contents())?;
+        let bumped_revision =
+            options.bump_revision.map(|by| database_patch::calculate_bumped_revision(revision, by)).transpose()?;
+        let changes = database_patch::plan_bucket_changes(
+            snapshot.database(),
+            snapshot.contents(),
+            &membership,
+            bumped_revision,
+            options.rewrite.removals,
+        )
+        .map_err(|error| convert_read_error(error, inputs.source.requested_path()))?;
+        Ok(Self { inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
+    }
+
+    /// Writes the database of the restored member to `copy_or_empty_file`, and syncs the file.
+    ///
+    /// Usually the file already contains a copy of the snapshot's database, and only a few pages are changed. If
+    /// options such as `--prefix` need a new database, the file must be empty. `path_in_errors` is its path in error
+    /// messages.
+    ///
+    /// Returns the description of a new database, or `None` if only pages of the copy were changed.
+    pub(super) fn patch_or_rewrite_database(
+        &self,
+        copy_or_empty_file: &File,
+        path_in_errors: &Path,
+        progress: &dyn Progress,
+    ) -> Result<Option<RewriteOutcome>> {
+        if self.inputs.options.rewrite.needs_new_database() {
+            return self.rewrite_database(copy_or_empty_file, path_in_errors, progress).map(Some);
+        }
+        self.patch_database(copy_or_empty_file, path_in_errors)?;
+        Ok(None)
+    }
+
+    /// Writes the new database into a temporary file, so that a dry run finds the same errors as a restore.
+    ///
+    /// Returns the outcome of this rewrite, or `None` if the options don't need a new database. A restore would then
+    /// copy the snapshot's database.
+    pub(super) fn simulate_rewrite_if_needed(&self, progress: &dyn Progress) -> Result<Option<RewriteOutcome>> {
+        if !self.inputs.options.rewrite.needs_new_database() {
+            return Ok(None);
+        }
+        with_temp_file_elsewhere_if_full(self.snapshot.path(), |file, dir| self.rewrite_database(file, dir, progress))
+            .map(Some)
+    }
+
+    /// Writes a new database into `empty_file`, then reads and checks the written database, and syncs the file.
+    fn rewrite_database(
+        &self,
+        empty_file: &File,
+        path_in_errors: &Path,
+        progress: &dyn Progress,
+    ) -> Result<RewriteOutcome> {
+        let options = &self.inputs.options.rewrite;
+        let inputs = DatabaseRewriteInputs {
+            database: self.snapshot.database(),
+            hash: self.snapshot.contents().hash,
+            from: self.inputs.source.requested_path(),
+            rewrite: options,
+            revision: self.revision,
+            is_history_compacted: self.bumped_revision.is_some(),
+            changes: &self.changes,
+            to: path_in_errors,
+        };
+        let written = rewrite::write_new_database(&inputs, empty_file, progress)?;
+        let (read, synced) = run_while_repeatedly_syncing_file(empty_file, || {
+            rewrite::read_back_and_check_database(empty_file, written, options, path_in_errors, progress)
+        });
+        let (outcome, defects) = read?;
+        synced.map_err(Error::io("writing", path_in_errors))?;
+        self.inputs.fail_if_member_has_defects(defects)?;
+        self.fail_if_no_live_key_matches(&outcome)?;
+        Ok(outcome)
+    }
+
+    /// Returns an error if `--prefix` is given and the new database has no live key, because the prefixes were probably
+    /// mistyped.
+    ///
+    /// Returns `Ok` anyway if the prefixes kept every key, or if the snapshot has no live key and `--revision` is not
+    /// given.
+    fn fail_if_no_live_key_matches(&self, outcome: &RewriteOutcome) -> Result<()> {
+        let options = &self.inputs.options.rewrite;
+        let is_empty = outcome.counts.excluded_versions_dropped == 0
+            || (options.revision.is_none() && self.snapshot.contents().client_key_count() == 0);
+        if options.prefixes.is_empty() || outcome.live_key_count() > 0 || is_empty {
+            return Ok(());
+        }
+        let excluded = match &options.exclude_prefixes[..] {
+            [] => String::new(),
+            some => format!(" and --exclude-prefix {}", quote_prefixes_and_join_with_or(some)),
+        };
+        Err(Error::invalid_argument(format!(
+            "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
+            quote_prefixes_and_join_with_or(&options.prefixes),
+            self.inputs.source.requested_path().display(),
+            self.revision
+        )))
+    }
+
+    /// Appends the changed pages to the copied database, rewrites both meta pages, and reads the written pages back.
+    ///
+    /// The other pages of the copy are not read again, because they were checked when the snapshot was verified.
+    fn patch_database(&self, copied_database: &File, path_in_errors: &Path) -> Result<()> {
+        let database = self.snapshot.database();
+        let pages = self
+            .changes
+            .create_pages_to_write(database)
+            .map_err(|error| convert_read_error(error, self.inputs.source.requested_path()))?;
+        let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
+        let write = || -> io::Result<()> {
+            // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot
+            // can follow after the database.
+            copied_database.set_len(database.size_up_to_high_water_mark())?;
+            written.iter().try_for_each(|(bytes, offset)| copied_database.write_all_at(bytes, *offset))?;
+            copied_database.sync_all()
+        };
+        write().map_err(Error::io("writing", path_in_errors))?;
+        for (bytes, offset) in written {
+            let mut found = vec![0; bytes.len()];
+            copied_database.read_exact_at(&mut found, offset).map_err(Error::io("reading", path_in_errors))?;
+            if found != bytes {
+                let message = format!("{}: differs from what the restore has written", path_in_errors.display());
+                let defect = Defect::new("restored-file", message).at_offset(offset);
+                self.inputs.fail_if_member_has_defects(vec![defect])?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,355 @@
+//! Defines and builds the [`RestoreReport`]: steps, changes of the content, and warnings.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::base::hex::hex_id;
+use crate::base::size::format_size;
+use crate::member::raft::snap;
+use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember};
+
+use super::member_warnings::warn_about_members;
+use super::old_revisions::{USUAL_BUMP, warn_about_bump, warn_about_missing_bump};
+use super::options::{
+    NonEmptyDataDirPolicy, RestoreSource, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
+};
+use super::plan::RestorePlan;
+use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
+
+/// Describes a member of the new cluster in the report of a restore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ClusterMemberInRestoreReport {
+    /// Member id in hex, as etcd prints it.
+    pub id: String,
+    /// Name of the member in `--initial-cluster`.
+    pub name: String,
+    /// Peer URLs of the member, sorted.
+    pub peer_urls: Vec<String>,
+}
+
+impl From<&StoredMember> for ClusterMemberInRestoreReport {
+    fn from(member: &StoredMember) -> Self {
+        Self { id: hex_id(member.id), name: member.name.clone(), peer_urls: member.peer_urls.clone() }
+    }
+}
+
+/// Report of a restore. If `dry_run` is true, the restore was only simulated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RestoreReport {
+    /// Path of the snapshot, as the caller wrote it. If the snapshot was in the old data directory, it has moved, and a
+    /// warning names its new path.
+    #[serde(skip)]
+    pub path: PathBuf,
+    /// Path of the new data directory.
+    #[serde(skip)]
+    pub data_dir: PathBuf,
+    /// Path of the new WAL directory.
+    #[serde(skip)]
+    pub wal_dir: PathBuf,
+    /// Name of the restored member.
+    pub name: String,
+    /// Member id of the restored member, in hex.
+    pub member_id: String,
+    /// Id of the new cluster, in hex.
+    pub cluster_id: String,
+    /// Token of the new cluster. The cluster id and the member ids are calculated from it.
+    pub initial_cluster_token: String,
+    /// All members of the new cluster, sorted by id.
+    pub members: Vec<ClusterMemberInRestoreReport>,
+    /// Revision of the snapshot, even if `--revision` restores an earlier one. It can be higher than the revision of
+    /// the last key, for example after a compaction.
+    pub revision: i64,
+    /// Revision of the restored member after `--bump-revision`, or `None` without this option.
+    pub bumped_revision: Option<i64>,
+    /// Number of members of the old cluster. The restore replaces them with the new members.
+    pub snapshot_members: u64,
+    /// Size of the snapshot's database in bytes.
+    pub database_size: u64,
+    /// SHA-256 of the snapshot's database, in hex. Members that were restored from the same snapshot have the same
+    /// value.
+    pub sha256: String,
+    /// Describes the database if options such as `--prefix` changed its content. `None` means that the database of the
+    /// snapshot was copied.
+    pub rewritten: Option<NewDatabaseReport>,
+    /// Path to which the old data directory was renamed. `None` if there was no old data directory, or if it was
+    /// deleted completely or partly.
+    #[serde(skip)]
+    pub replaced: Option<PathBuf>,
+    /// True if the restore was only simulated (`--dry-run`).
+    pub dry_run: bool,
+    /// Descriptions of all steps of the restore, in order.
+    pub steps: Vec<String>,
+    /// Descriptions of the steps that changed the restored content, for example dropped keys or a higher revision.
+    pub changes: Vec<String>,
+    /// Warnings about the restored data or the old data directory. The restore is successful in spite of them.
+    pub warnings: Vec<String>,
+    /// True if recorded changes were added to a backup. Then `path` is the repository.
+    pub has_recorded_changes: bool,
+}
+
+/// Describes the database that a restore has rebuilt, for example because of `--prefix`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NewDatabaseReport {
+    /// Revision of the new database, before `--bump-revision`.
+    pub revision: i64,
+    /// Number of live keys.
+    pub keys: u64,
+    /// Number of puts and deletions in the new database, including old versions of keys.
+    pub versions: u64,
+    /// Number of puts and deletions in the snapshot that are not in the new database.
+    pub versions_dropped: u64,
+    /// Size of the new database in bytes.
+    pub database_size: u64,
+}
+
+impl NewDatabaseReport {
+    fn new(revision: i64, outcome: &RewriteOutcome) -> Self {
+        let counts = &outcome.counts;
+        Self {
+            revision,
+            keys: outcome.live_key_count(),
+            versions: counts.key_versions_written,
+            versions_dropped: counts.later_versions_dropped
+                + counts.excluded_versions_dropped
+                + counts.old_versions_dropped,
+            database_size: outcome.size,
+        }
+    }
+}
+
+/// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
+/// snapshot was copied.
+pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
+    let RestorePlan { inputs, snapshot, membership, .. } = plan;
+    let options = inputs.options;
+    let verified = snapshot.report();
+    let content_warnings = snapshot.contents().warnings();
+    let mut warnings = verified.warnings;
+    warnings.retain(|warning| !content_warnings.contains(warning));
+    warnings.extend(collect_content_warnings(plan, rewritten));
+    warnings.extend(warn_about_members(plan));
+    warnings.extend(warn_about_bump(plan));
+    warnings.extend(warn_about_missing_bump(plan, rewritten.map_or(snapshot.contents(), |outcome| &outcome.contents)));
+    warnings.extend(rewritten.and_then(warn_about_old_versions));
+    warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
+    RestoreReport {
+        path: inputs.source.requested_path().to_owned(),
+        data_dir: options.data_dir.clone(),
+        wal_dir: options.wal_dir_or_default(),
+        name: options.bootstrap.name.clone(),
+        member_id: hex_id(membership.local_id),
+        cluster_id: hex_id(membership.cluster_id),
+        initial_cluster_token: plan.cluster_token.clone(),
+        members: membership.members.iter().map(ClusterMemberInRestoreReport::from).collect(),
+        revision: snapshot.contents().current_revision(),
+        bumped_revision: plan.bumped_revision,
+        snapshot_members: snapshot.contents().members,
+        database_size: verified.database_size,
+        sha256: verified.sha256,
+        rewritten: rewritten.map(|outcome| NewDatabaseReport::new(plan.revision, outcome)),
+        replaced: None,
+        dry_run: options.dry_run,
+        steps: describe_restore_steps(plan, rewritten),
+        changes: describe_content_changes(plan, rewritten),
+        warnings,
+        has_recorded_changes: matches!(inputs.source, RestoreSource::BackupWithChanges(_)),
+    }
+}
+
+/// Returns warnings about the restored content, for example about a prefix that matches no key.
+fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutcome>) -> Vec<String> {
+    let (options, revision) = (&plan.inputs.options.rewrite, plan.revision);
+    let mut contents = plan.snapshot.contents().clone();
+    contents.auth_enabled &= !options.removals.disable_auth;
+    let Some(outcome) = outcome else { return contents.warnings() };
+    contents.keys_with_missing_lease = outcome.contents.keys_with_missing_lease;
+    contents.leases_unchecked = outcome.contents.leases_unchecked;
+    contents.leases = outcome.contents.leases;
+    contents.overlong_leases = outcome.contents.overlong_leases;
+    contents.wrong_mod_revisions = outcome.contents.wrong_mod_revisions;
+    if outcome.live_key_count() > 0 {
+        (contents.total_key, contents.has_live_empty_key) = (outcome.live_key_count(), false);
+    }
+    let mut warnings = Vec::new();
+    if options.compact && plan.bumped_revision.is_some() {
+        // The usual advice for this alarm is to pass these flags.
+        let is_full = |alarm: &mut StoredAlarm| alarm.alarm_type_name() == "NOSPACE";
+        if contents.alarms.extract_if(.., is_full).count() > 0 {
+            warnings.push(format!(
+                "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
+                 close to the quota, start etcd with a larger --quota-backend-bytes",
+                format_size(outcome.size)
+            ));
+        }
+    }
+    warnings.extend(contents.warnings());
+    for IncludedPrefixWithoutLiveKeys { prefix, versions } in &outcome.prefixes_without_live_keys {
+        let prefix = quote_prefix(prefix);
+        warnings.push(match versions {
+            0 if outcome.counts.old_versions_dropped == 0 => format!("--prefix {prefix} matches no key"),
+            _ if plan.bumped_revision.is_some() => {
+                format!("--prefix {prefix} matches no live key at revision {revision}")
+            }
+            _ => format!(
+                "--prefix {prefix} matches only keys that are deleted at revision {revision}: their {versions} old \
+                 versions are restored"
+            ),
+        });
+    }
+    let chooses = options.revision.is_some() || !options.exclude_prefixes.is_empty();
+    if chooses && options.prefixes.is_empty() && outcome.live_key_count() == 0 {
+        warnings.push(format!("no live key is restored: the options match none at revision {revision}"));
+    }
+    warnings
+}
+
+/// Returns a warning if old versions of keys use most of a database that `--compact` should make small.
+fn warn_about_old_versions(outcome: &RewriteOutcome) -> Option<String> {
+    let old_bytes = outcome.counts.old_version_bytes;
+    (old_bytes > outcome.size / 2).then(|| {
+        format!(
+            "old versions of keys still use {} of the {} of the new database. To drop them, add --bump-revision \
+             {USUAL_BUMP} --mark-compacted on every member",
+            format_size(old_bytes),
+            format_size(outcome.size)
+        )
+    })
+}
+
+/// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all
+/// writes until a higher quota is set.
+fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
+    let quota = DEFAULT_QUOTA.cast_unsigned();
+    (database_size > quota).then(|| {
+        format!(
+            "the database has {}, and etcd rejects writes above its default quota of {}: start every member with a \
+             larger --quota-backend-bytes, as before",
+            format_size(database_size),
+            format_size(quota)
+        )
+    })
+}
+
+fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
+    let RestorePlan { inputs, snapshot, ref membership, .. } = *plan;
+    let options = inputs.options;
+    let snap_dir = options.data_dir.join("member").join("snap");
+    let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
+    let file = match inputs.source {
+        RestoreSource::File(_) => snapshot,
+        RestoreSource::BackupWithChanges(changes) => changes.backup,
+    };
+    let mut steps = vec![
+        format!(
+            "verify {}: {} of database, sha256 {}, revision {}",
+            file.path().display(),
+            format_size(file.database_size()),
+            file.database_sha256(),
+            file.contents().current_revision()
+        ),
+        format!(
+            "write {}: replace the {} members of the snapshot by the {} new ones",
+            snap_dir.join("db").display(),
+            snapshot.contents().members,
+            membership.members.len()
+        ),
+    ];
+    steps.extend(describe_content_changes(plan, rewritten));
+    steps.extend(rewritten.map(describe_written_database));
+    steps.push(format!("write {}", snap_dir.join(snap_name).display()));
+    steps.push(format!(
+        "write the WAL in {}: member {:x} of cluster {:x}",
+        options.wal_dir_or_default().display(),
+        membership.local_id,
+        membership.cluster_id
+    ));
+    steps.push(format!("verify and sync the new files, and move them to {}", options.data_dir.display()));
+    if options.dry_run && inputs.destination.data_dir.has_content() {
+        let old_dir = inputs.destination.data_dir.absolute_path();
+        let copied = options.copy_entries.iter().filter(|name| old_dir.join(name).symlink_metadata().is_ok());
+        steps.extend(copied.map(|name| describe_copied_entry(name)));
+        steps.push(match options.existing {
+            NonEmptyDataDirPolicy::Discard => "delete the old data directory".to_owned(),
+            _ => format!("keep the old data directory as {}.old-DATE", old_dir.display()),
+        });
+    }
+    steps
+}
+
+pub(super) fn describe_copied_entry(name: &str) -> String {
+    format!("copy {name} from the old data directory")
+}
+
+/// Describes the steps of the restore that change the restored content, for example "drop all leases".
+fn describe_content_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
+    let (rewrite, before) = (&plan.inputs.options.rewrite, plan.snapshot.contents());
+    let mut changes = rewritten.map_or_else(Vec::new, |outcome| describe_dropped_content(rewrite, outcome));
+    if rewrite.removals.disable_auth {
+        let was = if before.auth_enabled { "users and roles stay" } else { "it was not enabled" };
+        changes.push(format!("disable authentication ({was})"));
+    }
+    if let Some(Revision { main, .. }) = before.unfinished_compaction_above_last_revision() {
+        changes.push(format!(
+            "mark the compaction at revision {main} as finished: it removed the last entry, and without the mark \
+             older etcd versions would start at a lower revision"
+        ));
+    }
+    if let Some(to) = plan.bumped_revision {
+        changes.push(format!("raise the revision to {to}, and mark everything up to it as compacted"));
+    }
+    changes
+}
+
+/// Returns the steps of the restore report about dropped keys, dropped revisions and removed leases.
+fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) -> Vec<String> {
+    let counts = &outcome.counts;
+    let mut steps = Vec::new();
+    if let Some(revision) = options.revision {
+        steps.push(format!("go back to revision {revision} (dropped versions: {})", counts.later_versions_dropped));
+    }
+    if options.has_key_filter() {
+        let mut which = Vec::new();
+        if !options.prefixes.is_empty() {
+            which.push(format!("keep keys that begin with {}", quote_prefixes_and_join_with_or(&options.prefixes)));
+        }
+        if !options.exclude_prefixes.is_empty() {
+            which.push(format!(
+                "drop keys that begin with {}",
+                quote_prefixes_and_join_with_or(&options.exclude_prefixes)
+            ));
+        }
+        steps.push(format!("{} (dropped versions: {})", which.join(", "), counts.excluded_versions_dropped));
+    }
+    if counts.old_versions_dropped > 0 {
+        steps.push(format!("drop old versions of keys (dropped versions: {})", counts.old_versions_dropped));
+    }
+    if options.removals.drop_leases {
+        steps.push(format!(
+            "drop all leases (leases: {}, versions with a lease: {})",
+            counts.leases_dropped, counts.versions_written_without_lease
+        ));
+    }
+    steps
+}
+
+/// Returns the step of the restore report about the content and the size of the new database.
+fn describe_written_database(outcome: &RewriteOutcome) -> String {
+    let (versions, keys, size) =
+        (outcome.counts.key_versions_written, outcome.live_key_count(), format_size(outcome.size));
+    format!("write a new database of {size} with {versions} versions and {keys} live keys")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_above_default_quota() {
+        assert_eq!(warn_if_above_default_quota(2 << 30), None);
+        let warning = warn_if_above_default_quota(3 << 30).unwrap();
+        assert!(
+            warning.starts_with("the database has 3.2 GB, and etcd rejects writes above its default quota of 2.1 GB")
+        );
+    }
+}

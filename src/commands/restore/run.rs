@@ -1,0 +1,245 @@
+//! Runs the steps of a restore. Most steps need the result of the step before, so that no check can be left out.
+
+use std::path::Path;
+
+use super::free_space::check_free_space;
+use super::inputs::{CheckedRestoreInputs, RestoreDestination};
+use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
+use super::plan::RestorePlan;
+use super::report::{RestoreReport, build_restore_report, describe_copied_entry};
+use super::rewrite::RewriteOutcome;
+use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
+use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
+use crate::base::error::Result;
+use crate::base::progress::{Progress, ProgressStage};
+use crate::member::raft::{snap, wal};
+use crate::member::{find_member_lock, verify_raft_files_and_membership};
+use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::verify::VerifiedSnapshot;
+use crate::storage::disk::{OldDirDeletionError, StagedDir};
+
+/// Restores the snapshot at `snapshot_path` as one member of a new cluster.
+///
+/// To restore a cluster, call `restore` once for each member. Pass the same snapshot, `initial_cluster` and token each
+/// time, and the name of the member to restore.
+pub fn restore(snapshot_path: &Path, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
+    let destination = RestoreDestination::check_options_and_dirs(options)?;
+    let snapshot_file = SnapshotFile::open(snapshot_path, &options.identities)?;
+    restore_to_destination(RestoreSource::File(&snapshot_file), &destination, options, progress, &NoMoveHooks)
+}
+
+/// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
+/// `move_hooks` before and after the new directory is moved into place.
+pub fn restore_to_destination(
+    source: RestoreSource<'_>,
+    destination: &RestoreDestination,
+    options: &RestoreOptions,
+    progress: &dyn Progress,
+    move_hooks: &dyn MoveHooks,
+) -> Result<RestoreReport> {
+    let inputs = CheckedRestoreInputs::check_that_source_is_kept(source, destination, options)?;
+    check_free_space(&inputs)?;
+    if options.dry_run {
+        return simulate_restore(&inputs, progress);
+    }
+    let staged = StagedMember::create(&inputs)?;
+    let snapshot = verify_snapshot_and_copy_if_needed(&staged, progress)?;
+    let written = write_member_files(staged, &snapshot, progress)?;
+    let checked = verify_new_member_files(written)?;
+    move_member_and_handle_old_dir(checked, move_hooks, progress)
+}
+
+/// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
+fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
+    let snapshot = verify_snapshot_without_copy(inputs, progress)?;
+    let plan = RestorePlan::new(inputs, &snapshot)?;
+    let rewritten = snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
+    Ok(build_restore_report(&plan, rewritten.as_ref()))
+}
+
+/// A new member whose files are written but not yet checked.
+struct UnverifiedStagedMember<'p> {
+    staged: StagedMember<'p>,
+    plan: RestorePlan<'p>,
+    /// Describes the new database, if options such as `--prefix` needed one.
+    rewritten: Option<RewriteOutcome>,
+}
+
+/// Replaces the members of the old cluster in the database, and writes the `.snap` file and the WAL.
+fn write_member_files<'p>(
+    staged: StagedMember<'p>,
+    snapshot: &'p VerifiedSnapshot,
+    progress: &dyn Progress,
+) -> Result<UnverifiedStagedMember<'p>> {
+    let plan = RestorePlan::new(staged.inputs, snapshot)?;
+    let snap_dir = staged.new_data_dir_proc_fd_path().join("member/snap");
+    let written = plan.patch_or_rewrite_database(&staged.database_file, &snap_dir.join("db"), progress);
+    let rewritten = snapshot.result_if_database_unchanged(written)?;
+    snap::write_restored_snap_file(&snap_dir, &plan.membership)?;
+    wal::write_restored_wal(&staged.wal_path, &plan.membership)?;
+    Ok(UnverifiedStagedMember { staged, plan, rewritten })
+}
+
+/// A new member whose files are complete and were read back, with the report of the restore.
+struct VerifiedStagedMember<'d> {
+    staged: StagedMember<'d>,
+    report: RestoreReport,
+}
+
+/// Reads the files of the new member again. Returns an error if they differ from those that a restore writes.
+fn verify_new_member_files(written: UnverifiedStagedMember<'_>) -> Result<VerifiedStagedMember<'_>> {
+    let UnverifiedStagedMember { staged, plan, rewritten } = written;
+    let defects =
+        verify_raft_files_and_membership(&staged.new_data_dir_proc_fd_path(), &staged.wal_path, &plan.membership)?;
+    staged.inputs.fail_if_member_has_defects(defects)?;
+    Ok(VerifiedStagedMember { report: build_restore_report(&plan, rewritten.as_ref()), staged })
+}
+
+/// Moves the new member to the data directory, and keeps or deletes the old data directory.
+fn move_member_and_handle_old_dir(
+    checked: VerifiedStagedMember<'_>,
+    move_hooks: &dyn MoveHooks,
+    progress: &dyn Progress,
+) -> Result<RestoreReport> {
+    let VerifiedStagedMember { staged, mut report } = checked;
+    let inputs = staged.inputs;
+    let options = inputs.options;
+    let size = report.rewritten.as_ref().map_or(report.database_size, |rewritten| rewritten.database_size);
+    progress.report_progress(ProgressStage::Sync, 0, Some(size))?;
+    let copied = staged.prepare_dirs_for_move()?;
+    report.steps.extend(copied.iter().map(|name| describe_copied_entry(name)));
+    let should_continue = || progress.should_continue_after_report(ProgressStage::Sync, size, Some(size));
+    let new_dir = staged.move_dirs_into_place(move_hooks, &should_continue)?;
+
+    // The new directory is already at its destination, so the restore can't be cancelled any more. A cancellation only
+    // stops the deletion of the old directory.
+    report.replaced = new_dir.renamed_old_dir_path();
+    if options.existing == NonEmptyDataDirPolicy::Discard {
+        delete_old_data_dir(&new_dir, &should_continue, &mut report);
+    }
+    if let Some(old_dir) = &report.replaced {
+        report.steps.push(format!("keep the old data directory as {}", old_dir.display()));
+        if let Some(inside) = &inputs.snapshot_in_old_dir {
+            let new_path = old_dir.join(inside);
+            report.warnings.push(format!("the snapshot moved with the old data directory to {}", new_path.display()));
+        }
+    }
+    Ok(report)
+}
+
+/// Deletes the old data directory (`--discard-old`), and adds the result to `report`. If the deletion fails, `report`
+/// gets a warning, and the restore is still successful.
+fn delete_old_data_dir(new_dir: &StagedDir, should_continue: &dyn Fn() -> bool, report: &mut RestoreReport) {
+    let Some(old_dir) = &report.replaced else { return };
+    // The locks are checked again, because an etcd may have been started in the old data directory just before the new
+    // directory replaced it.
+    let deleted = if find_member_lock(old_dir, None).is_ok_and(|lock| lock.is_none()) {
+        new_dir.delete_old_dir(should_continue)
+    } else {
+        let reason = "an etcd uses it; stop that etcd before you delete it".to_owned();
+        Err(OldDirDeletionError { path: old_dir.clone(), is_partly_deleted: false, reason })
+    };
+    match deleted {
+        Ok(()) => report.steps.push("delete the old data directory".to_owned()),
+        Err(OldDirDeletionError { path, is_partly_deleted: true, reason }) => report.warnings.push(format!(
+            "the old data directory was only partly deleted: {reason}. The rest is in {}, and the next restore to this \
+             data directory deletes it",
+            path.display()
+        )),
+        Err(OldDirDeletionError { path, reason, .. }) => {
+            report.warnings.push(format!("the old data directory was kept as {}: {reason}", path.display()));
+            return;
+        }
+    }
+    report.replaced = None;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+    use crate::member::raft::fixture::create_single_member_config;
+    use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+
+    /// Progress callback that cancels after `accepted_calls` calls, counted from the moment when the member is in
+    /// place.
+    struct CancelAfterSwap<'a> {
+        data_dir: &'a Path,
+        accepted_calls: u32,
+        calls: AtomicU32,
+    }
+
+    impl Progress for CancelAfterSwap<'_> {
+        fn should_continue_after_report(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
+            !self.data_dir.join("member/snap/db").exists()
+                || self.calls.fetch_add(1, Ordering::Relaxed) < self.accepted_calls
+        }
+    }
+
+    /// Restores over old data and cancels after the swap. Returns the report, the number of progress calls after the
+    /// swap, and the names of the old and new directories.
+    fn restore_and_cancel(existing: NonEmptyDataDirPolicy, accepted_calls: u32) -> (RestoreReport, u32, Vec<String>) {
+        let dir = tempfile::tempdir().unwrap();
+        let (snapshot, data_dir) = (dir.path().join("made.db"), dir.path().join("data"));
+        make_snapshot_and_get_last_revision(
+            &snapshot,
+            &[KeyChange { key: b"key".to_vec(), value: Some(b"value".to_vec()) }],
+        )
+        .unwrap();
+        if existing != NonEmptyDataDirPolicy::Refuse {
+            fs::create_dir_all(data_dir.join("member/wal")).unwrap();
+            fs::write(data_dir.join("member/wal/precious"), b"").unwrap();
+        }
+        let options = RestoreOptions {
+            existing,
+            derive_token: true,
+            ..RestoreOptions::new(data_dir.clone(), create_single_member_config())
+        };
+        let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
+
+        let report = restore(&snapshot, &options, &progress).unwrap();
+
+        let names = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let mut names: Vec<_> = names.filter(|name| name.contains("data")).collect();
+        names.sort();
+        (report, progress.calls.into_inner(), names)
+    }
+
+    #[test]
+    fn cancellation_is_ignored_after_the_swap() {
+        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Refuse, 0);
+        assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned()]));
+
+        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Keep, 0);
+        let kept = report.replaced.unwrap().file_name().unwrap().to_str().unwrap().to_owned();
+        assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned(), kept]));
+    }
+
+    #[test]
+    fn cancelling_before_the_deletion_keeps_the_old_directory() {
+        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Discard, 0);
+
+        let kept = report.replaced.unwrap();
+        let warning = format!("the old data directory was kept as {}: the deletion was cancelled", kept.display());
+        assert_eq!((report.warnings, calls), (vec![warning], 1));
+        assert_eq!(names, ["data", kept.file_name().unwrap().to_str().unwrap()]);
+    }
+
+    #[test]
+    fn cancelling_the_deletion_reports_the_path_of_the_rest() {
+        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Discard, 2);
+
+        assert_eq!((report.replaced, calls), (None, 3));
+        let [warning] = &report.warnings[..] else { panic!("{:?}", report.warnings) };
+        assert!(
+            warning.starts_with(
+                "the old data directory was only partly deleted: the deletion was cancelled. The rest is in "
+            ),
+            "{warning}"
+        );
+        assert!(warning.contains(&names[0]) && names[0].starts_with(".data.restore-"), "{warning}: {names:?}");
+        assert_eq!(names.len(), 2);
+    }
+}

@@ -1,0 +1,379 @@
+//! Reads the state of a member from its data directory, without a running server.
+//!
+//! A [`MemberInspection`] contains the member id, the cluster id, the raft index, the revision and all defects of the
+//! member. No file is changed, and no lock is kept. If a server is using the data directory, the inspection can be
+//! outdated immediately.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use bbolt::{Database, Defect, FileSource, ReadError};
+use serde::{Deserialize, Serialize};
+
+use super::in_use::{MemberLockHolder, find_member_lock};
+use super::verify::open_if_regular_file;
+use crate::base::error::{Error, Result};
+use crate::base::hex::hex_id;
+use crate::base::progress::Progress;
+use crate::member::raft::wal::{self, WalSummary};
+use crate::member::raft::{ConfChange, snap};
+use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_bucket_and_read_meta};
+use crate::snapshot::verify::DatabaseSummary;
+
+/// A member of the cluster, as recorded in the data directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RecordedMember {
+    /// Member id in hexadecimal, as etcd prints it.
+    pub id: String,
+    /// Name of the member; empty if it is unknown.
+    pub name: String,
+    /// Peer URLs of the member.
+    pub peer_urls: Vec<String>,
+    /// True if the member is a learner, which has no vote.
+    pub is_learner: bool,
+}
+
+impl From<StoredMember> for RecordedMember {
+    fn from(member: StoredMember) -> Self {
+        Self { id: hex_id(member.id), name: member.name, peer_urls: member.peer_urls, is_learner: member.is_learner }
+    }
+}
+
+/// The state of a member, read from its data directory. Unknown values are `None` or empty.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct MemberInspection {
+    /// The data directory.
+    #[serde(skip)]
+    pub data_dir: PathBuf,
+    /// The WAL directory.
+    #[serde(skip)]
+    pub wal_dir: PathBuf,
+    /// True if the data directory exists.
+    pub exists: bool,
+    /// Process that uses the data directory, and the file that it has locked. `None` if no process uses the directory.
+    #[serde(skip)]
+    pub in_use: Option<MemberLockHolder>,
+    /// Cluster id in hexadecimal, from the WAL.
+    pub cluster_id: Option<String>,
+    /// Member id in hexadecimal, from the WAL.
+    pub member_id: Option<String>,
+    /// Name of the member.
+    pub name: Option<String>,
+    /// Members in the bucket `members` of the database, sorted by id. etcd 3.6 and later start with these members.
+    pub members: Vec<RecordedMember>,
+    /// Members in the raft files, sorted by id: the members in the `.snap` file, changed by all committed membership
+    /// changes in the WAL. etcd 3.5 and older start with these members.
+    pub log_members: Vec<RecordedMember>,
+    /// Raft term.
+    pub term: Option<u64>,
+    /// Highest committed raft index.
+    pub commit: Option<u64>,
+    /// Raft index of the last entry in the WAL.
+    pub last_index: Option<u64>,
+    /// Storage version of the database, for example `3.6.0`. `None` if etcd 3.5 or older wrote the database.
+    pub storage_version: Option<String>,
+    /// Raft index of the last entry that was applied to the database.
+    pub applied_index: Option<u64>,
+    /// Revision of the key space in the database. The revision can increase when etcd starts, because etcd then applies
+    /// later entries in the WAL.
+    pub revision: Option<i64>,
+    /// Highest revision that the member can have after it has applied its whole WAL. It is also known without a check of
+    /// all pages.
+    #[serde(skip)]
+    pub revision_with_wal: Option<i64>,
+    /// Number of live keys in the database. Deleted keys are not counted.
+    pub total_key: Option<u64>,
+    /// Size of the database file in bytes.
+    pub database_size: Option<u64>,
+    /// Defects of the database, the WAL or the `.snap` file. Each of these defects prevents the start of etcd, or means
+    /// that acknowledged writes are lost.
+    pub defects: Vec<Defect>,
+    /// Interrupted writes that etcd repairs at its next start, for example after a power failure. They can be at the
+    /// end of the WAL and in one of the two meta pages of the database.
+    pub repaired_at_start: Vec<Defect>,
+}
+
+/// Reads the state of the member in `data_dir`. `wal_dir` defaults to `member/wal` in `data_dir`.
+///
+/// If `check_pages` is true, all pages of the database are read, which takes longer for a large database. If it is
+/// false, damaged pages are not reported, and the result contains no revision and no number of live keys.
+///
+/// An unfinished write of a running server can be reported as a defect.
+///
+/// # Errors
+/// [`Error::Io`] if a file can't be read, and [`Error::Interrupted`] if `progress` cancels. Damaged and missing files
+/// are not errors.
+pub fn inspect_member_dir(
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+    check_pages: bool,
+    progress: &dyn Progress,
+) -> Result<MemberInspection> {
+    let own_wal_dir = data_dir.join("member").join("wal");
+    let wal_dir = wal_dir.unwrap_or(&own_wal_dir);
+    let mut found = MemberInspection {
+        data_dir: data_dir.to_owned(),
+        wal_dir: wal_dir.to_owned(),
+        exists: data_dir.is_dir(),
+        in_use: find_member_lock(data_dir, Some(wal_dir))?,
+        ..MemberInspection::default()
+    };
+    let snap_dir = data_dir.join("member").join("snap");
+    found.inspect_database(&snap_dir.join("db"), check_pages, progress)?;
+    found.inspect_raft_files(wal_dir, &snap_dir)?;
+    found.name = found.member_id.as_ref().and_then(|id| {
+        let known = found.members.iter().chain(&found.log_members).filter(|member| member.id == *id);
+        known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
+    });
+    Ok(found)
+}
+
+impl MemberInspection {
+    fn inspect_database(&mut self, path: &Path, check_pages: bool, progress: &dyn Progress) -> Result<()> {
+        let Some((file, len)) = open_if_regular_file(path)? else {
+            if self.exists {
+                self.defects.push(Defect::new("database-missing", format!("{}: no such file", path.display())));
+            }
+            return Ok(());
+        };
+        self.database_size = Some(len);
+        let database = match Database::open(FileSource::new(file, len)) {
+            Ok(database) => database,
+            Err(error) => {
+                self.defects.extend(error.into_defects().map_err(Error::io("reading", path))?);
+                return Ok(());
+            }
+        };
+        if check_pages {
+            self.check_database_pages(&database, path, progress)?;
+        }
+        // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
+        let entries = |name| match buckets::read_entries_if_exists(&database, name) {
+            Err(ReadError::Io(error)) => Err(Error::io("reading", path)(error)),
+            entries => Ok(entries.unwrap_or_default().into_iter()),
+        };
+        let members = entries(buckets::MEMBERS)?.filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
+        let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
+        self.members = members_by_id.into_values().collect();
+        let mut meta = MetaBucketContents::default();
+        entries(buckets::META)?.for_each(|(key, value)| drop(meta.parse_and_set_field(&key, &value)));
+        self.applied_index = meta.consistent_index;
+        let key_bucket = match open_key_bucket_and_read_meta(&database) {
+            Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
+            found => found.ok(),
+        };
+        self.revision_with_wal = key_bucket.map(|found| meta.revision_after_server_start(found.last_key_revision));
+        self.storage_version = meta.storage_version;
+        Ok(())
+    }
+
+    fn check_database_pages(
+        &mut self,
+        database: &Database<FileSource>,
+        path: &Path,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let (contents, _, defects) =
+            DatabaseSummary::read_and_check(database, progress).map_err(|error| error.replace_io_error_path(path))?;
+        self.revision = Some(contents.current_revision());
+        self.total_key = Some(contents.total_key);
+        let (repaired, defects) = defects.into_iter().partition(|defect| is_in_unused_meta_page(database, defect));
+        self.repaired_at_start = repaired;
+        self.defects.extend::<Vec<Defect>>(defects);
+        Ok(())
+    }
+
+    fn inspect_raft_files(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
+        if !wal_dir.is_dir() {
+            if self.exists {
+                self.defects.push(Defect::new("wal-missing", format!("{}: no such directory", wal_dir.display())));
+            }
+            return Ok(());
+        }
+        let mut wal = wal::read_wal_dir(wal_dir)?;
+        self.cluster_id = wal.metadata.map(|metadata| hex_id(metadata.cluster_id));
+        self.member_id = wal.metadata.map(|metadata| hex_id(metadata.node_id));
+        self.term = wal.hard_state.map(|state| state.term);
+        self.commit = wal.hard_state.map(|state| state.commit);
+        self.last_index = (wal.entries > 0).then_some(wal.last_index);
+        let later_writes = wal.count_writes_after(self.applied_index.unwrap_or_default());
+        self.revision_with_wal = self.revision_with_wal.map(|revision| revision.saturating_add_unsigned(later_writes));
+        self.defects.append(&mut wal.defects);
+        self.repaired_at_start.extend(wal.torn_write.take());
+        if let Some(applied) = self.applied_index.filter(|applied| *applied > wal.end_index) {
+            let message = format!(
+                "{}: the log ends at index {}, but the database contains all entries up to index {applied}: \
+                 acknowledged writes are lost. etcd starts, but ignores new writes before index {}",
+                wal_dir.display(),
+                wal.end_index,
+                applied.saturating_add(1)
+            );
+            self.defects.push(Defect::new("wal-behind-database", message));
+        }
+        let (raft_index, members) = self.read_snap_file_index_and_members(snap_dir, &wal)?;
+        let mut members: MembersById = members.into_iter().map(|member| (member.id, member.into())).collect();
+        // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
+        // commit index is at least the last index that was applied to the database, because only committed entries are
+        // applied.
+        let committed = self.commit.max(self.applied_index).unwrap_or_default();
+        for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
+            apply_membership_change(&mut members, &entry.change, entry.index > raft_index);
+        }
+        self.log_members = members.into_values().collect();
+        Ok(())
+    }
+
+    /// Returns the raft index and the members of the newest valid `.snap` file, or 0 and no members. A `.snap` file is
+    /// valid only if the WAL has a valid snapshot record for it. Adds the defects of all files that are read.
+    fn read_snap_file_index_and_members(
+        &mut self,
+        snap_dir: &Path,
+        wal: &WalSummary,
+    ) -> Result<(u64, Vec<StoredMember>)> {
+        for snapshot in wal.valid_snapshot_records().rev() {
+            let name = snap::snap_file_name(snapshot.term, snapshot.index);
+            let path = snap_dir.join(&name);
+            let Some((file, _)) = open_if_regular_file(&path)? else { continue };
+            let mut bytes = Vec::new();
+            file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
+            match snap::parse_snap_file(&bytes) {
+                Ok(contents) => {
+                    self.defects.extend(contents.defects);
+                    return Ok((snapshot.index, contents.members));
+                }
+                Err(defect) => self.defects.push(Defect::new(defect.code, format!("{name}: {}", defect.message))),
+            }
+        }
+        Ok((0, Vec::new()))
+    }
+}
+
+/// Returns true if the defect is in the meta page that bbolt doesn't use.
+///
+/// A bbolt file has two meta pages. If one is damaged, bbolt uses the undamaged page, and the next transaction
+/// overwrites the damaged one.
+fn is_in_unused_meta_page(database: &Database<FileSource>, defect: &Defect) -> bool {
+    const META_CODES: [&str; 6] =
+        ["meta-magic", "meta-version", "meta-checksum", "meta-page-size", "page-id", "page-type"];
+    database
+        .unused_meta_defect()
+        .is_some_and(|invalid| invalid.page == defect.page && META_CODES.contains(&defect.code))
+}
+
+type MembersById = BTreeMap<u64, RecordedMember>;
+
+/// The member in a membership change of the raft log. etcd stores it as JSON (`membership.ConfigChangeContext`). For
+/// the promotion of a learner, the JSON contains no name and no peer URLs.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ConfChangeMemberJson {
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<String>>,
+    name: String,
+    is_promote: bool,
+}
+
+/// Applies a membership change of the raft log to `members`, like etcd's `applyConfChange`.
+///
+/// `is_newer_than_snap_file` is false for a change that the `.snap` file already contains. Such a change only adds the
+/// name of the member, because the members in a `.snap` file are read without names.
+fn apply_membership_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
+    let id = change.node_id;
+    let context = serde_json::from_slice::<ConfChangeMemberJson>(&change.context).ok();
+    let known = members.get_mut(&id);
+    match (change.change_type, context, known) {
+        (ConfChange::REMOVE_NODE, _, _) if is_newer_than_snap_file => drop(members.remove(&id)),
+        (ConfChange::ADD_NODE, Some(context), known) if context.is_promote => {
+            if let Some(known) = known.filter(|_| is_newer_than_snap_file) {
+                known.is_learner = false;
+            }
+        }
+        (ConfChange::UPDATE_NODE, Some(context), Some(known)) if is_newer_than_snap_file => {
+            // In etcd 3.5 and older, an update replaces all raft attributes of the member and resets the learner flag.
+            known.peer_urls = context.peer_urls.unwrap_or_default();
+            known.is_learner = false;
+        }
+        (ConfChange::ADD_NODE | ConfChange::ADD_LEARNER_NODE, Some(context), _) if is_newer_than_snap_file => {
+            let is_learner = change.change_type == ConfChange::ADD_LEARNER_NODE;
+            let (name, peer_urls) = (context.name, context.peer_urls.unwrap_or_default());
+            members.insert(id, RecordedMember { id: hex_id(id), name, peer_urls, is_learner });
+        }
+        // A missing name is taken from the WAL, because the `.snap` file of a restored member contains no names.
+        (_, Some(context), Some(known)) if known.name.is_empty() => known.name = context.name,
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::base::progress::NoProgress;
+    use crate::member::raft::fixture::create_three_member_cluster;
+
+    #[test]
+    fn returns_an_empty_result_for_a_missing_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let found = inspect_member_dir(&dir.path().join("absent"), None, true, &NoProgress).unwrap();
+        assert!(!found.exists);
+        assert_eq!((found.cluster_id, found.defects), (None, Vec::new()));
+    }
+
+    #[test]
+    fn reads_the_identity_from_wal_and_snap_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let expected = create_three_member_cluster();
+        let member = dir.path().join("member");
+        fs::create_dir_all(member.join("wal")).unwrap();
+        fs::create_dir_all(member.join("snap")).unwrap();
+        wal::write_restored_wal(&member.join("wal"), &expected).unwrap();
+        snap::write_restored_snap_file(&member.join("snap"), &expected).unwrap();
+
+        let found = inspect_member_dir(dir.path(), None, true, &NoProgress).unwrap();
+
+        assert_eq!(found.cluster_id, Some(hex_id(expected.cluster_id)));
+        assert_eq!(found.member_id, Some(hex_id(expected.local_id)));
+        assert_eq!((found.term, found.commit, found.last_index), (Some(1), Some(3), Some(3)));
+        let local = expected.members.iter().find(|member| member.id == expected.local_id).unwrap();
+        assert_eq!(found.name.as_ref(), Some(&local.name));
+        let names: Vec<&str> = found.log_members.iter().map(|member| member.name.as_str()).collect();
+        assert_eq!(names, expected.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>());
+        let codes: Vec<&str> = found.defects.iter().map(|defect| defect.code).collect();
+        assert_eq!(codes, ["database-missing"]);
+    }
+
+    fn changed(before: &[RecordedMember], changes: &[(u64, u64, &str)]) -> Vec<RecordedMember> {
+        let mut members: MembersById = before.iter().map(|known| (7, known.clone())).collect();
+        for (change_type, node_id, context) in changes {
+            let (change_type, context) = (*change_type, context.as_bytes().to_vec());
+            apply_membership_change(&mut members, &ConfChange { id: 0, change_type, node_id: *node_id, context }, true);
+        }
+        members.into_values().collect()
+    }
+
+    fn learner() -> RecordedMember {
+        RecordedMember { id: "7".into(), name: "m".into(), peer_urls: vec!["http://a:1".into()], is_learner: true }
+    }
+
+    #[test]
+    fn a_promotion_keeps_name_and_urls() {
+        let added = r#"{"id":7,"peerURLs":["http://a:1"],"isLearner":true,"name":"m","isPromote":false}"#;
+        let promoted = r#"{"id":7,"peerURLs":null,"isPromote":true}"#;
+        let changes = [(ConfChange::ADD_LEARNER_NODE, 7, added), (ConfChange::ADD_NODE, 7, promoted)];
+        assert_eq!(changed(&[], &changes[..1]), [learner()]);
+        assert_eq!(changed(&[], &changes), [RecordedMember { is_learner: false, ..learner() }]);
+        assert_eq!(changed(&[], &changes[1..]), []);
+    }
+
+    #[test]
+    fn an_update_replaces_the_urls_and_keeps_the_name() {
+        let updated = r#"{"id":7,"peerURLs":["http://b:2","http://c:3"]}"#;
+        let expected = ["http://b:2".to_owned(), "http://c:3".to_owned()].to_vec();
+        let [found] = &changed(&[learner()], &[(ConfChange::UPDATE_NODE, 7, updated)])[..] else { panic!() };
+        assert_eq!((&found.name, &found.peer_urls, found.is_learner), (&"m".to_owned(), &expected, false));
+        assert_eq!(changed(&[], &[(ConfChange::UPDATE_NODE, 7, updated)]), []);
+        assert_eq!(changed(&[learner()], &[(ConfChange::REMOVE_NODE, 7, "")]), []);
+    }
+}

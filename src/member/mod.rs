@@ -1,0 +1,31 @@
+//! Checks a member's data directory on disk.
+//!
+//! - [`find_member_lock`] detects a running etcd.
+//! - [`inspect_member_dir`] reads the state of any member.
+//! - [`verify_raft_files_and_membership`] checks that a directory contains exactly the files that a restore writes.
+//!
+//! etcd doesn't find all contradictions between its files when it starts. For example, it silently ignores new writes
+//! if the `consistent_index` in the database is too high. For this reason, a restore verifies the new directory before
+//! it is moved into place. [`verify_raft_files_and_membership`] checks the WAL, the `.snap` file, and the buckets that
+//! contain the cluster membership. The [`snapshot`](crate::snapshot::verify) module checks the pages of the database and the
+//! other buckets.
+//!
+//! [`inspect_member_dir`] is less strict than [`verify_raft_files_and_membership`]. It reports a defect only if etcd
+//! would not start, or if acknowledged writes are lost. Writes are lost, for example, if the WAL ends before the last
+//! entry that was applied to the database (`wal-behind-database`), or if a record was damaged after it had been synced
+//! (`wal-torn-inside`). Problems that etcd repairs itself are listed in [`MemberInspection::repaired_at_start`].
+//!
+//! Damaged files are safe to read: the functions return defects and never panic. The memory use is limited as described
+//! in [`bbolt`](bbolt) and [`raft`](crate::member::raft).
+
+mod in_use;
+mod inspect;
+pub mod raft;
+mod verify;
+
+#[cfg(test)]
+mod tests;
+
+pub use in_use::{MemberLockHolder, find_member_lock};
+pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir};
+pub use verify::verify_raft_files_and_membership;

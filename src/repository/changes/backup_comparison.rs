@@ -1,0 +1,135 @@
+//! Compares the end of a backup with the recorded changes, to find out whether both belong to the same cluster.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bbolt::{EntryMap, ReadError};
+
+use super::change_file::RecordedRevision;
+use crate::snapshot::schema::{KeyValue, buckets};
+use crate::snapshot::verify::VerifiedSnapshot;
+
+/// Compares the last revisions of a backup with the same revisions in the change files.
+pub(super) struct BackupComparison<'a> {
+    backup: &'a VerifiedSnapshot,
+    /// Keys whose last compared change is not in the backup. A compaction removes a put only if its key was changed
+    /// again before the compaction. So if this set is not empty after the last change, the backup belongs to another
+    /// history.
+    keys_with_removed_change: BTreeSet<Vec<u8>>,
+    /// True if at least one change is in the backup and in the change files.
+    has_common_change: bool,
+}
+
+impl<'a> BackupComparison<'a> {
+    pub(super) fn new(backup: &'a VerifiedSnapshot) -> Self {
+        Self { backup, keys_with_removed_change: BTreeSet::new(), has_common_change: false }
+    }
+
+    /// Compares the next recorded revision with the backup. Each revision must be passed once, in ascending order.
+    /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
+    /// last compaction.
+    pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, ReadError> {
+        let mut backup_entries = self.read_entries_of_revision(recorded.revision)?;
+        let compact_revision = self.backup.contents().meta.compact_revision();
+        let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
+        for (at, stored_value) in recorded.key_bucket_entries() {
+            let is_in_backup = match backup_entries.remove(&*at.to_bytes()) {
+                Some(value) if value == stored_value => true,
+                None if is_compacted => false,
+                _ => return Ok(false),
+            };
+            self.has_common_change |= is_in_backup;
+            if !is_compacted {
+                continue;
+            }
+            let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
+            if is_in_backup || at.tombstone {
+                self.keys_with_removed_change.remove(kv.key);
+            } else {
+                self.keys_with_removed_change.insert(kv.key.to_vec());
+            }
+        }
+        Ok(backup_entries.is_empty())
+    }
+
+    /// Reads the entries of bucket `key` that have the main revision `revision`.
+    fn read_entries_of_revision(&self, revision: i64) -> Result<EntryMap, ReadError> {
+        let (database, mut entries) = (self.backup.database(), EntryMap::new());
+        let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(entries) };
+        // Each database key begins with its main revision.
+        let prefix = revision.to_be_bytes();
+        database.for_each_entry_from(&bucket, &prefix, &mut |entry| {
+            if !entry.key.starts_with(&prefix) {
+                return ControlFlow::Break(());
+            }
+            entries.insert(entry.key.to_vec(), entry.value.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        Ok(entries)
+    }
+
+    /// Returns whether the backup belongs to the recorded history, after all changes up to its end were compared.
+    ///
+    /// If no change could be compared, the cluster ids must be equal. Otherwise the ids are ignored, because a restored
+    /// cluster has a new id, although its changes before the restore are the same.
+    pub(super) fn has_same_history(&self, recorded_cluster_id: &str) -> bool {
+        let has_equal_id = || self.backup.manifest().is_none_or(|manifest| manifest.cluster_id == recorded_cluster_id);
+        self.keys_with_removed_change.is_empty() && (self.has_common_change || has_equal_id())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::fs;
+
+    use bbolt::build_database;
+
+    use super::super::change_file::RecordedChange;
+    use super::*;
+    use crate::base::progress::NoProgress;
+    use crate::snapshot::schema::Revision;
+    use crate::snapshot::verify::VerifyOptions;
+
+    fn encode_put(key: &[u8], create_revision: i64, mod_revision: i64, version: i64) -> Vec<u8> {
+        let mut stored_value = Vec::new();
+        KeyValue { key, create_revision, mod_revision, version, value: b"value", lease: 0 }.encode(&mut stored_value);
+        stored_value
+    }
+
+    /// Writes and opens a backup that was compacted at revision 3, with the puts of the revisions 3 and 4.
+    fn make_compacted_backup(puts: &[Vec<u8>; 2]) -> VerifiedSnapshot {
+        let encode = |main| Revision { main, sub: 0 }.to_bytes().to_vec();
+        let meta = EntryMap::from([
+            (buckets::META_CONSISTENT_INDEX.to_vec(), 8_u64.to_be_bytes().to_vec()),
+            (buckets::META_TERM.to_vec(), 2_u64.to_be_bytes().to_vec()),
+            (buckets::META_SCHEDULED_COMPACT.to_vec(), encode(3)),
+            (buckets::META_FINISHED_COMPACT.to_vec(), encode(3)),
+        ]);
+        let mut contents = BTreeMap::from(buckets::ALL.map(|name| (name.to_vec(), EntryMap::new())));
+        contents.insert(buckets::META.to_vec(), meta);
+        contents.insert(buckets::KEY.to_vec(), (3..).map(encode).zip(puts.clone()).collect());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), build_database(4096, &contents).unwrap()).unwrap();
+        let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
+        VerifiedSnapshot::open_and_verify(file.path(), &options, &NoProgress).unwrap()
+    }
+
+    #[test]
+    fn only_a_change_up_to_the_compaction_explains_a_missing_put() {
+        let in_backup = [encode_put(b"a", 2, 3, 2), encode_put(b"b", 4, 4, 1)];
+        let backup = make_compacted_backup(&in_backup);
+        // The backup lacks the put of revision 2. The compaction can have removed a put of `a`, but not one of `b`.
+        for (key, is_same_history) in [(b"a", true), (b"b", false)] {
+            let mut comparison = BackupComparison::new(&backup);
+
+            for (revision, stored_value) in (2..).zip([&encode_put(key, 2, 2, 1), &in_backup[0], &in_backup[1]]) {
+                let changes = vec![RecordedChange { is_deletion: false, stored_value }];
+                let recorded = RecordedRevision { revision, changes, encoded: &[] };
+                assert!(comparison.compare_next_revision(&recorded).unwrap());
+            }
+
+            assert_eq!(comparison.has_same_history("a1"), is_same_history);
+        }
+    }
+}

@@ -1,0 +1,436 @@
+//! Writes the database of a cluster at any recorded revision, from a backup and the changes after it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{Seek, Write};
+use std::ops::ControlFlow;
+use std::thread;
+
+use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter, ReadError};
+use prost::Message;
+use zstd::zstd_safe::DCtx;
+
+use super::background_writer::BackgroundWriter;
+use super::backup_comparison::BackupComparison;
+use super::change_file::{MemberHash, add_lease_ttls};
+use super::file_list::ChangeFileName;
+use super::key_states::LiveKeyTracker;
+use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
+use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::progress::{Progress, ProgressStage};
+use crate::base::version::EtcdVersion;
+use crate::snapshot::read::{HashKvVariant, SnapshotReader};
+use crate::snapshot::schema::{KeyValue, Lease, Revision, RevisionKey, buckets};
+use crate::snapshot::verify::VerifiedSnapshot;
+use crate::storage::disk::proc_fd_path;
+use crate::storage::encryption::Identities;
+
+/// Time to live in seconds of a lease that had expired before it was recorded.
+const EXPIRED_LEASE_TTL: i64 = 1;
+
+/// Time to live in seconds of a lease that was never recorded, for example because the recorder was killed.
+const UNKNOWN_LEASE_TTL: i64 = 60;
+
+/// Number of bytes between two progress reports.
+const REPORT_STEP: u64 = 1 << 20;
+
+/// A backup, and the changes from which the database at a later revision is built.
+pub struct BackupWithChanges<'a> {
+    /// The verified backup.
+    pub backup: &'a VerifiedSnapshot,
+    /// Repository with the changes.
+    pub change_log: &'a ChangeLog,
+    /// Change files without a gap between them, oldest first. They contain all revisions after the backup.
+    pub change_files: &'a [ChangeFileName],
+    /// Private keys for encrypted change files.
+    pub identities: &'a Identities,
+    /// Revision of the new database. It is higher than that of the backup.
+    pub revision: i64,
+    /// True if the compactions after the backup are not applied.
+    pub keep_history: bool,
+}
+
+/// Facts about a database that was built from a backup and recorded changes, for the report of a restore.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BuiltDatabaseFacts {
+    /// Revision up to which the database has the hash that a member has computed. `None` if no hash could be compared.
+    pub hashed_revision: Option<i64>,
+    /// Ids of the leases whose time to live was not recorded. They got a short one.
+    pub leases_without_ttl: Vec<i64>,
+}
+
+impl BuiltDatabaseFacts {
+    /// Describes the comparison with the hash of the cluster, as a step of a restore.
+    #[must_use]
+    pub fn describe_hash_comparison(&self) -> String {
+        match self.hashed_revision {
+            Some(revision) => format!("compare the keys up to revision {revision} with the hash from the cluster"),
+            None => "check that no change is missing; no hash from the cluster applies to this revision".to_owned(),
+        }
+    }
+
+    /// Returns a warning if keys may expire earlier than in the old cluster.
+    #[must_use]
+    pub fn warn_if_lease_ttls_are_unknown(&self) -> Option<String> {
+        let (first_id, count) = (self.leases_without_ttl.first()?, self.leases_without_ttl.len());
+        Some(format!(
+            "the time to live is unknown for {count} of the leases, for example for {first_id:016x}: their keys expire \
+             within {UNKNOWN_LEASE_TTL} seconds after the start. To keep all keys with leases, restore with \
+             --drop-leases (drop_leases=True)"
+        ))
+    }
+}
+
+/// An entry of bucket `key` in the backup or in a change file.
+struct EntryWithSource<'a> {
+    at: RevisionKey,
+    /// The encoded value.
+    stored_value: &'a [u8],
+    /// The change file with the entry, or `None` if it is in the backup.
+    change_file: Option<&'a ChangeFileName>,
+}
+
+/// Function that receives an entry of bucket `key`.
+type EntryVisitor<'a> = dyn FnMut(&EntryWithSource<'_>) -> Result<()> + 'a;
+
+/// Values from the headers of the change files, which are needed to write and check a new database.
+#[derive(Default)]
+struct ChangeHeaderSummary {
+    /// Recorded times to live of leases.
+    lease_ttls: BTreeMap<i64, i64>,
+    /// Hashes that members of the cluster have computed, oldest first.
+    hashes: Vec<MemberHash>,
+}
+
+impl BackupWithChanges<'_> {
+    /// Writes the database at the revision into `empty_file`. No SHA-256 is appended.
+    ///
+    /// The function checks that no change is missing, and that the changes belong to the backup. The last hash that a
+    /// member of the cluster has computed for these revisions is compared with the new database.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if a check fails. If the changes do not belong to the backup, its defect has the code
+    /// [`OTHER_HISTORY`].
+    pub fn write_database(&self, empty_file: &File, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
+        let compact_revision = self.find_last_compaction()?;
+        let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
+        let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
+        let mut states = LiveKeyTracker::new(new_compaction);
+        // The entries that a compaction removes are known only after all entries up to its revision were read.
+        if new_compaction > 0 {
+            self.visit_entries(new_compaction, progress, &mut |entry| self.add_entry(&mut states, entry))?;
+        }
+        let (headers, leases_without_ttl) = thread::scope(|scope| {
+            self.write_buckets(new_compaction, states, BackgroundWriter::new(empty_file, scope), progress)
+        })?;
+        let hash = headers.find_newest_comparable_hash(compact_revision, self.revision);
+        if let Some(expected) = hash {
+            self.compare_hash(expected, empty_file, progress)?;
+        }
+        Ok(BuiltDatabaseFacts { hashed_revision: hash.map(|hash| hash.revision), leases_without_ttl })
+    }
+
+    /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
+    /// `self.revision`. Call this only for a backup that reaches this revision. The histories differ if they come from
+    /// different clusters, or if the cluster was restored in between.
+    ///
+    /// # Errors
+    /// The errors of [`write_database`](Self::write_database).
+    pub fn check_that_backup_contains_changes(&self, progress: &dyn Progress) -> Result<()> {
+        self.check_and_visit_changes_after_backup(self.revision, progress, &mut |_| Ok(())).map(drop)
+    }
+
+    /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.
+    fn find_last_compaction(&self) -> Result<i64> {
+        let meta = &self.backup.contents().meta;
+        let in_backup = meta.compact_revision().unwrap_or_default();
+        let Some(last_file) = self.change_files.last() else { return Ok(in_backup) };
+        let header = self.change_log.read_file(last_file, self.identities)?.header;
+        // The last change file was completed after the backup. So its header names the backup's compaction or a newer
+        // one, unless the compaction was at revision 1. This check detects a backup of another history early, before
+        // the whole backup is read.
+        let newest_found = header.compactions.iter().map(|found| found.revision).fold(1, i64::max);
+        if in_backup > newest_found {
+            let message = format!("it was compacted at revision {in_backup}, but the cluster with the changes was not");
+            return Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)));
+        }
+        if self.keep_history {
+            return Ok(in_backup);
+        }
+        // A compaction that was found at `self.revision` is ignored, so that all restored members get the same
+        // database. It may be stored in the next change file, and would then appear in this header only after both
+        // files are merged.
+        let compactions = header.compactions.iter();
+        let found = compactions.filter(|found| found.found_at < self.revision && found.revision <= self.revision);
+        Ok(found.map(|found| found.revision).fold(in_backup, i64::max))
+    }
+
+    /// Calls `visit` for all entries of bucket `key` up to `last_revision`, in their order: first for those of the
+    /// backup, and then for the changes after it.
+    fn visit_entries(
+        &self,
+        last_revision: i64,
+        progress: &dyn Progress,
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<ChangeHeaderSummary> {
+        self.visit_backup_entries(last_revision, progress, visit)?;
+        if last_revision <= self.backup.contents().current_revision() {
+            return Ok(ChangeHeaderSummary::default());
+        }
+        self.check_and_visit_changes_after_backup(last_revision, progress, visit)
+    }
+
+    fn visit_backup_entries(
+        &self,
+        last_revision: i64,
+        progress: &dyn Progress,
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<()> {
+        let database = self.backup.database();
+        let total = database.size_up_to_high_water_mark();
+        let (mut done, mut next_report, mut failed) = (0, 0, None);
+        let mut visit_entry = |entry: EntryRef<'_>| -> Result<ControlFlow<()>> {
+            let at = RevisionKey::parse_database_key(entry.key)
+                .map_err(|message| self.corrupt_backup_error(Defect::new("revision-malformed", message)))?;
+            if at.revision.main > last_revision {
+                return Ok(ControlFlow::Break(()));
+            }
+            visit(&EntryWithSource { at, stored_value: entry.value, change_file: None })?;
+            done += (entry.key.len() + entry.value.len()) as u64;
+            if done >= next_report {
+                next_report = done + REPORT_STEP;
+                progress.report_progress(ProgressStage::Read, done.min(total), Some(total))?;
+            }
+            Ok(ControlFlow::Continue(()))
+        };
+        let Some(bucket) = self.find_backup_bucket(buckets::KEY)? else { return Ok(()) };
+        let visited = database.for_each_entry(&bucket, &mut |entry| {
+            visit_entry(entry).unwrap_or_else(|error| {
+                failed = Some(error);
+                ControlFlow::Break(())
+            })
+        });
+        visited.map_err(|error| self.backup_read_error(error))?;
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Calls `visit` for all changes after the backup, up to `last_revision`. Checks that no revision is missing, and
+    /// that the last revisions of the backup are the same in the change files.
+    fn check_and_visit_changes_after_backup(
+        &self,
+        last_revision: i64,
+        progress: &dyn Progress,
+        visit: &mut EntryVisitor<'_>,
+    ) -> Result<ChangeHeaderSummary> {
+        let backup_revision = self.backup.contents().current_revision();
+        let last_compared = backup_revision.min(last_revision);
+        let first_compared = last_compared + 1 - COMPARED_REVISIONS;
+        let mut comparison = BackupComparison::new(self.backup);
+        let mut next_revision = self.change_files.first().map_or(backup_revision + 1, |first| first.first_revision);
+        if next_revision > backup_revision + 1 {
+            let (first, last) = (backup_revision + 1, next_revision - 1);
+            let message =
+                format!("it ends at revision {backup_revision}, and the changes {first} to {last} are missing");
+            return Err(self.corrupt_backup_error(Defect::new("revision-missing", message)));
+        }
+        let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
+        let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
+        let (mut read_bytes, mut zstd_context) = (0, DCtx::create());
+        let mut headers = ChangeHeaderSummary::default();
+        self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
+            read_bytes += file.compressed_len();
+            progress.report_progress(ProgressStage::Read, read_bytes, None)?;
+            add_lease_ttls(&mut headers.lease_ttls, &file.header.leases);
+            headers.hashes.extend_from_slice(&file.header.hashes);
+            file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
+                let revision = recorded.revision;
+                if revision != next_revision {
+                    let message = format!("the changes of revision {next_revision} are missing before it");
+                    return Err(self.corrupt_error(Some(name), Defect::new("revision-missing", message)));
+                }
+                next_revision += 1;
+                if revision < first_compared {
+                    return Ok(());
+                }
+                let other_history = |reason: &str| {
+                    let message = format!("revision {revision}: {reason}");
+                    self.corrupt_error(Some(name), Defect::new(OTHER_HISTORY, message))
+                };
+                if revision > backup_revision {
+                    for (at, stored_value) in recorded.key_bucket_entries() {
+                        visit(&EntryWithSource { at, stored_value, change_file: Some(name) })?;
+                    }
+                } else if !comparison.compare_next_revision(recorded).map_err(|error| self.backup_read_error(error))? {
+                    return Err(other_history("the backup has another change with this revision"));
+                }
+                if revision >= last_compared && !comparison.has_same_history(&file.header.cluster_id) {
+                    return Err(other_history("the backup comes from another cluster, or from before a restore"));
+                }
+                Ok(())
+            })
+        })?;
+        if next_revision <= last_revision {
+            let message = format!("the changes of revision {next_revision} and later ones are missing");
+            return Err(self.corrupt_backup_error(Defect::new("revision-missing", message)));
+        }
+        Ok(headers)
+    }
+
+    /// Adds an entry to `states`. Checks that it follows from the entries before it, unless it is in the backup.
+    fn add_entry(&self, states: &mut LiveKeyTracker, entry: &EntryWithSource<'_>) -> Result<()> {
+        let EntryWithSource { at, stored_value, change_file } = *entry;
+        let corrupt = |code, reason: &str| {
+            let message = format!("revision {}: {reason}", at.revision.main);
+            self.corrupt_error(change_file, Defect::new(code, message))
+        };
+        let kv = KeyValue::parse_message(stored_value).map_err(|reason| corrupt("value-malformed", &reason))?;
+        if change_file.is_none() {
+            states.add_backup_entry_without_check(at, &kv);
+            return Ok(());
+        }
+        states.check_and_add_entry(at, &kv).map_err(|reason| corrupt(OTHER_HISTORY, reason))
+    }
+
+    /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
+    /// entries are added to `states` while they are written. Returns the values from the headers of the change files,
+    /// and the ids of the leases with an unknown TTL.
+    fn write_buckets(
+        &self,
+        new_compaction: i64,
+        mut states: LiveKeyTracker,
+        output: impl Write + Seek,
+        progress: &dyn Progress,
+    ) -> Result<(ChangeHeaderSummary, Vec<i64>)> {
+        let write_error = |error| Error::io("writing the database of", self.backup.path())(error);
+        let database = self.backup.database();
+        let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
+        let buckets = database.buckets().map_err(|error| self.backup_read_error(error))?;
+        let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
+        names.extend([buckets::LEASE, buckets::META]);
+        let (mut headers, mut leases_without_ttl) = (ChangeHeaderSummary::default(), Vec::new());
+        for name in names {
+            writer.begin_bucket(name, 0).map_err(write_error)?;
+            if name == buckets::KEY {
+                let mut entry_count = 0;
+                headers = self.visit_entries(self.revision, progress, &mut |entry| {
+                    if entry.at.revision.main > new_compaction {
+                        self.add_entry(&mut states, entry)?;
+                    }
+                    entry_count += 1;
+                    if states.is_kept_by_compaction(entry_count - 1) {
+                        writer.write_entry(&entry.at.to_bytes(), entry.stored_value).map_err(write_error)?;
+                    }
+                    Ok(())
+                })?;
+                continue;
+            }
+            let mut entries = self.read_backup_entries(name)?;
+            match name {
+                // This bucket comes after bucket `key`, so all leases of live keys are known.
+                buckets::LEASE => {
+                    leases_without_ttl =
+                        add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &headers.lease_ttls);
+                }
+                buckets::META => set_compact_revision(&mut entries, new_compaction),
+                _ => {}
+            }
+            for (key, value) in &entries {
+                writer.write_entry(key, value).map_err(write_error)?;
+            }
+        }
+        writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)?;
+        Ok((headers, leases_without_ttl))
+    }
+
+    fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
+        self.backup.database().bucket(name).map_err(|error| self.backup_read_error(error))
+    }
+
+    /// Reads all entries of a small bucket of the backup.
+    fn read_backup_entries(&self, bucket_name: &[u8]) -> Result<EntryMap> {
+        let Some(bucket) = self.find_backup_bucket(bucket_name)? else { return Ok(EntryMap::new()) };
+        let entries = self.backup.database().entries(&bucket).map_err(|error| self.backup_read_error(error))?;
+        Ok(entries.into_iter().collect())
+    }
+
+    /// Compares the new database with the hash that a member of the cluster has computed.
+    fn compare_hash(&self, expected: &MemberHash, new_file: &File, progress: &dyn Progress) -> Result<()> {
+        let MemberHash { revision, compact_revision, hash, etcd_version } = expected;
+        let variant = EtcdVersion::parse_version(etcd_version).map(HashKvVariant::select_hash_kv_variant);
+        let reader = SnapshotReader::open_snapshot(&proc_fd_path(new_file), &Identities::default(), progress)?;
+        let found = reader.compute_hash_kv(Some(*revision), variant.unwrap_or_default(), progress)?;
+        if found.hash == *hash {
+            return Ok(());
+        }
+        let message = format!(
+            "at revision {revision}, the cluster had the hash {hash} (compacted at {compact_revision}), but the \
+             recorded changes give {}",
+            found.hash
+        );
+        Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)))
+    }
+
+    fn backup_read_error(&self, error: ReadError) -> Error {
+        convert_read_error(error, self.backup.path())
+    }
+
+    fn corrupt_backup_error(&self, defect: Defect) -> Error {
+        self.corrupt_error(None, defect)
+    }
+
+    /// Creates the error for a defect in a change file, or in the backup for `None`.
+    fn corrupt_error(&self, change_file: Option<&ChangeFileName>, defect: Defect) -> Error {
+        let path =
+            change_file.map_or_else(|| self.backup.path().to_owned(), |name| self.change_log.path_or_url_of(name));
+        Error::Corrupt { path, defects: vec![defect] }
+    }
+}
+
+impl ChangeHeaderSummary {
+    /// Returns the newest hash that can be compared with a database at `last_revision`. `compact_revision` is the
+    /// revision of the last compaction in this database, or 0 if there was none.
+    fn find_newest_comparable_hash(&self, compact_revision: i64, last_revision: i64) -> Option<&MemberHash> {
+        let is_comparable = |hash: &&MemberHash| {
+            hash.compact_revision.max(0) == compact_revision
+                && (compact_revision + 1..=last_revision).contains(&hash.revision)
+        };
+        self.hashes.iter().filter(is_comparable).max_by_key(|hash| hash.revision)
+    }
+}
+
+/// Adds a lease to `stored_leases` if a live key uses it and the backup lacks it. If the backup has the lease, its TTL
+/// is replaced by the recorded TTL, if there is one. Returns the ids of the leases whose TTL is in neither.
+fn add_or_update_leases(
+    stored_leases: &mut EntryMap,
+    lease_ids_of_live_keys: &BTreeSet<i64>,
+    recorded_ttls: &BTreeMap<i64, i64>,
+) -> Vec<i64> {
+    let mut ids_without_ttl = Vec::new();
+    for &id in lease_ids_of_live_keys {
+        let key = id.to_be_bytes().to_vec();
+        let ttl = match recorded_ttls.get(&id).copied() {
+            Some(ttl @ 1..) => ttl,
+            _ if stored_leases.contains_key(&key) => continue,
+            recorded => {
+                ids_without_ttl.push(id);
+                if recorded.is_some() { EXPIRED_LEASE_TTL } else { UNKNOWN_LEASE_TTL }
+            }
+        };
+        let is_unchanged =
+            stored_leases.get(&key).is_some_and(|stored| Lease::parse(&key, stored).is_ok_and(|old| old.ttl == ttl));
+        if !is_unchanged {
+            stored_leases.insert(key, Lease { id, ttl, remaining_ttl: 0 }.encode_to_vec());
+        }
+    }
+    ids_without_ttl
+}
+
+/// Marks a compaction as scheduled and finished. Does nothing for revision 0, which means that there was none.
+fn set_compact_revision(meta: &mut EntryMap, compact_revision: i64) {
+    if compact_revision > 0 {
+        let value = Revision { main: compact_revision, sub: 0 }.to_bytes().to_vec();
+        for key in [buckets::META_SCHEDULED_COMPACT, buckets::META_FINISHED_COMPACT] {
+            meta.insert(key.to_vec(), value.clone());
+        }
+    }
+}

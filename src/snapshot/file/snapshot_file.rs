@@ -1,0 +1,418 @@
+//! Opens snapshot files of every format, and extracts the database.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, Builder};
+
+use bbolt::{Defect, FileSource, ReadAt, read_newest_valid_meta};
+
+use super::blocks::{BlockDecompressor, BlockIndex, find_manifest_and_index_by_footer};
+use super::decompressed_reader::DecompressedReader;
+use super::format::{Codec, SnapshotFileFormat};
+use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
+use super::manifest::Manifest;
+use super::random_access::RandomAccessArchive;
+use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
+use super::write_detector::WriteDetector;
+use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::progress::{NoProgress, Progress, ProgressStage};
+use crate::base::size::format_size;
+use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
+#[cfg(feature = "client")]
+use crate::storage::cloud::{ObjectSource, ObjectUrl};
+use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
+use crate::storage::encryption::{DecryptedSource, Identities};
+
+/// Number of decompressed bytes that are read to detect the format of a file.
+const HEAD_LEN: usize = 256 << 10;
+
+/// Number of bytes that are read at once from a database file that is not in a tar archive.
+const CHUNK_LEN: usize = 1 << 20;
+
+/// Maximum number of threads that extract blocks. More threads are not faster, because the disk is slower than eight
+/// threads.
+const MAX_THREADS: usize = 8;
+
+/// An opened snapshot file whose format is known. The file is local or in an object store.
+pub struct SnapshotFile {
+    path: PathBuf,
+    /// The content of the file. If the file is encrypted, this is the decrypted content.
+    source: Arc<dyn ReadAt>,
+    /// Length of the file in bytes. An encrypted file is longer than its content.
+    file_len: u64,
+    /// The open file if it is an uncompressed database on this machine.
+    database_file: Option<File>,
+    format: SnapshotFileFormat,
+    snapshot_len: u64,
+    /// Manifest and block index. `None` if the file has no block hashes.
+    blocks: Option<(Manifest, BlockIndex)>,
+    write_detector: WriteDetector,
+}
+
+/// Format, lengths, hashes and manifest of a snapshot file. For an archive, they are known only after the extraction.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SnapshotFileInfo {
+    /// Format of the file.
+    pub format: SnapshotFileFormat,
+    /// Length of the file in bytes.
+    pub file_len: u64,
+    /// Length of the database in bytes, without the SHA-256 that etcd appends.
+    pub database_len: u64,
+    /// SHA-256 that etcd appended to the database. `None` if the snapshot has none.
+    pub trailer: Option<[u8; 32]>,
+    /// SHA-256 of the database. `None` if it is unknown, because the file has no block hashes. Then the caller must
+    /// compute it.
+    pub sha256: Option<[u8; 32]>,
+    /// Manifest of the archive. `None` if the archive has no manifest. The caller must compare the manifest with the
+    /// database.
+    pub manifest: Option<Manifest>,
+}
+
+impl SnapshotFileInfo {
+    /// Returns a warning if a compressed archive has lost its footer. Every compressed archive with manifest version 2
+    /// or later is written with a footer.
+    #[must_use]
+    pub fn warn_if_footer_is_missing(&self) -> Option<&'static str> {
+        let wrote_footer = self.manifest.as_ref().is_some_and(|manifest| manifest.format_version >= 2);
+        (wrote_footer && self.format.codec != Codec::None && self.sha256.is_none()).then_some(
+            "the end of the archive is damaged, or another program has compressed the archive again; the snapshot is \
+             complete, but only one thread can read it, so make a new backup",
+        )
+    }
+}
+
+impl fmt::Debug for SnapshotFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotFile").field("path", &self.path).field("format", &self.format).finish_non_exhaustive()
+    }
+}
+
+impl SnapshotFile {
+    /// Opens the snapshot file at `path`, and detects its format by its content. The path can be a URL such as
+    /// `s3://bucket/name`. An encrypted file is decrypted with one of the `identities` while it is read.
+    ///
+    /// # Errors
+    /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the start or the end of the file is damaged; [`Error::Io`];
+    /// [`Error::InvalidArgument`] for an invalid URL, and for an encrypted file that no identity can decrypt.
+    pub fn open(path: &Path, identities: &Identities) -> Result<Self> {
+        #[cfg(feature = "client")]
+        if let Some(url) = ObjectUrl::parse(path)? {
+            return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(&url)?), identities);
+        }
+        // The state is read before the file is opened, because a write can change the length of the file.
+        let write_detector = WriteDetector::remember_file_state(path);
+        let source = open_regular_file_as_source(path)?;
+        let file = source.file().try_clone().map_err(Error::io("opening", path))?;
+        let opened = Self::open_source(path, Arc::new(source), identities)?;
+        let is_encrypted = opened.source.len() != opened.file_len;
+        let database_file = Some(file).filter(|_| opened.format == SnapshotFileFormat::DATABASE && !is_encrypted);
+        Ok(Self { database_file, write_detector, ..opened })
+    }
+
+    pub(super) fn open_source(path: &Path, source: Arc<dyn ReadAt>, identities: &Identities) -> Result<Self> {
+        let file_len = source.len();
+        let source = match DecryptedSource::open_if_encrypted(path, &source, identities)? {
+            Some(decrypted) => Arc::new(decrypted),
+            None => source,
+        };
+        let reader = DecompressedReader::new(&*source, path, &NoProgress)?;
+        let codec = reader.codec;
+        let (head, damage) = reader.read_head(HEAD_LEN)?;
+        let format = SnapshotFileFormat::detect_format(codec, &head)
+            .map_err(|reason| damage.unwrap_or(Error::NotASnapshot { path: path.to_owned(), reason }))?;
+        let blocks = if format.is_tar {
+            find_manifest_and_index_by_footer(&*source, format.codec)
+                .map_err(|error| convert_read_error(error, path))?
+        } else {
+            None
+        };
+        let announced_snapshot_len = if format.is_tar { tar_reader::read_announced_snapshot_len(&head) } else { None };
+        if let Some(snapshot_len) = announced_snapshot_len {
+            let database_len = read_database_len(head.get(TAR_BLOCK..).unwrap_or_default());
+            // If the start of the archive is truncated or can't be decompressed, the extraction reports this later.
+            if database_len.is_some() || head.len() == HEAD_LEN {
+                fail_if_snapshot_is_too_long(path, snapshot_len, database_len)?;
+            }
+        }
+        let snapshot_len = announced_snapshot_len.unwrap_or_else(|| match format.codec {
+            Codec::None => source.len(),
+            Codec::Gzip | Codec::Zstd => read_database_len(&head).unwrap_or_default().max(source.len()),
+        });
+        Ok(Self {
+            path: path.to_owned(),
+            source,
+            file_len,
+            database_file: None,
+            format,
+            snapshot_len,
+            blocks,
+            write_detector: WriteDetector::default(),
+        })
+    }
+
+    /// Returns the path of the file.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the format of the file.
+    #[must_use]
+    pub fn format(&self) -> SnapshotFileFormat {
+        self.format
+    }
+
+    /// Returns the detector for writes of other processes since the file was opened.
+    pub(crate) fn write_detector(&self) -> &WriteDetector {
+        &self.write_detector
+    }
+
+    /// Returns the length of the uncompressed snapshot in bytes. For a compressed database that is not in a tar
+    /// archive, returns only a lower limit, because the length is unknown until the file is decompressed.
+    #[must_use]
+    pub fn snapshot_len_or_lower_limit(&self) -> u64 {
+        self.snapshot_len
+    }
+
+    /// Opens the archive for random access. Returns `None` if the file has no block index.
+    #[must_use]
+    pub fn open_for_random_access(&self) -> Option<RandomAccessArchive> {
+        let (_, index) = self.blocks.as_ref()?;
+        Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
+    }
+
+    /// Extracts the database into `target`, an empty file that is open for reading and writing.
+    ///
+    /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other
+    /// files are extracted by one thread, which checks no hash. Then `sha256` in the result is `None`, and the caller
+    /// must compute the SHA-256. The caller can hash the database during the extraction: the number of extracted bytes
+    /// is repeatedly sent to `hashable_len`, and the last number is the length of the database.
+    ///
+    /// # Errors
+    /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the compression, the tar or a block is damaged;
+    /// [`Error::Interrupted`]; [`Error::Io`].
+    pub fn extract_database(
+        &self,
+        target: &File,
+        hashable_len: &Sender<u64>,
+        progress: &dyn Progress,
+    ) -> Result<SnapshotFileInfo> {
+        let source = &*self.source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
+        let SnapshotLenAndManifest { snapshot_len, manifest } = match &self.blocks {
+            Some((manifest, index)) => {
+                self.extract_blocks_in_parallel(source, index, target, progress)?;
+                SnapshotLenAndManifest { snapshot_len: index.snapshot_len(), manifest: Some(manifest.clone()) }
+            }
+            None => self.extract_snapshot_sequentially(source, target, hashable_len, progress)?,
+        };
+        let (database_len, trailer) = read_database_len_and_sha256(target, snapshot_len)
+            .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
+            .map_err(Error::io("writing the database of", &self.path))?;
+        // The backup has verified etcd's SHA-256, and has computed the block hashes from the verified bytes. So if all
+        // block hashes match, the SHA-256 matches too and is not computed again.
+        let sha256 = trailer.filter(|_| self.blocks.is_some());
+        if sha256.is_none() {
+            send_hashable_len(hashable_len, database_len);
+        }
+        Ok(SnapshotFileInfo { format: self.format, file_len: self.file_len, database_len, trailer, sha256, manifest })
+    }
+
+    /// Returns the open file if it is an uncompressed database on this machine, which can be read in place. Returns
+    /// `None` for all other files, whose database must be extracted first.
+    #[must_use]
+    pub fn local_uncompressed_database_file(&self) -> Option<&File> {
+        self.database_file.as_ref()
+    }
+
+    /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot.
+    fn extract_blocks_in_parallel(
+        &self,
+        source: &dyn ReadAt,
+        index: &BlockIndex,
+        target: &File,
+        progress: &dyn Progress,
+    ) -> Result<()> {
+        let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
+        let next_block = &AtomicUsize::new(0);
+        let (sender, compressed_block_lens) = channel();
+        let finished = thread::scope(|scope| {
+            for number in 0..threads {
+                let (sender, cancel_flag) = (sender.clone(), cancel_flag_of_this_thread());
+                let extract = move || {
+                    use_cancel_flag_for_this_thread(cancel_flag);
+                    extract_next_blocks(source, &self.path, index, next_block, target, &sender);
+                };
+                let started = Builder::new().name("dcos-etcd-unpack".to_owned()).spawn_scoped(scope, extract);
+                // If the system refuses to start all threads, fewer threads extract the blocks.
+                if let Err(error) = started
+                    && number == 0
+                {
+                    return Err(Error::io("starting a thread to read", &self.path)(error));
+                }
+            }
+            drop(sender);
+            let (mut finished, mut read_len) = (0, 0);
+            // If this loop returns an error, `compressed_block_lens` is dropped. Then the threads can't send results,
+            // and stop.
+            for block_len in compressed_block_lens {
+                finished += 1;
+                read_len += block_len?;
+                progress.report_progress(ProgressStage::Read, read_len, Some(self.source.len()))?;
+            }
+            Ok(finished)
+        })?;
+        if finished == index.block_count() {
+            return Ok(());
+        }
+        Err(Error::io("reading", &self.path)(io::Error::other("a decompression thread ended unexpectedly")))
+    }
+
+    /// Extracts the snapshot while the file is read from start to end.
+    fn extract_snapshot_sequentially(
+        &self,
+        source: &dyn ReadAt,
+        target: &File,
+        hashable_len: &Sender<u64>,
+        progress: &dyn Progress,
+    ) -> Result<SnapshotLenAndManifest> {
+        let mut reader = DecompressedReader::new(source, &self.path, progress)?;
+        let (mut written, mut database_len) = (0, None);
+        let sink: &mut EntrySink<'_> = &mut |bytes| {
+            if written == 0 {
+                database_len = read_database_len(bytes);
+            }
+            // The length of a compressed database, or a length in a PAX header, was unknown when the file was opened.
+            if self.format.codec != Codec::None {
+                fail_if_snapshot_is_too_long(&self.path, written, database_len)?;
+            }
+            target.write_all_at(bytes, written).map_err(Error::io("writing the database of", &self.path))?;
+            written += bytes.len() as u64;
+            // The length is rounded down to a multiple of 512 bytes, so that etcd's 32-byte SHA-256 at the end of the
+            // snapshot is never hashed.
+            send_hashable_len(hashable_len, written - written % PAGE_UNIT);
+            Ok(())
+        };
+        if self.format.is_tar {
+            return tar_reader::read_snapshot_tar(&mut reader, sink);
+        }
+        let mut buffer = vec![0; CHUNK_LEN];
+        loop {
+            let count = reader.read_until_full_or_end(&mut buffer)?;
+            if count == 0 {
+                return Ok(SnapshotLenAndManifest { snapshot_len: reader.decompressed_position(), manifest: None });
+            }
+            sink(buffer.get(..count).unwrap_or_default())?;
+        }
+    }
+}
+
+/// Sends the number of extracted bytes, which the caller of [`SnapshotFile::extract_database`] can already hash.
+fn send_hashable_len(hashable_len: &Sender<u64>, len: u64) {
+    // Sending fails if the caller doesn't hash the database. So the error is ignored.
+    let _ = hashable_len.send(len);
+}
+
+/// Extracts blocks until no block is left. Several threads run this function, and share the number of the next block in
+/// `next_block`. Sends the compressed length of each extracted block to `compressed_block_lens`. `path` is used only in
+/// error messages.
+fn extract_next_blocks(
+    source: &dyn ReadAt,
+    path: &Path,
+    index: &BlockIndex,
+    next_block: &AtomicUsize,
+    target: &File,
+    compressed_block_lens: &Sender<Result<u64>>,
+) {
+    let (mut decompressor, mut block) = (BlockDecompressor::default(), Vec::new());
+    loop {
+        let number = next_block.fetch_add(1, Ordering::Relaxed);
+        if number >= index.block_count() {
+            return;
+        }
+        let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
+        let extracted = read.map_err(|error| convert_read_error(error, path)).and_then(|()| {
+            if let Some(offset) = index.snapshot_offset_of_block(number) {
+                target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
+            }
+            Ok(index.compressed_block_len(number))
+        });
+        let has_failed = extracted.is_err();
+        if compressed_block_lens.send(extracted).is_err() || has_failed {
+            return;
+        }
+    }
+}
+
+/// Returns the file length, the database length and the stored SHA-256 (`trailer`) of an uncompressed snapshot.
+/// Computes no hash, so `sha256` in the result is `None`. `path` is used only in error messages.
+pub fn read_database_lengths_and_trailer(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
+    let read = || {
+        let file_len = file.metadata()?.len();
+        let (database_len, trailer) = read_database_len_and_sha256(file, file_len)?;
+        let format = SnapshotFileFormat::DATABASE;
+        Ok(SnapshotFileInfo { format, file_len, database_len, trailer, sha256: None, manifest: None })
+    };
+    read().map_err(Error::io("reading", path))
+}
+
+/// Returns the length of the database in a snapshot of `snapshot_len` bytes, and the SHA-256 at the end of the
+/// snapshot.
+fn read_database_len_and_sha256(snapshot: &File, snapshot_len: u64) -> io::Result<(u64, Option<[u8; 32]>)> {
+    if !has_hash_trailer(snapshot_len) {
+        return Ok((snapshot_len, None));
+    }
+    let (database_len, mut trailer) = (snapshot_len - HASH_LEN, [0; 32]);
+    snapshot.read_exact_at(&mut trailer, database_len)?;
+    Ok((database_len, Some(trailer)))
+}
+
+/// Returns the length in bytes that a database needs according to the meta pages at its start. Returns `None` if both
+/// are damaged.
+fn read_database_len(database_start: &[u8]) -> Option<u64> {
+    let meta = read_newest_valid_meta(&database_start.to_vec()).ok()?;
+    Some(meta.high_water_mark.saturating_mul(meta.page_size.into()))
+}
+
+/// Returns an error if a snapshot is much longer than its database needs. A small compressed file with such a snapshot
+/// could fill the disk. `database_len` is the result of [`read_database_len`].
+///
+/// A snapshot from etcd has exactly the length of the database. The database file of a member can be longer, because
+/// bbolt enlarges the file in advance, in steps of 16 MiB (`DB.grow`), before it writes a transaction.
+fn fail_if_snapshot_is_too_long(path: &Path, min_snapshot_len: u64, database_len: Option<u64>) -> Result<()> {
+    const MAX_EXTRA_LEN: u64 = 1 << 30;
+    if min_snapshot_len <= database_len.unwrap_or_default().saturating_mul(2).saturating_add(MAX_EXTRA_LEN) {
+        return Ok(());
+    }
+    let reason = match database_len {
+        Some(len) => format!("its database needs only {}", format_size(len)),
+        None => "no valid meta page".to_owned(),
+    };
+    let message = format!("the snapshot has at least {}, but {reason}", format_size(min_snapshot_len));
+    Err(Error::Corrupt { path: path.to_owned(), defects: vec![Defect::new("snapshot-size", message).at_offset(0)] })
+}
+
+/// Opens a regular file. If the file grows later, the new bytes are ignored.
+fn open_regular_file_as_source(path: &Path) -> Result<FileSource> {
+    let file = open_regular_file_unless_untrusted_symlink(path).map_err(|error| {
+        if error.kind() != io::ErrorKind::InvalidInput {
+            return Error::io("opening", path)(error);
+        }
+        let database = path.join("member/snap/db");
+        let reason = if database.exists() {
+            format!("it is a data directory, and its database is {}", database.display())
+        } else if path.is_dir() {
+            "it is a directory".to_owned()
+        } else {
+            "it is not a regular file".to_owned()
+        };
+        Error::NotASnapshot { path: path.to_owned(), reason }
+    })?;
+    let len = file.metadata().map_err(Error::io("reading", path))?.len();
+    Ok(FileSource::new(file, len))
+}

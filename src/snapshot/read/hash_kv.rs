@@ -1,0 +1,142 @@
+//! Computes the hash of the key space at a revision, as etcd's `HashKV` request does.
+
+use std::ops::ControlFlow;
+
+use bbolt::Defect;
+
+use super::index::{KeyBucketEntrySet, KeyRange};
+use super::store::{EntryReadProgress, SnapshotReader};
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::base::version::EtcdVersion;
+use crate::snapshot::schema::{RevisionKey, buckets};
+
+/// Variant of etcd's `HashKV` hash. The versions of etcd treat the last compacted revision differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum HashKvVariant {
+    /// A tombstone at the last compacted revision is not hashed. etcd does this since 3.4.34, 3.5.16 and 3.6.0, because
+    /// its compaction keeps this tombstone in the file.
+    #[default]
+    SkipsTombstone,
+    /// A tombstone at the last compacted revision is hashed if it is in the file. etcd did this before 3.4.34 and
+    /// 3.5.16.
+    HashesTombstone,
+    /// The hash is the same as for [`HashKvVariant::HashesTombstone`], but a request for the last compacted revision
+    /// fails. etcd did this before 3.4.27 and 3.5.10 (`HashByRev` in `kvstore.go`).
+    RefusesCompactedRevision,
+}
+
+impl HashKvVariant {
+    /// Returns the variant of the hash that this version of etcd computes.
+    #[must_use]
+    pub fn select_hash_kv_variant(version: EtcdVersion) -> Self {
+        let EtcdVersion { major, minor, patch } = version;
+        let (first_allowed, first_skipping) = match (major, minor) {
+            (3, 4) => (27, 34),
+            (3, 5) => (10, 16),
+            older if older < (3, 4) => return Self::RefusesCompactedRevision,
+            _ => return Self::SkipsTombstone,
+        };
+        match patch {
+            patch if patch < first_allowed => Self::RefusesCompactedRevision,
+            patch if patch < first_skipping => Self::HashesTombstone,
+            _ => Self::SkipsTombstone,
+        }
+    }
+}
+
+/// Hash of the key space of a snapshot at a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+pub struct KeySpaceHash {
+    /// CRC-32C of all keys and values. Two members with the same data have the same hash if the revision and the last
+    /// compacted revision are the same.
+    pub hash: u32,
+    /// Revision up to which the keys were hashed.
+    pub revision: i64,
+    /// Revision of the last compaction, or -1 if there was none, as in etcd.
+    pub compact_revision: i64,
+}
+
+impl SnapshotReader {
+    /// Computes the hash of the key space at `revision`, as etcd does.
+    ///
+    /// The hash is a CRC-32C. Its input is the bucket name, and the key and value of every entry up to `revision`.
+    /// Entries that were compacted are left out, unless they are live at `revision` (`unsafeHashByRev` in etcd's
+    /// `mvcc/hash.go`).
+    ///
+    /// # Errors
+    /// The errors of [`SnapshotReader::resolve_revision`], and after a compaction those of
+    /// [`SnapshotReader::get_or_build_index`]. [`Error::Compacted`] also for the compacted revision itself, with
+    /// [`HashKvVariant::RefusesCompactedRevision`].
+    pub fn compute_hash_kv(
+        &self,
+        revision: Option<i64>,
+        variant: HashKvVariant,
+        progress: &dyn Progress,
+    ) -> Result<KeySpaceHash> {
+        let (asked, revision) = (revision, self.resolve_revision(revision)?);
+        let compacted = self.compact_revision();
+        if let (HashKvVariant::RefusesCompactedRevision, Some(compact_revision)) = (variant, compacted)
+            && asked == compacted
+        {
+            return Err(Error::Compacted { revision, compact_revision });
+        }
+        let live_entries = match compacted {
+            // If no key is live, etcd hashes all entries, including the compacted ones. This function does the same, so
+            // that its hash matches etcd's.
+            Some(_) => Some(
+                self.get_or_build_index(progress)?.find_live_entries(revision, &KeyRange::all_keys_including_empty()),
+            )
+            .filter(KeyBucketEntrySet::contains_any_entry),
+            None => None,
+        };
+        let compact_revision = compacted.unwrap_or(-1);
+        let mut hash = crc32c::crc32c(buckets::KEY);
+        let mut read_progress = EntryReadProgress::new(self, progress);
+        let mut entry = 0;
+        self.visit_entries(self.key_bucket(), &mut |element| {
+            read_progress.count_entry_and_report_progress(&element)?;
+            let at = RevisionKey::parse_database_key(element.key)
+                .map_err(|message| self.damaged_entry_error(&element, Defect::new("revision-malformed", message)))?;
+            let main = at.revision.main;
+            if main > revision {
+                return Ok(ControlFlow::Break(()));
+            }
+            let is_compacted =
+                main <= compact_revision && live_entries.as_ref().is_some_and(|keep| !keep.contains(entry));
+            let is_skipped_tombstone =
+                variant == HashKvVariant::SkipsTombstone && at.tombstone && main == compact_revision;
+            entry += 1;
+            if !is_compacted && !is_skipped_tombstone {
+                hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, element.key), element.value);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(KeySpaceHash { hash, revision, compact_revision })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selects_the_rule_by_version() {
+        for (release, variant) in [
+            ("3.3.27", HashKvVariant::RefusesCompactedRevision),
+            ("3.4.26", HashKvVariant::RefusesCompactedRevision),
+            ("3.4.27", HashKvVariant::HashesTombstone),
+            ("3.4.34", HashKvVariant::SkipsTombstone),
+            ("3.5.9", HashKvVariant::RefusesCompactedRevision),
+            ("3.5.10", HashKvVariant::HashesTombstone),
+            ("3.5.16", HashKvVariant::SkipsTombstone),
+            ("3.6.0", HashKvVariant::SkipsTombstone),
+        ] {
+            assert_eq!(
+                EtcdVersion::parse_version(release).map(HashKvVariant::select_hash_kv_variant),
+                Some(variant),
+                "{release}"
+            );
+        }
+    }
+}

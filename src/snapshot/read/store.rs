@@ -1,0 +1,465 @@
+//! Opens a snapshot for reading at any stored revision.
+
+use std::mem;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex, OnceLock, TryLockError};
+use std::thread;
+use std::time::Duration;
+
+use bbolt::{Bucket, Database, Defect, EntryRef, ReadError};
+
+use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
+use super::storage::{DatabaseStorage, ExtractingProgress, OpenedStorage};
+use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::progress::{Progress, ProgressStage};
+use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
+use crate::snapshot::schema::{
+    KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets,
+    open_key_bucket_and_read_meta,
+};
+use crate::snapshot::verify::{self, DatabaseSummary};
+use crate::storage::encryption::Identities;
+
+/// Maximum number of entries, and of bytes, that are read between two progress reports.
+const PROGRESS_ENTRIES: u64 = 4096;
+const PROGRESS_BYTES: u64 = 1 << 20;
+
+/// Maximum number of attempts to open a database while etcd writes to it, and the pause between two attempts. Together
+/// the attempts take longer than 100 ms, the time between two commits of etcd.
+const MAX_OPEN_ATTEMPTS: u32 = 12;
+const OPEN_PAUSE: Duration = Duration::from_millis(10);
+
+/// Time for which a thread sleeps if it needs the index and another thread is building a part of the index.
+const INDEX_PAUSE: Duration = Duration::from_millis(1);
+
+/// An open snapshot or member database. It can be read at any stored revision.
+#[derive(Debug)]
+pub struct SnapshotReader {
+    path: PathBuf,
+    format: SnapshotFileFormat,
+    database: Database<DatabaseStorage>,
+    key_bucket: Bucket,
+    meta: MetaBucketContents,
+    last_key_revision: i64,
+    warnings: Vec<String>,
+    index: OnceLock<Arc<KeyIndex>>,
+    /// The part of the index that was built so far. A thread holds the lock while it adds some entries to the index. It
+    /// never holds the lock while it calls [`Progress`], because a progress callback or a signal handler may read the
+    /// same snapshot.
+    partial_index: Mutex<PartialKeyIndex>,
+    /// Number of keys that were searched in an archive without the index.
+    pub(super) lookups_in_archive: AtomicU32,
+}
+
+/// Part of the key index that was built so far. It is shared by all threads that need the index.
+#[derive(Debug, Default)]
+struct PartialKeyIndex {
+    builder: KeyIndexBuilder,
+    last: Option<Revision>,
+    /// Key in bucket `key` of the next entry to add to the index. `None` means the first entry.
+    next: Option<Vec<u8>>,
+    /// Size of all entries that were added so far, in bytes.
+    bytes: u64,
+}
+
+/// Result of a callback that receives the entries of a bucket. After `Break`, the callback receives no more entries.
+pub(super) type VisitResult = Result<ControlFlow<()>>;
+
+impl SnapshotReader {
+    /// Opens the snapshot at `path` for reading. All file formats are supported, and no file lock is taken.
+    /// `identities` are the private keys for an encrypted file. `extraction_progress` is called only while a file is
+    /// extracted.
+    ///
+    /// An uncompressed database and an archive with a block index are opened in place. Any other compressed file is
+    /// first extracted into an unnamed temporary file, and [`SnapshotReader::warnings`] reports this. The SHA-256 is
+    /// compared only for such a file. Use [`snapshot::verify`] to check a snapshot.
+    ///
+    /// # Errors
+    /// [`Error::NotASnapshot`]; [`Error::Corrupt`] for damaged meta pages or a damaged root; [`Error::StorageVersion`];
+    /// [`Error::Changed`] if another process keeps writing to the database; [`Error::Io`]; [`Error::Interrupted`].
+    pub fn open_snapshot(path: &Path, identities: &Identities, extraction_progress: &dyn Progress) -> Result<Self> {
+        let mut attempts = 1;
+        loop {
+            let snapshot_file = SnapshotFile::open(path, identities)?;
+            if snapshot_file.local_uncompressed_database_file().is_none() {
+                return Self::from_snapshot_file(snapshot_file, extraction_progress);
+            }
+            let write_detector = snapshot_file.write_detector().clone();
+            let opened = write_detector
+                .result_if_database_unchanged(Self::from_snapshot_file(snapshot_file, extraction_progress));
+            let is_settled = match &opened {
+                Err(Error::Changed { .. }) => false,
+                // If a meta page seems damaged, etcd may be writing this page now. So the database is opened again.
+                Ok(store) => store.database.unused_meta_defect().is_none(),
+                Err(_) => true,
+            };
+            if is_settled || attempts == MAX_OPEN_ATTEMPTS {
+                return opened;
+            }
+            attempts += 1;
+            thread::sleep(OPEN_PAUSE);
+        }
+    }
+
+    fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
+        let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
+        let OpenedStorage { storage, has_hash_trailer, mut warnings } =
+            DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;
+        let database = Database::open(storage).map_err(|error| convert_read_error(error, path))?;
+        warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
+        warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
+        let read = open_key_bucket_and_read_meta(&database);
+        fail_if_txid_changed(path, format, &database)?;
+        let KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision } =
+            read.map_err(|error| convert_read_error(error, path))?;
+        if let Some(found) = meta.unsupported_storage_version() {
+            let (path, found) = (path.to_owned(), found.to_owned());
+            return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
+        }
+        Ok(Self {
+            path: path.to_owned(),
+            format,
+            database,
+            key_bucket,
+            meta,
+            last_key_revision,
+            warnings,
+            index: OnceLock::new(),
+            partial_index: Mutex::default(),
+            lookups_in_archive: AtomicU32::new(0),
+        })
+    }
+
+    /// Returns the path of the opened file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the file format of the snapshot.
+    pub fn format(&self) -> SnapshotFileFormat {
+        self.format
+    }
+
+    /// Compares the SHA-256 of an uncompressed database with the hash at the end of the file.
+    ///
+    /// An archive is not checked, because its checksums are compared whenever it is read. The database of a member is
+    /// not checked, because it has no hash at the end.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`]; [`Error::Io`]; [`Error::Interrupted`].
+    pub fn check_hash_trailer_if_uncompressed(&self, progress: &dyn Progress) -> Result<()> {
+        match (self.format, self.database.source()) {
+            (SnapshotFileFormat::DATABASE, DatabaseStorage::File(file)) => {
+                snapshot::check_hash_or_length_alignment(&self.path, file.file(), progress)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds warnings about the data in the file, for example that it may be older than the wanted time.
+    #[must_use]
+    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+        self.warnings.extend(warnings);
+        self
+    }
+
+    /// Returns the warnings that were found when the file was opened.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Returns the parsed content of bucket `meta`.
+    pub fn meta(&self) -> &MetaBucketContents {
+        &self.meta
+    }
+
+    /// Returns the size of the database in bytes, like etcd's `dbSize`. It is the high water mark times the page size.
+    pub fn database_size(&self) -> u64 {
+        self.database.size_up_to_high_water_mark()
+    }
+
+    /// Returns the revision that a server has after it starts with this database.
+    pub fn current_revision(&self) -> i64 {
+        self.meta.revision_after_server_start(self.last_key_revision)
+    }
+
+    /// Returns the last compacted revision, which is the oldest readable one. Returns `None` if there was no
+    /// compaction.
+    pub fn compact_revision(&self) -> Option<i64> {
+        self.meta.compact_revision()
+    }
+
+    /// Returns `revision`, or the current revision for `None`. Returns an error if the revision can't be read.
+    ///
+    /// # Errors
+    /// The errors of etcd's `Range`: [`Error::Compacted`], [`Error::FutureRevision`], and [`Error::InvalidArgument`] if
+    /// the revision is not positive.
+    pub fn resolve_revision(&self, revision: Option<i64>) -> Result<i64> {
+        let current_revision = self.current_revision();
+        let Some(revision) = revision else { return Ok(current_revision) };
+        if revision <= 0 {
+            return Err(Error::invalid_argument(format!("revision {revision} is invalid: the first revision is 1")));
+        }
+        if revision > current_revision {
+            return Err(Error::FutureRevision { revision, current_revision });
+        }
+        match self.compact_revision() {
+            Some(compact_revision) if revision < compact_revision => {
+                Err(Error::Compacted { revision, compact_revision })
+            }
+            _ => Ok(revision),
+        }
+    }
+
+    /// Returns the size of the used pages in bytes, like etcd's `dbSizeInUse`. The whole database is read and checked.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] with every defect of the database; [`Error::Interrupted`].
+    pub fn compute_size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
+        let progress = self.database.source().wrap_progress_with_extraction(progress);
+        let (_, page_usage, defects) = DatabaseSummary::read_and_check(&self.database, &progress)
+            .map_err(|error| error.replace_io_error_path(&self.path))?;
+        self.fail_if_database_changed_since_open()?;
+        if !defects.is_empty() {
+            return Err(Error::Corrupt { path: self.path.clone(), defects });
+        }
+        Ok(self.database_size().saturating_sub(page_usage.pages_free.saturating_mul(self.database.page_size())))
+    }
+
+    /// Returns the index of all keys, or `None` if it is not completely built.
+    pub(crate) fn get_index_if_complete(&self) -> Option<Arc<KeyIndex>> {
+        self.index.get().cloned()
+    }
+
+    /// Returns the index of all keys. If the index is not complete, the rest of it is built first.
+    ///
+    /// Several threads can build the index together: each thread locks the index, adds some entries, and releases the
+    /// lock before it calls `progress`. So `progress` can read the same snapshot without a deadlock.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] for the first revision that is malformed or out of order; [`Error::Interrupted`].
+    pub fn get_or_build_index(&self, progress: &dyn Progress) -> Result<Arc<KeyIndex>> {
+        let progress = self.database.source().wrap_progress_with_extraction(progress);
+        let mut bytes = 0;
+        loop {
+            if let Some(index) = self.get_index_if_complete() {
+                return Ok(index);
+            }
+            bytes = self.try_extend_index()?.unwrap_or(bytes);
+            if self.index.get().is_none() {
+                progress.report_progress(ProgressStage::Read, bytes, Some(self.database_size()))?;
+            }
+        }
+    }
+
+    /// Adds the next entries to the index. Returns the number of bytes that were read for the whole index so far.
+    /// Returns `None` if another thread has completed the index. If another thread is building a part of it, sleeps for
+    /// a short time, and then also returns `None`.
+    fn try_extend_index(&self) -> Result<Option<u64>> {
+        let mut shared = match self.partial_index.try_lock() {
+            Ok(shared) => shared,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => {
+                thread::sleep(INDEX_PAUSE);
+                return Ok(None);
+            }
+        };
+        if self.index.get().is_some() {
+            return Ok(None);
+        }
+        // The partial index is taken out of the mutex, and put back after the next entries were added. After an error
+        // or a panic, the mutex contains an empty index, so the next caller builds the index from the first entry.
+        let mut partial = mem::take(&mut *shared);
+        partial.add_next_entries_to_index(self)?;
+        let bytes = partial.bytes;
+        if partial.next.is_some() {
+            *shared = partial;
+        } else {
+            self.fail_if_database_changed_since_open()?;
+            self.index.get_or_init(|| Arc::new(partial.builder.finish()));
+        }
+        Ok(Some(bytes))
+    }
+
+    /// Returns the number of keys in `range` that are live at `revision`.
+    ///
+    /// # Errors
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
+    pub fn count_live_keys(&self, range: &KeyRange, revision: Option<i64>, progress: &dyn Progress) -> Result<u64> {
+        let revision = self.resolve_revision(revision)?;
+        let index = self.get_or_build_index(progress)?;
+        let ids = index.find_positions_in_key_order(range).filter_map(|position| index.key_id_at(position));
+        Ok(ids.filter(|id| index.find_live_entry(*id, revision).is_some()).count() as u64)
+    }
+
+    /// Returns the bucket `name`, or `None` if etcd has not created the bucket yet.
+    ///
+    /// Returns an error if another bucket has a damaged copy of `name`. Otherwise it would look like a missing
+    /// bucket, and its entries would be left out silently.
+    pub(super) fn find_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
+        let to_error = |error: ReadError| self.convert_error(error);
+        if let Some(bucket) = self.database.bucket(name).map_err(to_error)? {
+            return Ok(Some(bucket));
+        }
+        for bucket in self.database.buckets().map_err(to_error)? {
+            if bucket.name() == name || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(name) {
+                return Err(to_error(snapshot::misnamed_bucket_defect(name, bucket.name()).into()));
+            }
+        }
+        self.fail_if_database_changed_since_open()?;
+        Ok(None)
+    }
+
+    pub(super) fn key_bucket(&self) -> &Bucket {
+        &self.key_bucket
+    }
+
+    /// Returns whether each read may have to decompress blocks, because the database is read from a compressed archive.
+    pub fn is_decompressed_while_reading(&self) -> bool {
+        self.database.source().is_decompressed_while_reading()
+    }
+
+    /// Returns the archive that contains the database, or `None` if the file has no block index.
+    pub(super) fn archive(&self) -> Option<&RandomAccessArchive> {
+        self.database.source().archive()
+    }
+
+    /// Calls `visit_entry` for the entries of `bucket` in key order until `visit_entry` returns `Break`.
+    pub(super) fn visit_entries(
+        &self,
+        bucket: &Bucket,
+        visit_entry: &mut dyn FnMut(EntryRef<'_>) -> VisitResult,
+    ) -> Result<()> {
+        self.visit_entries_ignoring_concurrent_writes(bucket, None, visit_entry)?;
+        self.fail_if_database_changed_since_open()
+    }
+
+    /// Calls `visit_entry` for the entries of `bucket` in key order, starting at `first_key`.
+    ///
+    /// Concurrent writes to the database are not detected, so the caller must call
+    /// [`SnapshotReader::fail_if_database_changed_since_open`] at the end.
+    pub(super) fn visit_entries_ignoring_concurrent_writes(
+        &self,
+        bucket: &Bucket,
+        first_key: Option<&[u8]>,
+        visit_entry: &mut dyn FnMut(EntryRef<'_>) -> VisitResult,
+    ) -> Result<()> {
+        let mut failed = None;
+        let each = &mut |element: EntryRef<'_>| match visit_entry(element) {
+            Ok(flow) => flow,
+            Err(error) => {
+                failed = Some(error);
+                ControlFlow::Break(())
+            }
+        };
+        let visited = self.database.for_each_entry_from(bucket, first_key.unwrap_or_default(), each);
+        visited.map_err(|error| self.convert_error(error))?;
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Parses an entry of bucket `key`.
+    pub(super) fn parse_key_entry<'a>(&self, element: &EntryRef<'a>) -> Result<KeyBucketEntry<'a>> {
+        KeyBucketEntry::parse_entry(element).map_err(|defect| self.convert_error(defect))
+    }
+
+    /// Returns an error unless `revision` is greater than `last_revision`, the revision of the previous entry. Stores
+    /// `revision` in `last_revision` for the next call.
+    ///
+    /// The revisions must ascend, because entries are searched by revision in the bucket `key`.
+    pub(super) fn check_revision_ascends(
+        &self,
+        last_revision: &mut Option<Revision>,
+        revision: Revision,
+        element: &EntryRef<'_>,
+    ) -> Result<()> {
+        let Some(before) = last_revision.replace(revision).filter(|before| *before >= revision) else { return Ok(()) };
+        let message = format!("revision {}_{} comes after {}_{}", revision.main, revision.sub, before.main, before.sub);
+        Err(self.damaged_entry_error(element, Defect::new("revision-order", message)))
+    }
+
+    /// Converts a defect to an error with the position of `element`.
+    pub(super) fn damaged_entry_error(&self, element: &EntryRef<'_>, defect: Defect) -> Error {
+        self.convert_error(defect.on_page(element.page).at_offset(element.offset))
+    }
+
+    /// Converts a defect or a failed read. If another process wrote to the database, the error is [`Error::Changed`],
+    /// because a concurrent write can cause any defect.
+    pub(super) fn convert_error(&self, error: impl Into<ReadError>) -> Error {
+        match self.fail_if_database_changed_since_open() {
+            Ok(()) => convert_read_error(error, &self.path),
+            Err(changed) => changed,
+        }
+    }
+
+    /// Returns an error if another process wrote to the database since the database was opened.
+    ///
+    /// bbolt reuses the pages that older transactions freed. So after a write, the data that was read may be a mix of
+    /// two transactions.
+    pub(super) fn fail_if_database_changed_since_open(&self) -> Result<()> {
+        fail_if_txid_changed(&self.path, self.format, &self.database)
+    }
+}
+
+/// Returns an error if the transaction id in the file shows that another process wrote to `database` since the database
+/// was opened. Archives are not checked, because etcd never writes to them.
+fn fail_if_txid_changed(path: &Path, format: SnapshotFileFormat, database: &Database<DatabaseStorage>) -> Result<()> {
+    if format != SnapshotFileFormat::DATABASE {
+        return Ok(());
+    }
+    let before = database.meta().txid;
+    match database.read_newest_txid() {
+        Ok(now) if now != before => Err(Error::Changed { path: path.to_owned(), before, now }),
+        Ok(_) => Ok(()),
+        Err(error) => Err(convert_read_error(error, path)),
+    }
+}
+
+impl PartialKeyIndex {
+    /// Adds the next entries of bucket `key` to the index. Sets the field `next` if the bucket has more entries.
+    fn add_next_entries_to_index(&mut self, store: &SnapshotReader) -> Result<()> {
+        let start = self.next.take();
+        let (mut entries, end) = (0, self.bytes + PROGRESS_BYTES);
+        store.visit_entries_ignoring_concurrent_writes(&store.key_bucket, start.as_deref(), &mut |element| {
+            if entries == PROGRESS_ENTRIES || self.bytes >= end {
+                self.next = Some(element.key.to_vec());
+                return Ok(ControlFlow::Break(()));
+            }
+            entries += 1;
+            self.bytes += (element.key.len() + element.value.len()) as u64;
+            let KeyBucketEntry { at, kv } = store.parse_key_entry(&element)?;
+            store.check_revision_ascends(&mut self.last, at.revision, &element)?;
+            let added = self.builder.add_entry_without_order_check(kv.key, at.revision, at.tombstone, kv.value.len());
+            added.map_err(|defect| store.damaged_entry_error(&element, defect))?;
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+}
+
+/// Counts the entries that were read, and reports progress every [`PROGRESS_ENTRIES`] entries or [`PROGRESS_BYTES`]
+/// bytes.
+pub(super) struct EntryReadProgress<'a> {
+    progress: ExtractingProgress<'a>,
+    entries: u64,
+    bytes: u64,
+    due: u64,
+    total: u64,
+}
+
+impl<'a> EntryReadProgress<'a> {
+    pub(super) fn new(store: &'a SnapshotReader, progress: &'a dyn Progress) -> Self {
+        let progress = store.database.source().wrap_progress_with_extraction(progress);
+        Self { progress, entries: 0, bytes: 0, due: PROGRESS_BYTES, total: store.database_size() }
+    }
+
+    pub(super) fn count_entry_and_report_progress(&mut self, element: &EntryRef<'_>) -> Result<()> {
+        self.bytes += (element.key.len() + element.value.len()) as u64;
+        self.entries += 1;
+        if self.entries.is_multiple_of(PROGRESS_ENTRIES) || self.bytes >= self.due {
+            self.due = self.bytes + PROGRESS_BYTES;
+            self.progress.report_progress(ProgressStage::Read, self.bytes, Some(self.total))?;
+        }
+        Ok(())
+    }
+}

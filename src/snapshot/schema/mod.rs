@@ -1,0 +1,32 @@
+//! Parses the content of an etcd database: the buckets, keys and values that etcd stores in a bbolt file.
+//!
+//! The format is defined in the etcd source: `server/storage/schema`, `server/storage/mvcc` and the `.proto` files of
+//! etcd 3.4 to 3.7.
+//!
+//! # Guarantees for damaged data
+//!
+//! The parsers do not copy values and never panic. Their time and memory are proportional to the length of the input.
+//! Only the JSON of a member is parsed recursively, up to 128 levels.
+
+pub mod buckets;
+mod cluster_data;
+mod key_bucket;
+mod meta;
+pub mod proto;
+
+pub use cluster_data::{
+    Lease, StoredAlarm, StoredMember, StoredPermission, StoredRole, StoredUser, StoredUserOptions, encode_json_like_go,
+    parse_member_id,
+};
+pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey};
+pub use meta::{
+    KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, encode_conf_state_json,
+    open_key_bucket_and_read_meta, parse_big_endian_u64,
+};
+
+/// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
+pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;
+
+/// Reason why a database entry is malformed, as text for an error message. The text starts in lower case, because other
+/// text of the message precedes it.
+pub type MalformedEntryMessage = String;

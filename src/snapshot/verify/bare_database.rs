@@ -1,0 +1,125 @@
+//! Detects two problems of a database file: it is a member's database instead of a snapshot, or one of its meta pages
+//! is damaged.
+
+use std::path::Path;
+
+use bbolt::{Database, ReadAt};
+
+use crate::member::raft::wal::{WalSummary, read_wal_dir};
+use crate::snapshot::schema::open_key_bucket_and_read_meta;
+use crate::storage::disk::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
+
+/// Path of the database file in the data directory of a member.
+const PATH_IN_DATA_DIR: &str = "member/snap/db";
+
+/// Returns a warning if the file at `path` is the database of a member, or a copy of such a database, which may be
+/// compressed. Returns no warning for a snapshot. Only a snapshot has a hash trailer.
+///
+/// The meta pages of a snapshot differ only in the transaction id, because bbolt's `Tx.WriteTo` writes the same meta
+/// twice. The meta pages of a server's database also differ in other fields.
+pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
+    path: &Path,
+    has_hash_trailer: bool,
+    database: &Database<R>,
+) -> Option<String> {
+    if has_hash_trailer {
+        return None;
+    }
+    let applied_index = open_key_bucket_and_read_meta(database).ok().and_then(|found| found.meta.consistent_index);
+    warn_if_member_database(path, applied_index).or_else(|| {
+        database.has_metas_that_differ_beyond_txid().then(|| {
+            format!(
+                "{} is not a snapshot but a copy of a member's database: writes that are only in the member's WAL are \
+                 missing, and the copy may be inconsistent if etcd was running",
+                path.display()
+            )
+        })
+    })
+}
+
+/// Returns a warning if one of the two meta pages is damaged. bbolt opens such a database without an error.
+pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Database<R>) -> Option<String> {
+    database.unused_meta_defect().map(|defect| {
+        format!(
+            "{}: one of the two meta pages is damaged ({defect}), so transaction {} of the other one is read, which \
+             may not be the newest",
+            path.display(),
+            database.meta().txid
+        )
+    })
+}
+
+/// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.
+fn warn_if_member_database(path: &Path, applied_index: Option<u64>) -> Option<String> {
+    if open_regular_file_unless_untrusted_symlink(path)
+        .is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
+    {
+        return Some(format!(
+            "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup \
+             instead",
+            path.display()
+        ));
+    }
+    let resolved = path.canonicalize().ok()?;
+    resolved.ends_with(PATH_IN_DATA_DIR).then(|| {
+        let wal_dir = resolved.ancestors().nth(2).unwrap_or(&resolved).join("wal");
+        let missing = applied_index.and_then(|index| describe_writes_in_wal(&read_wal_dir(&wal_dir).ok()?, index));
+        let missing = missing.as_deref().unwrap_or("writes that are only in its WAL are missing");
+        format!("{} is not a snapshot but the database file of a member: {missing}", path.display())
+    })
+}
+
+/// Describes the writes in a WAL that come after `applied_index`. Returns `None` if a damaged WAL may hide them.
+fn describe_writes_in_wal(wal: &WalSummary, applied_index: u64) -> Option<String> {
+    let commit = wal.hard_state.map_or(0, |state| state.commit);
+    let uncommitted = wal.count_writes_after(commit.max(applied_index));
+    Some(match (wal.count_writes_after(applied_index) - uncommitted, uncommitted) {
+        (0, 0) if !wal.defects.is_empty() => return None,
+        (0, 0) => "it has all writes of its WAL".to_owned(),
+        // etcd saves the commit index later than it answers the client.
+        (0, _) => format!(
+            "it lacks the last writes of its WAL ({uncommitted}), which may have been acknowledged. They are not \
+             marked as committed, so etcd applies them only with a quorum. Another member may have them"
+        ),
+        (committed, _) => format!(
+            "it lacks committed writes that are in its WAL ({committed}), and a restore from it loses them. To apply \
+             them, start etcd on this member, wait some seconds, and stop it; this needs no quorum"
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::member::raft::HardState;
+
+    #[test]
+    fn separates_committed_writes_from_later_ones() {
+        let hard_state = Some(HardState { term: 2, vote: 0, commit: 12 });
+        let wal = WalSummary { writes: vec![5..8, 10..15], hard_state, ..WalSummary::default() };
+
+        for (applied_index, text) in [
+            (6, "committed writes that are in its WAL (4)"),
+            (12, "the last writes of its WAL (2)"),
+            (13, "the last writes of its WAL (1)"),
+            (14, "all writes"),
+        ] {
+            let found = describe_writes_in_wal(&wal, applied_index).unwrap();
+            assert!(found.contains(text), "{found}");
+        }
+    }
+
+    #[test]
+    fn recognizes_a_member_database_by_its_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let snap = directory.path().join("m1.etcd/member/snap");
+        fs::create_dir_all(&snap).unwrap();
+        for (path, warned) in [(snap.join("db"), true), (directory.path().join("db"), false)] {
+            fs::write(&path, b"x").unwrap();
+            let warning = warn_if_member_database(&path, None);
+            assert_eq!(warning.is_some_and(|text| text.contains("is not a snapshot")), warned, "{}", path.display());
+        }
+    }
+}

@@ -1,0 +1,466 @@
+//! Checks and counts the entries of an etcd database while its pages are read.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use bbolt::{
+    BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt, ReadError,
+};
+
+use crate::base::error::{DefectCodeAndMessage, Error, Result};
+use crate::base::progress::{Progress, check_pages_with_progress};
+use crate::snapshot::schema::{
+    KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
+    buckets, parse_big_endian_u64, parse_member_id,
+};
+
+use super::crc::combine_crcs;
+use super::live_key_counter::{HashedKeyOperation, KeyHasherAndLeaseChecker, LiveKeyCounter, MAX_LEASES};
+
+/// Maximum number of defects of a database that are listed. Further defects are only counted.
+const MAX_DEFECTS: usize = 10_000;
+
+/// Maximum number of operations (puts and deletions) that a [`KeyEntryBatchChecker`] collects. It limits the memory
+/// that the check of a database needs.
+const MAX_OPERATIONS: usize = 32 << 10;
+
+/// Warning about a snapshot without live keys.
+pub const NO_KEYS_WARNING: &str = "the snapshot has no keys, so a restore gives an empty cluster. Check that it is from \
+                                   the right cluster. Keys of etcd's old v2 API are in no snapshot";
+
+/// Counts and metadata of the entries in an etcd database.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct DatabaseSummary {
+    /// CRC-32C of all buckets, the same value as [`SnapshotStatus::hash`](super::SnapshotStatus::hash).
+    pub hash: u32,
+    /// Main revision of the last key of bucket `key`, 0 if the bucket is empty.
+    pub last_revision: i64,
+    /// Number of live user keys.
+    pub total_key: u64,
+    /// True if `total_key` includes the empty key, which `--bump-revision` writes and clients can't see.
+    pub has_live_empty_key: bool,
+    /// True if a version of a key has the prefix or the value format of Kubernetes.
+    pub has_kubernetes_keys: bool,
+    /// Number of entries in bucket `key`: versions of keys, and deletions.
+    pub revisions: u64,
+    /// Content of the bucket `meta`.
+    pub meta: MetaBucketContents,
+    /// Number of entries in bucket `members`.
+    pub members: u64,
+    /// Active alarms that are stored in bucket `alarm`.
+    pub alarms: Vec<StoredAlarm>,
+    /// Number of stored leases.
+    pub leases: u64,
+    /// Number of leases with a longer TTL than etcd allows. etcd may delete their keys too early.
+    pub overlong_leases: u64,
+    /// True if authentication is enabled.
+    pub auth_enabled: bool,
+    /// Number of live keys whose lease is missing from the database. etcd logs these keys when a server starts, and
+    /// never deletes them.
+    pub keys_with_missing_lease: u64,
+    /// True if the keys were not checked for missing leases, because the database has too many leases. Then
+    /// `keys_with_missing_lease` is 0.
+    pub leases_unchecked: bool,
+    /// Number of key versions whose field `mod_revision` differs from the revision under which they are stored.
+    pub wrong_mod_revisions: u64,
+    /// True if a downgrade of the cluster was in progress.
+    pub downgrade: bool,
+}
+
+impl DatabaseSummary {
+    /// Returns the revision that a server has after it starts with this database.
+    #[must_use]
+    pub fn current_revision(&self) -> i64 {
+        self.meta.revision_after_server_start(self.last_revision)
+    }
+
+    /// Returns the number of live keys that clients can read.
+    #[must_use]
+    pub fn client_key_count(&self) -> u64 {
+        self.total_key.saturating_sub(self.has_live_empty_key.into())
+    }
+
+    /// Returns the revision of an unfinished compaction that has already removed the last entry of bucket `key`. The
+    /// revision of such a compaction is higher than all revisions that remain in the bucket.
+    ///
+    /// A compaction removes entries in order of their revisions, and finally marks itself as finished. So a compaction
+    /// that has removed the last entry has nothing left to remove, and only the mark is missing.
+    #[must_use]
+    pub fn unfinished_compaction_above_last_revision(&self) -> Option<Revision> {
+        self.meta
+            .scheduled_compact
+            .filter(|to| to.main > self.meta.lowest_start_revision_across_releases(self.last_revision))
+    }
+
+    /// Returns warnings about the database that an operator should read before a restore.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::from_iter((self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
+        for alarm in &self.alarms {
+            let (alarm_type, id) = (alarm.alarm_type_name(), alarm.member_id);
+            let advice = match alarm_type {
+                "NOSPACE" => {
+                    ". To get space, restore with --compact --bump-revision 1000000000 --mark-compacted, which drops \
+                     free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
+                     --quota-backend-bytes"
+                }
+                "CORRUPT" => {
+                    ". The members had different data, and this snapshot may contain the wrong data: compare it with \
+                     an older one ('dcos-etcdctl diff OLD NEW') before you restore it"
+                }
+                _ => "",
+            };
+            warnings.push(format!(
+                "alarm {alarm_type} of member {id:x} is active in the snapshot; a restore removes it{advice}"
+            ));
+        }
+        if self.auth_enabled {
+            warnings.push("authentication is enabled in the snapshot and stays enabled after a restore".to_owned());
+        }
+        if self.keys_with_missing_lease > 0 {
+            let keys = self.keys_with_missing_lease;
+            warnings.push(format!(
+                "{keys} live keys refer to missing leases. They never expire, and `etcdctl put --ignore-lease` on one \
+                 of them crashes every member, again at each restart. Restore with --drop-leases (drop_leases=True) to \
+                 remove the references"
+            ));
+        }
+        if self.leases_unchecked {
+            let leases = self.leases;
+            warnings.push(format!(
+                "the snapshot has {leases} leases, more than the limit of {MAX_LEASES}, so keys were not checked for \
+                 missing leases"
+            ));
+        }
+        if self.overlong_leases > 0 {
+            let leases = self.overlong_leases;
+            warnings.push(format!(
+                "{leases} leases have a longer TTL than etcd allows, and etcd may delete their keys immediately. \
+                 Restore with --drop-leases (drop_leases=True) to keep the keys"
+            ));
+        }
+        if self.wrong_mod_revisions > 0 {
+            let versions = self.wrong_mod_revisions;
+            warnings.push(format!(
+                "{versions} key versions have a mod_revision that differs from the revision they are stored under"
+            ));
+        }
+        if self.downgrade {
+            warnings.push("the snapshot contains a downgrade job; a restore removes it".to_owned());
+        }
+        warnings
+    }
+}
+
+impl DatabaseSummary {
+    /// Reads the whole database. Returns the summary of its content, the page counts, and the defects. If there are
+    /// more than 10,000 defects, the last one in the list says how many are left out.
+    ///
+    /// # Errors
+    /// The errors of [`check_pages_with_progress`].
+    pub fn read_and_check<R: ReadAt>(
+        database: &Database<R>,
+        progress: &dyn Progress,
+    ) -> Result<(Self, PageCounts, Vec<Defect>)> {
+        let lease_ids = match read_lease_ids(database) {
+            Ok(lease_ids) => lease_ids,
+            // The check of all pages reports the damage.
+            Err(ReadError::Damaged(_)) => None,
+            Err(ReadError::Io(error)) => return Err(Error::io("reading", Path::new("database"))(error)),
+        };
+        let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids));
+        let page_usage = check_pages_with_progress(database, &mut checker, progress)?;
+        let (contents, defects) = checker.finish_checks();
+        Ok((contents, page_usage, defects))
+    }
+}
+
+/// Creates the defect for a missing bucket `expected_name` when a bucket with the similar name `found_name` exists.
+pub(crate) fn misnamed_bucket_defect(expected_name: &[u8], found_name: &[u8]) -> Defect {
+    let message = format!(
+        "bucket `{}` is missing, and there is a bucket `{}` whose name seems to be a damaged copy",
+        String::from_utf8_lossy(expected_name),
+        found_name.escape_ascii()
+    );
+    Defect::new("bucket-name", message)
+}
+
+/// Visitor that checks all entries, and collects the [`DatabaseSummary`] and the defects.
+#[derive(Debug)]
+struct EntryChecker {
+    contents: DatabaseSummary,
+    /// Name of the current bucket. Empty if etcd does not use a bucket with this name.
+    bucket_name: &'static [u8],
+    /// Names of the etcd buckets that exist.
+    found_buckets: Vec<&'static [u8]>,
+    /// Buckets whose name seems to be damaged: the name that etcd uses, and the name in the database.
+    misnamed_buckets: Vec<(&'static [u8], Vec<u8>)>,
+    key_bucket: KeyBucketChecker,
+    counter: LiveKeyCounter,
+    defects: Vec<Defect>,
+    omitted_defects: u64,
+}
+
+impl EntryChecker {
+    fn new(counter: LiveKeyCounter) -> Self {
+        Self {
+            contents: DatabaseSummary::default(),
+            bucket_name: b"",
+            found_buckets: Vec::new(),
+            misnamed_buckets: Vec::new(),
+            key_bucket: KeyBucketChecker::default(),
+            counter,
+            defects: Vec::new(),
+            omitted_defects: 0,
+        }
+    }
+
+    /// Adds the defects that are known only after all entries were checked. Returns the summary and the defects.
+    fn finish_checks(mut self) -> (DatabaseSummary, Vec<Defect>) {
+        for name in [buckets::KEY, buckets::META] {
+            if !self.found_buckets.contains(&name) {
+                let name = String::from_utf8_lossy(name);
+                let message = format!("bucket `{name}` is missing: this is a bbolt database, but not one of etcd");
+                self.visit_defect(Defect::new("bucket-missing", message));
+            }
+        }
+        for (expected, name) in std::mem::take(&mut self.misnamed_buckets) {
+            if !self.found_buckets.contains(&expected) {
+                self.visit_defect(misnamed_bucket_defect(expected, &name));
+            }
+        }
+        if self.omitted_defects > 0 {
+            let message = format!("{} more defects are not listed", self.omitted_defects);
+            self.defects.push(Defect::new("more-defects", message));
+        }
+        self.contents.last_revision = self.key_bucket.last.map_or(0, |last| last.main);
+        self.contents.revisions = self.key_bucket.revisions;
+        self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
+        self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
+        self.contents.has_kubernetes_keys = self.key_bucket.has_kubernetes_keys;
+        self.contents.total_key = self.counter.live_key_count();
+        self.contents.keys_with_missing_lease = self.counter.keys_with_missing_lease_count();
+        self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
+        (self.contents, self.defects)
+    }
+
+    fn check_and_count_entry(&mut self, element: &EntryRef<'_>) -> std::result::Result<(), DefectCodeAndMessage> {
+        let EntryRef { key, value, .. } = *element;
+        let contents = &mut self.contents;
+        let bad = |code: &'static str| move |message: String| (code, message);
+        match self.bucket_name {
+            buckets::KEY => {
+                let operation = self.key_bucket.check_and_count_entry(element, self.counter.hasher())?;
+                self.counter.apply_operation(operation);
+            }
+            buckets::META => contents.meta.parse_and_set_field(key, value).map_err(bad("meta-malformed"))?,
+            buckets::LEASE => {
+                let lease = Lease::parse(key, value).map_err(bad("lease-malformed"))?;
+                contents.leases += 1;
+                contents.overlong_leases += u64::from(lease.is_ttl_too_long());
+            }
+            buckets::MEMBERS => {
+                StoredMember::parse(key, value).map_err(bad("member-malformed"))?;
+                contents.members += 1;
+            }
+            buckets::MEMBERS_REMOVED => {
+                parse_member_id(key).map_err(bad("member-malformed"))?;
+            }
+            buckets::ALARM => {
+                contents.alarms.push(StoredAlarm::parse_alarm_key(key).map_err(bad("alarm-malformed"))?);
+            }
+            buckets::AUTH_USERS => {
+                StoredUser::parse_user_entry(key, value).map_err(bad("user-malformed"))?;
+            }
+            buckets::AUTH_ROLES => {
+                StoredRole::parse_role_entry(key, value).map_err(bad("role-malformed"))?;
+            }
+            buckets::AUTH => match key {
+                buckets::AUTH_ENABLED => contents.auth_enabled = value == [1],
+                buckets::AUTH_REVISION => {
+                    parse_big_endian_u64(value).map_err(bad("auth-malformed"))?;
+                }
+                _ => {}
+            },
+            buckets::CLUSTER => {
+                if key == buckets::CLUSTER_VERSION && std::str::from_utf8(value).is_err() {
+                    return Err(("cluster-malformed", "clusterVersion is not UTF-8".to_owned()));
+                }
+                // A finished or cancelled downgrade leaves `{"target-version":"","enabled":false}` in the bucket
+                // `cluster`.
+                contents.downgrade |=
+                    key == buckets::CLUSTER_DOWNGRADE && value.windows(14).any(|text| text == br#""enabled":true"#);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl DatabaseVisitor for EntryChecker {
+    type Accumulator = KeyEntryBatchChecker;
+
+    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+        self.contents.hash = crc32c::crc32c_append(self.contents.hash, name);
+        let known_name = buckets::ALL.into_iter().find(|expected| *expected == name);
+        self.bucket_name = known_name.unwrap_or_default();
+        match known_name {
+            Some(expected) => self.found_buckets.push(expected),
+            // Only a few damaged bucket names are stored, because a damaged file can contain any number of buckets.
+            None if self.misnamed_buckets.len() < buckets::ALL.len() => {
+                self.misnamed_buckets
+                    .extend(buckets::find_bucket_by_damaged_name(name).map(|expected| (expected, name.to_vec())));
+            }
+            None => {}
+        }
+    }
+
+    fn visit_entry(&mut self, element: EntryRef<'_>) {
+        if let Err((code, message)) = self.check_and_count_entry(&element) {
+            self.visit_defect(Defect::new(code, message).on_page(element.page).at_offset(element.offset));
+        }
+    }
+
+    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+        self.contents.hash = crc32c::crc32c_append(self.contents.hash, keys_and_values);
+    }
+
+    fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {
+        let message = "there is a bucket inside a bucket, which etcd never creates".to_owned();
+        self.visit_defect(Defect::new("bucket-nested", message).on_page(element.page).at_offset(element.offset));
+    }
+
+    fn visit_defect(&mut self, defect: Defect) {
+        if self.defects.len() < MAX_DEFECTS {
+            self.defects.push(defect);
+        } else {
+            self.omitted_defects += 1;
+        }
+    }
+
+    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<KeyEntryBatchChecker> {
+        (self.bucket_name == buckets::KEY).then(|| KeyEntryBatchChecker {
+            hasher: self.counter.hasher().clone(),
+            key_bucket: KeyBucketChecker::default(),
+            crc: 0,
+            len: 0,
+            operations: Vec::new(),
+        })
+    }
+
+    fn add_accumulated_entries(
+        &mut self,
+        accumulator: KeyEntryBatchChecker,
+    ) -> std::result::Result<(), BatchRejectedError> {
+        let KeyBucketChecker {
+            first: Some(first),
+            last,
+            revisions,
+            wrong_mod_revisions,
+            is_empty_key_live,
+            has_kubernetes_keys,
+        } = accumulator.key_bucket
+        else {
+            return Ok(());
+        };
+        if self.key_bucket.last == Some(first) {
+            return Err(BatchRejectedError);
+        }
+        self.key_bucket.last = last;
+        self.key_bucket.revisions += revisions;
+        self.key_bucket.is_empty_key_live = is_empty_key_live.or(self.key_bucket.is_empty_key_live);
+        self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
+        self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
+        self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
+        accumulator.operations.into_iter().for_each(|operation| self.counter.apply_operation(operation));
+        Ok(())
+    }
+}
+
+/// Checks and counts consecutive entries of bucket `key` on a worker thread. If an entry is invalid, the accumulator is
+/// discarded. [`EntryChecker`] then receives its entries one by one, and finds the defects.
+#[derive(Debug)]
+struct KeyEntryBatchChecker {
+    hasher: KeyHasherAndLeaseChecker,
+    key_bucket: KeyBucketChecker,
+    crc: u32,
+    len: usize,
+    operations: Vec<HashedKeyOperation>,
+}
+
+impl EntryAccumulator for KeyEntryBatchChecker {
+    fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), BatchRejectedError> {
+        if self.operations.len() >= MAX_OPERATIONS {
+            return Err(BatchRejectedError);
+        }
+        let operation = self.key_bucket.check_and_count_entry(&element, &self.hasher);
+        self.operations.push(operation.map_err(|_| BatchRejectedError)?);
+        Ok(())
+    }
+
+    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+        self.crc = crc32c::crc32c_append(self.crc, keys_and_values);
+        self.len += keys_and_values.len();
+    }
+}
+
+/// Checks and counts consecutive entries of bucket `key`.
+#[derive(Debug, Default)]
+struct KeyBucketChecker {
+    first: Option<Revision>,
+    last: Option<Revision>,
+    revisions: u64,
+    wrong_mod_revisions: u64,
+    /// True if the last entry of the empty key is a put. `None` if this key has no entry.
+    is_empty_key_live: Option<bool>,
+    has_kubernetes_keys: bool,
+}
+
+impl KeyBucketChecker {
+    /// Checks and counts the next entry. Returns its put or deletion for the [`LiveKeyCounter`].
+    fn check_and_count_entry(
+        &mut self,
+        element: &EntryRef<'_>,
+        hasher: &KeyHasherAndLeaseChecker,
+    ) -> std::result::Result<HashedKeyOperation, DefectCodeAndMessage> {
+        let RevisionKey { revision, tombstone } =
+            RevisionKey::parse_database_key(element.key).map_err(|error| ("revision-malformed", error))?;
+        let Revision { main, sub } = revision;
+        self.revisions += 1;
+        self.first.get_or_insert(revision);
+        if self.last.replace(revision) == Some(revision) {
+            return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
+        }
+        let KeyValue { key, value, mod_revision, lease, .. } =
+            KeyValue::parse_message(element.value).map_err(|error| ("value-malformed", error))?;
+        // A `mod_revision` that is greater than the revision in the database key makes etcd panic, because a watcher
+        // continues after the last `mod_revision` that it received (mvcc `watcher_group.go: chooseAll`). Deletions are
+        // not affected, because etcd takes their revision from the database key.
+        if !tombstone && mod_revision > main {
+            let message =
+                format!("mod_revision {mod_revision} is ahead of revision {main}_{sub}, under which it is stored");
+            return Err(("revision-ahead", message));
+        }
+        // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
+        // that `--bump-revision` adds.
+        self.wrong_mod_revisions += u64::from(!tombstone && mod_revision != main && !element.value.is_empty());
+        if key.is_empty() {
+            self.is_empty_key_live = Some(!tombstone);
+        }
+        // The API server can have another prefix (`--etcd-prefix`).
+        self.has_kubernetes_keys |= key.starts_with(b"/registry/") || value.starts_with(b"k8s\0");
+        Ok(hasher.hash_key_and_check_lease(key, lease, tombstone))
+    }
+}
+
+/// Returns the ids of the leases in the database. Returns `None` if the database has more than [`MAX_LEASES`] leases.
+fn read_lease_ids<R: ReadAt>(database: &Database<R>) -> std::result::Result<Option<Vec<i64>>, ReadError> {
+    let Some(bucket) = database.bucket(buckets::LEASE)? else { return Ok(Some(Vec::new())) };
+    let mut leases = Vec::new();
+    database.for_each_entry(&bucket, &mut |element| {
+        leases.extend(element.key.try_into().map(i64::from_be_bytes));
+        if leases.len() > MAX_LEASES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok((leases.len() <= MAX_LEASES).then_some(leases))
+}

@@ -1,0 +1,178 @@
+//! Counts the live keys of a database.
+//!
+//! A key is live if its last entry is a put and not a deletion, as in `etcdutl`. The stored fields `create_revision`
+//! and `version` are ignored, because they can be wrong in a damaged file.
+//!
+//! The counter stores a random 64-bit hash of each live key, which takes 10 to 20 bytes of memory. If two keys had
+//! equal hashes, the count would be one too small. With ten million keys, this happens once in 400,000 counts.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
+use hashbrown::HashSet;
+
+use crate::base::error::Result;
+use crate::base::progress::{Progress, check_pages_with_progress};
+use crate::snapshot::schema::{KeyValue, RevisionKey, buckets};
+
+/// Maximum number of lease ids that are kept in memory to find keys with missing leases. If a database has more leases,
+/// its keys are not checked for missing leases.
+pub(super) const MAX_LEASES: usize = 1 << 20;
+
+/// A put or a deletion of a key. Contains the hash of the key instead of the key.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct HashedKeyOperation {
+    key_hash: u64,
+    is_put: bool,
+    /// True for a put whose lease is missing from the database.
+    has_missing_lease: bool,
+}
+
+/// Hashes the keys of puts and deletions, and checks whether the leases of the keys exist. Each thread has its own
+/// clone of the hasher.
+#[derive(Debug, Clone)]
+pub(super) struct KeyHasherAndLeaseChecker {
+    /// Hash function for keys. Its seed is random, so that a crafted file can't cause equal hashes.
+    random_state: RandomState,
+    /// Sorted ids of the leases in the database. `None` means that the leases of keys are not checked.
+    leases: Option<Arc<[i64]>>,
+}
+
+impl KeyHasherAndLeaseChecker {
+    pub(super) fn hash_key_and_check_lease(&self, key: &[u8], lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
+        let is_lease_stored = || self.leases.as_ref().is_none_or(|leases| leases.binary_search(&lease_id).is_ok());
+        HashedKeyOperation {
+            key_hash: self.random_state.hash_one(key),
+            is_put: !is_tombstone,
+            has_missing_lease: !is_tombstone && lease_id != 0 && !is_lease_stored(),
+        }
+    }
+}
+
+/// Counts the live keys of a database. The caller passes the operations of all entries in order of revision.
+#[derive(Debug)]
+pub(super) struct LiveKeyCounter {
+    hasher: KeyHasherAndLeaseChecker,
+    live: HashSet<u64>,
+    with_missing_lease: HashSet<u64>,
+}
+
+impl LiveKeyCounter {
+    /// Creates a counter. `stored_lease_ids` are the ids of the leases in the database. `None` means that the leases of
+    /// keys are not checked.
+    pub(super) fn new(stored_lease_ids: Option<Vec<i64>>) -> Self {
+        let leases = stored_lease_ids.map(|mut leases| {
+            leases.sort_unstable();
+            leases.into()
+        });
+        let hasher = KeyHasherAndLeaseChecker { random_state: RandomState::new(), leases };
+        Self { hasher, live: HashSet::default(), with_missing_lease: HashSet::default() }
+    }
+
+    pub(super) fn hasher(&self) -> &KeyHasherAndLeaseChecker {
+        &self.hasher
+    }
+
+    /// Applies the operation of the next entry. Entries must come in order of revision.
+    pub(super) fn apply_operation(&mut self, operation: HashedKeyOperation) {
+        let HashedKeyOperation { key_hash, is_put, has_missing_lease } = operation;
+        for (keys, contains_key) in [(&mut self.live, is_put), (&mut self.with_missing_lease, has_missing_lease)] {
+            if contains_key {
+                keys.insert(key_hash);
+            } else {
+                keys.remove(&key_hash);
+            }
+        }
+    }
+
+    /// Returns the number of live keys.
+    pub(super) fn live_key_count(&self) -> u64 {
+        self.live.len() as u64
+    }
+
+    /// Returns the number of live keys whose lease is missing from the database.
+    pub(super) fn keys_with_missing_lease_count(&self) -> u64 {
+        self.with_missing_lease.len() as u64
+    }
+}
+
+/// Returns the number of live keys for which `should_count_key` returns true. The database must be valid,
+/// because damaged entries are not counted and cause no error.
+///
+/// # Errors
+/// The errors of [`check_pages_with_progress`].
+pub(crate) fn count_matching_live_keys<R: ReadAt>(
+    database: &Database<R>,
+    should_count_key: &dyn Fn(&[u8]) -> bool,
+    progress: &dyn Progress,
+) -> Result<u64> {
+    let mut visitor = FilteredKeyVisitor { counter: LiveKeyCounter::new(None), is_key: false, should_count_key };
+    check_pages_with_progress(database, &mut visitor, progress)?;
+    Ok(visitor.counter.live_key_count())
+}
+
+/// Visitor that counts the live keys for which `should_count_key` returns true.
+struct FilteredKeyVisitor<'a> {
+    counter: LiveKeyCounter,
+    is_key: bool,
+    should_count_key: &'a dyn Fn(&[u8]) -> bool,
+}
+
+impl DatabaseVisitor for FilteredKeyVisitor<'_> {
+    type Accumulator = ();
+
+    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+        self.is_key = name == buckets::KEY;
+    }
+
+    fn visit_entry(&mut self, element: EntryRef<'_>) {
+        if !self.is_key {
+            return;
+        }
+        let (Ok(at), Ok(kv)) = (RevisionKey::parse_database_key(element.key), KeyValue::parse_message(element.value))
+        else {
+            return;
+        };
+        if (self.should_count_key)(kv.key) {
+            let operation = self.counter.hasher().hash_key_and_check_lease(kv.key, 0, at.tombstone);
+            self.counter.apply_operation(operation);
+        }
+    }
+
+    fn visit_defect(&mut self, _defect: Defect) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn counts_the_same_keys_as_a_map(
+            records in proptest::collection::vec((0_u16..300, proptest::option::weighted(0.7, 0_i64..6)), 0..500),
+            leases in proptest::collection::btree_set(1_i64..6, 0..6),
+        ) {
+            let leases: Vec<i64> = BTreeSet::into_iter(leases).collect();
+            let mut counter = LiveKeyCounter::new(Some(leases.clone()));
+            let mut live = BTreeMap::new();
+            for (key, lease) in records {
+                let hasher = counter.hasher();
+                let lease_id = lease.unwrap_or_default();
+                let operation = hasher.hash_key_and_check_lease(&key.to_be_bytes(), lease_id, lease.is_none());
+                counter.apply_operation(operation);
+                match lease {
+                    Some(lease) => live.insert(key, lease),
+                    None => live.remove(&key),
+                };
+            }
+            let with_missing_lease = live.values().filter(|lease| **lease != 0 && !leases.contains(lease)).count();
+            prop_assert_eq!(counter.live_key_count(), live.len() as u64);
+            prop_assert_eq!(counter.keys_with_missing_lease_count(), with_missing_lease as u64);
+        }
+    }
+}

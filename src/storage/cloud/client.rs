@@ -1,0 +1,356 @@
+//! Creates the client for an object store with the settings in the environment, sends its requests, and waits for the
+//! answers.
+
+use std::env;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{
+    BackoffConfig, GetOptions, GetRange, GetResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
+    PutPayload, RetryConfig,
+};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
+
+use super::failure::{aborted_request_error, error_while, wrong_length_error};
+use super::http::HttpsClient;
+use super::url::{ObjectService, ObjectUrl};
+use crate::base::error::{Error, Result, innermost_message};
+use crate::base::threads::is_this_thread_cancelled;
+
+/// Number of threads that send and receive data.
+const WORKER_THREADS: usize = 2;
+
+/// Time between two checks whether the work of the waiting thread was cancelled.
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Number of objects from which a listing may be incomplete, because a store may send only its first page.
+const MIN_PAGE_LEN: usize = 1000;
+
+/// Maximum length of a frame in the body of a request, in bytes.
+const MAX_FRAME_LEN: usize = 64 << 10;
+
+/// Rules for sending a request again after a network error, or if the store is overloaded.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(5), base: 2.0 },
+    max_retries: 8,
+    retry_timeout: Duration::from_mins(2),
+};
+
+/// Environment variable that limits how often a request to S3 is sent, as in the AWS tools.
+const MAX_ATTEMPTS: &str = "AWS_MAX_ATTEMPTS";
+
+/// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
+/// request, so a large frame would time out on a slow connection.
+pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
+    let body = Bytes::from(body);
+    body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
+}
+
+/// An entry of a directory listing: the name, size and modification time of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedFile {
+    /// Name relative to the listed directory, with `/` between directories.
+    pub name: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// Time of the last write. For a local file, a later copy, rename or change of its attributes also counts.
+    pub modified: SystemTime,
+}
+
+/// Client for one bucket of an object store. Its functions wait until a request is finished.
+///
+/// The requests run on the client's own threads. So a thread that runs asynchronous code can also call the functions.
+pub(super) struct ObjectClient {
+    /// Threads that run the requests. `None` only after `drop` has taken them.
+    runtime: Option<Runtime>,
+    store: Arc<dyn ObjectStore>,
+}
+
+impl fmt::Debug for ObjectClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The settings of the store are not printed, because they contain secrets.
+        f.debug_struct("ObjectClient").finish_non_exhaustive()
+    }
+}
+
+impl Drop for ObjectClient {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// A request that runs on a thread of an [`ObjectClient`]. It is cancelled if the `CancelOnDropRequest` is dropped.
+pub(super) struct CancelOnDropRequest<T> {
+    task: Option<AbortHandle>,
+    result: Receiver<object_store::Result<T>>,
+}
+
+impl<T> CancelOnDropRequest<T> {
+    /// Waits for the result. Returns an error as soon as the work of this thread is cancelled.
+    pub(super) fn wait_for_result(self) -> object_store::Result<T> {
+        loop {
+            match self.result.recv_timeout(CANCEL_POLL_INTERVAL) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Disconnected) => return Err(aborted_request_error("its thread has ended")),
+                Err(RecvTimeoutError::Timeout) if is_this_thread_cancelled() => {
+                    return Err(aborted_request_error("it was cancelled"));
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+        }
+    }
+
+    /// Waits at most `max_wait` for the end of the request, even if the work of this thread is cancelled. Ignores
+    /// errors.
+    pub(super) fn block_even_if_cancelled(self, max_wait: Duration) {
+        let _ = self.result.recv_timeout(max_wait);
+    }
+}
+
+impl<T> Drop for CancelOnDropRequest<T> {
+    fn drop(&mut self) {
+        if let Some(task) = &self.task {
+            task.abort();
+        }
+    }
+}
+
+impl ObjectClient {
+    /// Creates a client for the bucket of `url`, with the settings in the environment. Sends no request.
+    pub(super) fn new(url: &ObjectUrl) -> Result<Self> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(WORKER_THREADS)
+            .thread_name("dcos-etcd-store")
+            .enable_all()
+            .build()
+            .map_err(Error::io("connecting to", &url.to_path()))?;
+        Ok(Self { runtime: Some(runtime), store: build_bucket_client(url)? })
+    }
+
+    /// Starts `request` on a thread of the client.
+    pub(super) fn start_request<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = object_store::Result<T>> + Send + 'static,
+    ) -> CancelOnDropRequest<T> {
+        let (sender, result) = sync_channel(1);
+        let task = self.runtime.as_ref().map(|runtime| {
+            let task = runtime.spawn(async move {
+                // `send` only fails if the caller no longer waits for the result.
+                let _ = sender.send(request.await);
+            });
+            task.abort_handle()
+        });
+        CancelOnDropRequest { task, result }
+    }
+
+    /// Runs `request` on a thread of the client, and waits for its result.
+    pub(super) fn run_request<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = object_store::Result<T>> + Send + 'static,
+    ) -> object_store::Result<T> {
+        self.start_request(request).wait_for_result()
+    }
+
+    /// Reads a part of an object, and the metadata of the object.
+    pub(super) fn read_range_and_metadata(
+        &self,
+        url: &ObjectUrl,
+        range: Range<u64>,
+    ) -> object_store::Result<(Bytes, ObjectMeta)> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let options = GetOptions { range: Some(GetRange::Bounded(range)), ..GetOptions::default() };
+        self.run_request(async move {
+            let answer = store.get_opts(&name, options).await?;
+            let metadata = answer.meta.clone();
+            Ok((receive_body(answer).await?, metadata))
+        })
+    }
+
+    /// Starts to read a part of an object. If `e_tag` is given, the request fails if the object has another ETag.
+    pub(super) fn start_reading_range(
+        &self,
+        url: &ObjectUrl,
+        range: Range<u64>,
+        e_tag: Option<String>,
+    ) -> CancelOnDropRequest<Bytes> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
+        self.start_request(async move { receive_body(store.get_opts(&name, options).await?).await })
+    }
+
+    /// Reads a whole object.
+    pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let bytes = self.run_request(async move {
+            let answer = store.get(&name).await?;
+            if answer.meta.size > max_len {
+                let source = format!("larger than {} MiB", max_len >> 20).into();
+                return Err(object_store::Error::Generic { store: "client", source });
+            }
+            receive_body(answer).await
+        });
+        bytes.map(Vec::from).map_err(error_while("reading", url))
+    }
+
+    /// Creates or replaces an object. The request has no condition, so it can be sent again after a
+    /// network error.
+    pub(super) fn create_or_replace_object(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
+        let (store, name, content) = (Arc::clone(&self.store), url.object_name(), content.to_vec());
+        self.run_request(async move { store.put(&name, split_into_frames(content)).await })
+            .map(drop)
+            .map_err(error_while("writing", url))
+    }
+
+    /// Starts to upload a new object in parts.
+    pub(super) fn start_multipart_upload(&self, url: &ObjectUrl) -> Result<Box<dyn MultipartUpload>> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        self.run_request(async move { store.put_multipart(&name).await }).map_err(error_while("writing", url))
+    }
+
+    /// Returns the size and the ETag of an object, or `None` if it does not exist.
+    pub(super) fn find_object(&self, url: &ObjectUrl) -> Result<Option<ObjectMeta>> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        match self.run_request(async move { store.head(&name).await }) {
+            Ok(metadata) => Ok(Some(metadata)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error_while("accessing", url)(error)),
+        }
+    }
+
+    /// Returns whether the listing of `dir` contains the object `name`. Only the part of the listing around the name is
+    /// read.
+    pub(super) fn is_listed(&self, dir: &ObjectUrl, name: &str) -> Result<bool> {
+        let (store, prefix, wanted) = (Arc::clone(&self.store), dir.object_name(), dir.join(name).object_name());
+        // The listing begins after this name.
+        let offset = dir.join(name.get(..name.len().saturating_sub(1)).unwrap_or(name)).object_name();
+        let found = self.run_request(async move {
+            let mut objects = store.list_with_offset(Some(&prefix), &offset);
+            while let Some(object) = objects.try_next().await? {
+                if object.location >= wanted {
+                    return Ok(object.location == wanted);
+                }
+            }
+            Ok(false)
+        });
+        found.map_err(error_while("listing", dir))
+    }
+
+    /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
+    pub(super) fn start_deleting_object(&self, url: &ObjectUrl) -> CancelOnDropRequest<()> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        self.start_request(async move { store.delete(&name).await })
+    }
+
+    /// Lists all objects below `url`, with names relative to `url`.
+    pub(super) fn list_objects(&self, url: &ObjectUrl) -> Result<Vec<ListedFile>> {
+        let (store, prefix) = (Arc::clone(&self.store), url.object_name());
+        let found = self.run_request(async move {
+            let mut found: Vec<ObjectMeta> = store.list(Some(&prefix)).try_collect().await?;
+            // Some servers send only the first page of a long list, or the same page again and again. So the list is
+            // complete only if the store has no object after the last one.
+            while found.len() >= MIN_PAGE_LEN
+                && let Some(last) = found.iter().map(|object| object.location.clone()).max()
+            {
+                let mut later: Vec<ObjectMeta> = store.list_with_offset(Some(&prefix), &last).try_collect().await?;
+                if later.iter().any(|object| object.location < last) {
+                    return Err(aborted_request_error("the store sent only the first part of the list"));
+                }
+                later.retain(|object| object.location != last);
+                if later.is_empty() {
+                    break;
+                }
+                found.append(&mut later);
+            }
+            Ok(found)
+        });
+        let prefix_len = if url.key.is_empty() { 0 } else { url.key.len() + 1 };
+        let to_file = |object: ObjectMeta| ListedFile {
+            name: object.location.as_ref().get(prefix_len..).unwrap_or_default().to_owned(),
+            size: object.size,
+            modified: object.last_modified.into(),
+        };
+        Ok(found.map_err(error_while("listing", url))?.into_iter().map(to_file).collect())
+    }
+}
+
+/// Receives the body of an answer. Fails unless it is as long as the range that the answer announces, because missing
+/// bytes would look like damage.
+async fn receive_body(answer: GetResult) -> object_store::Result<Bytes> {
+    let announced_len = answer.range.end - answer.range.start;
+    let body = answer.bytes().await?;
+    if body.len() as u64 == announced_len { Ok(body) } else { Err(wrong_length_error()) }
+}
+
+/// Returns [`RETRIES`] with the number of attempts in the environment.
+fn read_s3_retries() -> Result<RetryConfig> {
+    let Some(text) = env::var_os(MAX_ATTEMPTS).filter(|text| !text.is_empty()) else { return Ok(RETRIES) };
+    let max_retries = text.to_string_lossy().trim().parse::<usize>().ok().and_then(|attempts| attempts.checked_sub(1));
+    let invalid =
+        || Error::invalid_argument(format!("the value of {MAX_ATTEMPTS} must be a number from 1 on, such as 9"));
+    Ok(RetryConfig { max_retries: max_retries.ok_or_else(invalid)?, ..RETRIES })
+}
+
+/// Creates a client for the bucket of `url`. Sends no request.
+fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
+    check_endpoint(url.service.endpoint_variable())?;
+    let https = HttpsClient::from_environment()?;
+    let bucket = url.bucket.as_str();
+    let built: object_store::Result<Arc<dyn ObjectStore>> = match url.service {
+        ObjectService::S3 => {
+            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(read_s3_retries()?);
+            // Objects are deleted one by one, and not every S3 server has the request that deletes several.
+            let builder = builder.with_disable_bulk_delete(true);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        ObjectService::GoogleCloudStorage => {
+            let builder = GoogleCloudStorageBuilder::from_env().with_http_connector(https).with_retry(RETRIES);
+            builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+        ObjectService::AzureBlobStorage => {
+            let builder = MicrosoftAzureBuilder::from_env().with_http_connector(https).with_retry(RETRIES);
+            builder.with_container_name(bucket).build().map(|store| Arc::new(store) as _)
+        }
+    };
+    built.map_err(|error| {
+        let (reason, credentials) = (innermost_message(&error), url.service.credential_variables());
+        Error::invalid_argument(format!("{url}: {reason}; check {credentials} in the environment"))
+    })
+}
+
+/// Returns an error if the environment variable is set and its value is not an HTTP URL. The crate `object_store` would
+/// panic.
+fn check_endpoint(variable_name: &str) -> Result<()> {
+    let Ok(endpoint) = env::var(variable_name) else { return Ok(()) };
+    if endpoint.parse::<reqwest::Url>().is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host()) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "the value of {variable_name} is not a URL; write for example https://s3.example.com or http://10.0.0.9:9000"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn splits_a_body_into_small_frames() {
+        let body: Vec<u8> = (0..=250).cycle().take(2 * MAX_FRAME_LEN + 1).collect();
+
+        let frames = split_into_frames(body.clone());
+
+        assert_eq!(frames.iter().map(Bytes::len).collect::<Vec<_>>(), [MAX_FRAME_LEN, MAX_FRAME_LEN, 1]);
+        assert_eq!(Bytes::from(frames), body);
+    }
+}

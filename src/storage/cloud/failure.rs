@@ -1,0 +1,164 @@
+//! Converts the errors of object stores to errors with advice.
+
+use std::io;
+
+use object_store::client::{HttpError, HttpErrorKind};
+
+use super::http::NoMetadataServiceError;
+use super::url::ObjectUrl;
+use crate::base::error::{Error, innermost_message};
+
+/// Returns a function for `map_err`. It converts an error of an object store to an [`Error`] that contains the failed
+/// action, for example `reading`, and the URL.
+pub(super) fn error_while(
+    failed_action: &'static str,
+    url: &ObjectUrl,
+) -> impl FnOnce(object_store::Error) -> Error + use<> {
+    let url = url.clone();
+    move |error| Error::Io {
+        action: failed_action,
+        path: url.to_path(),
+        source: convert_to_io_error_with_advice(&error, &url),
+    }
+}
+
+/// Creates the error for a request that failed on this machine, for example because it was cancelled.
+pub(super) fn aborted_request_error(reason: &'static str) -> object_store::Error {
+    object_store::Error::Generic { store: "client", source: format!("the request was aborted: {reason}").into() }
+}
+
+/// Creates the error for an answer whose body was cut on its way.
+pub(super) fn wrong_length_error() -> object_store::Error {
+    let source = "the store sent only a part of the requested bytes; try again".into();
+    object_store::Error::Generic { store: "client", source }
+}
+
+/// The store has rejected a session token. The field is the error code of the store.
+#[derive(Debug, thiserror::Error)]
+#[error("the credentials have expired ({0}); get new ones")]
+struct ExpiredCredentialsError(String);
+
+/// Returns whether a request has failed because of expired credentials. A running process can't get new ones from its
+/// environment.
+pub fn has_expired_credentials(error: &Error) -> bool {
+    let Error::Io { source, .. } = error else { return false };
+    source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<ExpiredCredentialsError>)
+}
+
+/// Converts an error of an object store to an I/O error. Its message says what to change, and contains no secrets.
+pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: &ObjectUrl) -> io::Error {
+    use object_store::Error as StoreError;
+    let answer = error.to_string();
+    let code = find_xml_element_text(&answer, "Code").unwrap_or_default();
+    if matches!(code, "ExpiredToken" | "TokenRefreshRequired") {
+        return io::Error::new(io::ErrorKind::PermissionDenied, ExpiredCredentialsError(code.to_owned()));
+    }
+    let bucket = &url.bucket;
+    let credentials = url.service.credential_variables();
+    let endpoint = url.service.endpoint_variable();
+    let (kind, message) = if let Some(message) = explain_xml_error_code(code, url, &answer) {
+        message
+    } else if find_cause::<NoMetadataServiceError>(error).is_some() {
+        (io::ErrorKind::PermissionDenied, format!("no credentials were found; set {credentials} in the environment"))
+    } else if let Some(cause) = find_cause::<HttpError>(error) {
+        let advice = format!("check the network and {endpoint}");
+        let kind = if cause.kind() == HttpErrorKind::Timeout { io::ErrorKind::TimedOut } else { io::ErrorKind::Other };
+        (kind, format!("the store can't be reached: {}; {advice}", innermost_message(cause)))
+    } else {
+        match error {
+            StoreError::NotFound { .. } => (
+                io::ErrorKind::NotFound,
+                "there is no such object; add a slash at the end if it is a repository".to_owned(),
+            ),
+            StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => (
+                io::ErrorKind::PermissionDenied,
+                format!("access denied; check {credentials}, and the rights of this user in the bucket {bucket}"),
+            ),
+            StoreError::Precondition { .. } => {
+                (io::ErrorKind::Other, "the object was replaced while it was read; try again".to_owned())
+            }
+            // This is every answer with the status 409. No request has the condition that its object does not exist.
+            StoreError::AlreadyExists { .. } => {
+                (io::ErrorKind::Other, "the store reports a conflict with another request; try again".to_owned())
+            }
+            _ => (io::ErrorKind::Other, innermost_message(error)),
+        }
+    };
+    io::Error::new(kind, message)
+}
+
+/// Explains the error code in the XML answer of a store. Returns `None` if there is no code, or if the HTTP status of
+/// the answer says more.
+fn explain_xml_error_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(io::ErrorKind, String)> {
+    let (bucket, credentials) = (&url.bucket, url.service.credential_variables());
+    Some(match code {
+        "" | "AccessDenied" | "AuthorizationFailure" | "NoSuchKey" | "BlobNotFound" | "PreconditionFailed" => {
+            return None;
+        }
+        "NoSuchBucket" | "ContainerNotFound" => {
+            let endpoint = url.service.endpoint_variable();
+            (io::ErrorKind::NotFound, format!("the bucket {bucket} does not exist; check its name and {endpoint}"))
+        }
+        "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed" | "InvalidSecurity" => (
+            io::ErrorKind::PermissionDenied,
+            format!("the store rejects the credentials ({code}); check {credentials}"),
+        ),
+        "RequestTimeTooSkewed" => (
+            io::ErrorKind::PermissionDenied,
+            "the clocks of this machine and of the store differ too much; set the right time and try again".to_owned(),
+        ),
+        "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => {
+            let command =
+                if code == "InvalidObjectState" { "aws s3api restore-object" } else { "az storage blob set-tier" };
+            let message = format!(
+                "the object is in a storage class for archives, in which it can't be read ({code}); bring it back with \
+                 '{command}', which can take hours, and check the lifecycle rules of the bucket {bucket}"
+            );
+            (io::ErrorKind::PermissionDenied, message)
+        }
+        "InvalidRange" => (io::ErrorKind::Other, "the object is empty".to_owned()),
+        "PermanentRedirect" | "AuthorizationHeaderMalformed" => {
+            let region = find_xml_element_text(answer, "Region").unwrap_or("its region");
+            (io::ErrorKind::Other, format!("the bucket {bucket} is in another region; set AWS_REGION to {region}"))
+        }
+        _ => {
+            (io::ErrorKind::Other, format!("{code}: {}", find_xml_element_text(answer, "Message").unwrap_or_default()))
+        }
+    })
+}
+
+/// Returns the first error of type `E` among an error and its causes.
+fn find_cause<'a, E: std::error::Error + 'static>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a E> {
+    std::iter::successors(Some(error), |error| error.source()).find_map(|error| error.downcast_ref())
+}
+
+/// Returns the text of the first XML element `name` in `text`, which is the error message of a store.
+fn find_xml_element_text<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = text.split_once(&format!("<{name}>"))?;
+    rest.split_once("</").map(|(content, _)| content)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn errors_contain_advice() {
+        let url = ObjectUrl::parse(Path::new("s3://bucket/x")).unwrap().unwrap();
+        for (code, advice) in [
+            ("NoSuchBucket", "the bucket bucket does not exist"),
+            ("SignatureDoesNotMatch", "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+            ("RequestTimeTooSkewed", "clock"),
+            ("InvalidObjectState", "aws s3api restore-object"),
+            ("BlobArchived", "az storage blob set-tier"),
+            ("EntityTooLarge", "EntityTooLarge: why"),
+        ] {
+            let source = format!("status 400: <Error><Code>{code}</Code><Message>why</Message></Error>").into();
+            let error = object_store::Error::Generic { store: "S3", source };
+            let message = error_while("reading", &url)(error).to_string();
+            assert!(message.starts_with("reading s3://bucket/x: ") && message.contains(advice), "{message}");
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Uploads an object while it is written.
+
+use std::collections::VecDeque;
+use std::io::{self, Write};
+use std::mem;
+use std::time::Duration;
+
+use object_store::{MultipartUpload, ObjectMeta};
+
+use super::client::{CancelOnDropRequest, ObjectClient, split_into_frames};
+use super::failure::{convert_to_io_error_with_advice, error_while};
+use super::url::ObjectUrl;
+use crate::base::error::{Error, Result};
+use crate::base::threads::run_despite_cancellation;
+
+/// Length of an uploaded part in bytes. S3 allows 10,000 parts, so an object can have 80 GB.
+const PART_LEN: usize = 8 << 20;
+
+/// Maximum number of parts that are uploaded at the same time. Together with the part that is being filled, they need
+/// 40 MiB of memory.
+const MAX_RUNNING_PARTS: usize = 4;
+
+/// Maximum number of bytes at the end of an object that are read back and compared after the upload.
+const MAX_COMPARED_LEN: usize = 256 << 10;
+
+/// Maximum time for deleting an incomplete upload. It is short, because a user who cancels an upload waits for the
+/// deletion.
+const CLEANUP_TIME: Duration = Duration::from_secs(2);
+
+/// A new object that is uploaded in parts while it is written. The object appears only when the upload is finished.
+///
+/// If an `ObjectUpload` is dropped before it is finished, it asks the store to delete the uploaded parts.
+pub struct ObjectUpload {
+    client: ObjectClient,
+    url: ObjectUrl,
+    /// The running upload. `None` after the object was completed.
+    multipart: Option<Box<dyn MultipartUpload>>,
+    /// Bytes that were written, but not sent yet. They become the next part.
+    next_part: Vec<u8>,
+    running_parts: VecDeque<CancelOnDropRequest<()>>,
+    len: u64,
+}
+
+/// The object that a store has after an upload.
+enum StoredObject {
+    Correct,
+    OfOtherUpload,
+    Damaged { len: u64 },
+}
+
+impl ObjectUpload {
+    /// Starts the upload of a new object. Returns an error if the bucket is missing, or if the user may not write to
+    /// it.
+    ///
+    /// # Errors
+    /// [`Error::ArchiveExists`] if the object exists; [`Error::InvalidArgument`] if `url` names only a bucket;
+    /// [`Error::Io`].
+    pub fn start_upload(url: &ObjectUrl) -> Result<Self> {
+        url.fail_if_object_name_is_missing()?;
+        let client = ObjectClient::new(url)?;
+        let multipart = Some(client.start_multipart_upload(url)?);
+        let (next_part, running_parts) = (Vec::with_capacity(PART_LEN), VecDeque::new());
+        let upload = Self { client, url: url.clone(), multipart, next_part, running_parts, len: 0 };
+        upload.fail_if_object_exists()?;
+        Ok(upload)
+    }
+
+    /// Completes the object. Then reads the length and the end of the object back, and compares them with the data that
+    /// was sent. Returns the length in bytes.
+    ///
+    /// `mark_commit_started` is called just before the store gets the request to complete the object. If it returns an
+    /// error, no object appears. Afterwards, a cancellation is ignored, because the object may already exist.
+    ///
+    /// # Errors
+    /// [`Error::ArchiveExists`] if another client has created the object in the meantime; [`Error::Io`] if a part can't
+    /// be sent, or if the object can't be read back. If the store returns other data than was sent, the object is also
+    /// deleted.
+    pub fn finish_and_check_upload(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
+        let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
+        let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
+        let sent = self.start_sending_next_part().and_then(|()| self.wait_for_running_parts(0));
+        sent.map_err(Error::io("writing", &self.url.to_path()))?;
+        // Checks again that the object does not exist, because not every store checks this when it completes an object.
+        self.fail_if_object_exists()?;
+        mark_commit_started()?;
+        run_despite_cancellation(|| self.complete_and_check_object(&expected_suffix))
+    }
+
+    /// Completes the object, and checks that it has the sent length and ends with `expected_suffix`. Returns its length
+    /// in bytes.
+    fn complete_and_check_object(&mut self, expected_suffix: &[u8]) -> Result<u64> {
+        let Some(mut multipart) = self.multipart.take() else { return Ok(self.len) };
+        let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
+        let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
+        let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
+        let path = self.url.to_path();
+        match (self.compare_stored_object(expected_suffix, own_e_tag), completed) {
+            // An error of `complete` is ignored, because the answer can be lost after the object was completed.
+            (Ok(StoredObject::Correct), _) => Ok(self.len),
+            (_, Err(error)) => {
+                self.multipart = Some(multipart);
+                Err(error_while("writing", &self.url)(error))
+            }
+            // The object is not deleted, because the other backup may have reported success.
+            (Ok(StoredObject::OfOtherUpload), _) => Err(Error::ArchiveExists { path }),
+            (Ok(StoredObject::Damaged { len }), _) => {
+                self.client.start_deleting_object(&self.url).block_even_if_cancelled(CLEANUP_TIME);
+                let message = format!(
+                    "the store has {len} bytes of {}, or other data than was sent, so the file was deleted; try again, \
+                     and check the server if this happens again",
+                    self.len
+                );
+                Err(Error::io("checking", &path)(io::Error::other(message)))
+            }
+            (Err(Error::Io { source, .. }), _) => {
+                let message = format!(
+                    "{source}; the file was uploaded, but could not be checked: run 'dcos-etcdctl verify' on it, or \
+                     delete it"
+                );
+                Err(Error::io("checking", &path)(io::Error::new(source.kind(), message)))
+            }
+            (Err(error), _) => Err(error),
+        }
+    }
+
+    fn fail_if_object_exists(&self) -> Result<()> {
+        let exists = self.client.find_object(&self.url)?.is_some();
+        if exists { Err(Error::ArchiveExists { path: self.url.to_path() }) } else { Ok(()) }
+    }
+
+    /// Compares the length and the end of the stored object with the sent data. An error says nothing about the object.
+    fn compare_stored_object(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<StoredObject> {
+        let not_found = || Error::io("checking", &self.url.to_path())(io::Error::other("the store does not find it"));
+        let ObjectMeta { size, e_tag, .. } = self.client.find_object(&self.url)?.ok_or_else(not_found)?;
+        if size == self.len && !expected_suffix.is_empty() {
+            let range = self.len - expected_suffix.len() as u64..self.len;
+            let stored_suffix = self.client.start_reading_range(&self.url, range, e_tag.clone()).wait_for_result();
+            if stored_suffix.map_err(error_while("checking", &self.url))? == expected_suffix {
+                return Ok(StoredObject::Correct);
+            }
+        }
+        Ok(match (own_e_tag, e_tag) {
+            (Some(own), Some(stored)) if own.trim_matches('"') != stored.trim_matches('"') => {
+                StoredObject::OfOtherUpload
+            }
+            _ => StoredObject::Damaged { len: size },
+        })
+    }
+
+    /// Starts to send the bytes in `next_part`, even if the part is not full. Waits first if too many parts are being
+    /// sent.
+    fn start_sending_next_part(&mut self) -> io::Result<()> {
+        self.wait_for_running_parts(MAX_RUNNING_PARTS - 1)?;
+        let part = mem::replace(&mut self.next_part, Vec::with_capacity(PART_LEN));
+        if let Some(multipart) = self.multipart.as_mut().filter(|_| !part.is_empty()) {
+            self.running_parts.push_back(self.client.start_request(multipart.put_part(split_into_frames(part))));
+        }
+        Ok(())
+    }
+
+    /// Waits while more than `max_running` parts are being sent.
+    fn wait_for_running_parts(&mut self, max_running: usize) -> io::Result<()> {
+        while self.running_parts.len() > max_running {
+            let Some(oldest) = self.running_parts.pop_front() else { break };
+            oldest.wait_for_result().map_err(|error| convert_to_io_error_with_advice(&error, &self.url))?;
+        }
+        Ok(())
+    }
+}
+
+impl Write for ObjectUpload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.next_part.len() == PART_LEN {
+            self.start_sending_next_part()?;
+        }
+        let count = bytes.len().min(PART_LEN - self.next_part.len());
+        self.next_part.extend_from_slice(bytes.get(..count).unwrap_or_default());
+        self.len += count as u64;
+        Ok(count)
+    }
+
+    /// Sends nothing, because a part that is not full is only sent at the end of the object.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Drop for ObjectUpload {
+    fn drop(&mut self) {
+        // Parts that are being sent are cancelled first. Otherwise the store could receive them after the abort.
+        self.running_parts.clear();
+        if let Some(mut multipart) = self.multipart.take() {
+            self.client.start_request(async move { multipart.abort().await }).block_even_if_cancelled(CLEANUP_TIME);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Checks the path at which a restore creates or replaces a directory.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, TryLockError};
+use std::io;
+use std::path::{self, Path, PathBuf};
+
+use rustix::process::geteuid;
+
+use super::pinned_dir::PinnedDir;
+use super::private_dir::remove_stale_temp_dirs;
+use super::proc_tables::{find_exclusive_flock_holder_pid, find_mount_point_at_or_below};
+use super::temp_files::{build_temp_name_prefix, is_temp_name, is_temp_name_with_tag};
+use crate::base::error::{Error, Result};
+
+/// The word `restore` in the name of a temporary directory, `.NAME.restore-RANDOM`.
+const RESTORE_TAG: &str = "restore";
+/// Name prefix of the temporary files and directories that a restore creates inside an empty destination directory.
+const PREFIX_IN_EMPTY_DIR: &str = ".restore-";
+
+/// A path at which a [`StagedDir`](super::StagedDir) can create or replace a directory.
+#[derive(Debug, Clone)]
+pub struct DirDestination {
+    /// The path that the caller passed, for error messages.
+    pub(super) requested_path: PathBuf,
+    /// Name of the destination in error messages: `data-dir` or `wal-dir`.
+    label_in_errors: &'static str,
+    /// Absolute path of the destination. Symbolic links are resolved only if the directory exists.
+    absolute_path: PathBuf,
+    pub(super) state: DestinationState,
+}
+
+/// Describes what exists at the path of a [`DirDestination`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DestinationState {
+    Missing,
+    Empty,
+    /// The destination is a directory with content, which will be replaced.
+    Filled,
+}
+
+impl DirDestination {
+    /// Checks that `path` is missing or an empty directory. If `may_replace_content` is true, a directory with content
+    /// is accepted too. Files that an unfinished restore left are ignored. Changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::DataDirNotEmpty`] if `path` has content or is not a directory, or if the content can't be replaced
+    /// because of a mounted file system. [`Error::Io`] if the user has no permission, and for a symbolic link that root
+    /// must not follow.
+    pub fn check_dir_is_missing_or_empty(
+        path: &Path,
+        label_in_errors: &'static str,
+        may_replace_content: bool,
+    ) -> Result<Self> {
+        let absolute_path = path::absolute(path).map_err(Error::io("accessing", path))?;
+        let state = DestinationState::Missing;
+        let mut destination = Self { requested_path: path.to_owned(), label_in_errors, absolute_path, state };
+        let content = match PinnedDir::open(path) {
+            Ok(existing) => {
+                existing.real_path().clone_into(&mut destination.absolute_path);
+                list_names_without_restore_leftovers(&existing)
+            }
+            // An error without an OS error code means that `path` contains a symbolic link that root must not follow,
+            // or that `/proc` is not mounted.
+            Err(error) if error.raw_os_error().is_none() => return Err(Error::io("opening", path)(error)),
+            Err(error) => match fs::symlink_metadata(&destination.absolute_path) {
+                Ok(_) => Err(error),
+                Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(destination),
+                Err(other) => return Err(Error::io("accessing", path)(other)),
+            },
+        };
+        destination.state = match content {
+            Ok(names) if names.is_empty() => DestinationState::Empty,
+            Ok(_) if may_replace_content => DestinationState::Filled,
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(Error::io("opening", path)(error));
+            }
+            _ => return Err(destination.not_an_empty_dir_error()),
+        };
+        destination.fail_if_old_dir_has_mount()?;
+        Ok(destination)
+    }
+
+    /// Returns true if the destination is a directory with content, which will be replaced.
+    #[must_use]
+    pub fn has_content(&self) -> bool {
+        self.state == DestinationState::Filled
+    }
+
+    /// Returns true if the destination does not exist yet.
+    #[must_use]
+    pub fn is_destination_missing(&self) -> bool {
+        self.state == DestinationState::Missing
+    }
+
+    /// Returns the absolute path of the destination. Symbolic links are resolved only if the directory exists.
+    #[must_use]
+    pub fn absolute_path(&self) -> &Path {
+        &self.absolute_path
+    }
+
+    /// Returns the path of the parent directory of the destination, and the name of the destination in it.
+    pub(super) fn split_parent_and_name(&self) -> Result<(&Path, &OsStr)> {
+        self.absolute_path.parent().zip(self.absolute_path.file_name()).ok_or_else(|| {
+            Error::invalid_argument(format!("\"{}\" does not name a directory", self.requested_path.display()))
+        })
+    }
+
+    /// Returns the name prefix of the temporary directories for this destination.
+    pub(super) fn build_temp_dir_name_prefix(&self) -> OsString {
+        match self.state {
+            DestinationState::Empty => PREFIX_IN_EMPTY_DIR.into(),
+            _ => build_temp_name_prefix(self.absolute_path.file_name().unwrap_or_default(), RESTORE_TAG),
+        }
+    }
+
+    /// Returns an error if the old directory is a mount point or contains one, because the mounted file system would
+    /// move with the old directory.
+    pub(super) fn fail_if_old_dir_has_mount(&self) -> Result<()> {
+        if !self.has_content() {
+            return Ok(());
+        }
+        let Some(mount_point) = find_mount_point_at_or_below(&self.absolute_path) else { return Ok(()) };
+        Err(self.data_dir_not_empty_error(&if mount_point == self.absolute_path {
+            "is a mount point with content, and can't be replaced: move its content away and run the restore again"
+                .to_owned()
+        } else {
+            format!(
+                "contains the mount point {}, which would move with the old data: unmount it, and move its content to \
+                 another directory",
+                mount_point.display()
+            )
+        }))
+    }
+
+    /// Opens and locks the existing directory, so that two restores can't fill or replace it at the same time. Returns
+    /// `None` if the destination does not exist.
+    pub(super) fn open_and_lock_dir_if_exists(&self) -> Result<Option<PinnedDir>> {
+        if self.is_destination_missing() {
+            return Ok(None);
+        }
+        let existing = PinnedDir::open(&self.absolute_path).map_err(Error::io("opening", &self.absolute_path))?;
+        if matches!(existing.file().try_lock(), Err(TryLockError::WouldBlock)) {
+            let path = self.absolute_path.clone();
+            let holder = find_exclusive_flock_holder_pid(existing.file())
+                .map_or("it".to_owned(), |pid| format!("process {pid}"));
+            let message = format!(
+                "another restore is replacing {}, or another program has locked it: wait until {holder} has finished",
+                path.display()
+            );
+            return Err(Error::InUse { path, message });
+        }
+        Ok(Some(existing))
+    }
+
+    pub(super) fn not_an_empty_dir_error(&self) -> Error {
+        self.data_dir_not_empty_error("is not an empty directory")
+    }
+
+    /// Creates an error with the message `LABEL "PATH" MESSAGE_AFTER_PATH`.
+    fn data_dir_not_empty_error(&self, message_after_path: &str) -> Error {
+        let message = format!("{} \"{}\" {message_after_path}", self.label_in_errors, self.requested_path.display());
+        Error::DataDirNotEmpty { path: self.requested_path.clone(), message }
+    }
+}
+
+/// Deletes the temporary directories that killed restores left in the existing directory `path`, and next to it.
+///
+/// Both places are searched, because the killed restore may have created or filled the directory.
+pub fn remove_restore_leftovers(path: &Path) {
+    let Ok(dir) = PinnedDir::open(path) else { return };
+    let owner = geteuid().as_raw();
+    remove_stale_temp_dirs(&dir, PREFIX_IN_EMPTY_DIR.as_ref(), owner);
+    if let Some((parent, name)) = dir.real_path().parent().zip(dir.real_path().file_name())
+        && let Ok(parent) = PinnedDir::open(parent)
+    {
+        remove_stale_temp_dirs(&parent, &build_temp_name_prefix(name, RESTORE_TAG), owner);
+    }
+}
+
+/// Returns the sorted names of the files and directories in `directory`, without those that an unfinished restore left.
+pub fn list_names_without_restore_leftovers(directory: &PinnedDir) -> io::Result<Vec<OsString>> {
+    let mut names = directory.list_entry_names()?;
+    names.retain(|name| !name.as_encoded_bytes().starts_with(PREFIX_IN_EMPTY_DIR.as_bytes()));
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// Returns true if a part of `path` looks like the name of a temporary directory of a restore. The next restore to the
+/// same destination deletes such a directory.
+#[must_use]
+pub fn is_in_restore_temp_dir(path: &Path) -> bool {
+    path.iter()
+        .any(|name| is_temp_name(name, OsStr::new(PREFIX_IN_EMPTY_DIR)) || is_temp_name_with_tag(name, RESTORE_TAG))
+}
