@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd.testing import CommandFailedError
-from dcos_etcd.testing._processes import ReservedPort, spawn_process
+from dcos_etcd._servers.processes import ReservedPort, spawn_process
 from waiting import wait_until
 
 if TYPE_CHECKING:

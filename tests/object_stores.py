@@ -21,7 +21,7 @@ from typing import Any
 import boto3  # type: ignore[import-untyped]
 from botocore.exceptions import BotoCoreError, ClientError  # type: ignore[import-untyped]
 
-from dcos_etcd.testing._processes import ReservedPort, spawn_process
+from dcos_etcd._servers.processes import ReservedPort, spawn_process
 from waiting import wait_until
 
 BUCKET = "backups"

@@ -27,7 +27,7 @@ from unittest import mock
 import tomllib
 import yaml
 
-from dcos_etcd._arguments import ClusterAccess
+from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parser import parse_command_line
 from dcos_etcd.testing import Certificates, Cluster, EtcdBinaries

@@ -160,7 +160,7 @@ def test_output_contains_no_secrets(
 
 
 def test_repr_of_cluster_access_has_no_password() -> None:
-    from dcos_etcd._arguments import ClusterAccess  # noqa: PLC0415
+    from dcos_etcd._calls.arguments import ClusterAccess  # noqa: PLC0415
 
     access = ClusterAccess("http://127.0.0.1:1", tls=None, user=ROOT, dial_timeout=1, command_timeout=1)
 

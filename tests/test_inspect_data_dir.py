@@ -6,7 +6,7 @@ from pathlib import Path
 
 from conftest import oldest_and_newest
 from dcos_etcd import _core
-from dcos_etcd._tasks import run_core_task_without_progress
+from dcos_etcd._calls.tasks import run_core_task_without_progress
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import ClusterFactory
 from diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids

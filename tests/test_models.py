@@ -13,8 +13,8 @@ import pytest
 
 import sample_reports
 from dcos_etcd import display, models
-from dcos_etcd._formats import dump_json, format_size, to_json_value
-from dcos_etcd._text import format_blocks_as_text
+from dcos_etcd._output.formats import dump_json, format_size, to_json_value
+from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.cli._diagnostic import build_diagnosis_json
 from dcos_etcd.models import (
     BackupManifest,

@@ -12,8 +12,9 @@ import pytest
 
 import browser
 from cli.conftest import replace_api_function
-from dcos_etcd import _html, cli, models
-from dcos_etcd._text import format_blocks_as_text
+from dcos_etcd import cli, models
+from dcos_etcd._output.html import format_html_page
+from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.models import KeyWithValueSize
 from sample_models import REPORTS, STATS
 
@@ -57,7 +58,7 @@ class Page(HTMLParser):
 
 def parse_page(report: Any) -> Page:
     """Build the HTML page of a report and parse it."""
-    return Page(_html.format_html_page(report._build_printable_report(), generated_by=FOOTER))
+    return Page(format_html_page(report._build_printable_report(), generated_by=FOOTER))
 
 
 def split_text_output(report: Any) -> list[str]:
@@ -102,7 +103,7 @@ def test_the_styles_of_a_notebook_fragment_affect_only_the_fragment(report: Any)
 
 
 def test_pages_contain_no_control_characters() -> None:
-    html = _html.format_html_page(STATS._build_printable_report(), generated_by=FOOTER)
+    html = format_html_page(STATS._build_printable_report(), generated_by=FOOTER)
 
     assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]", html)
     assert "\\u202eelbadaer\\u2066\\u2028" in html
@@ -118,7 +119,7 @@ def test_long_tables_are_shortened_only_in_notebooks() -> None:
 
     assert "and 30 more" in long._repr_html_()
     assert "key-50" not in long._repr_html_()
-    assert "key-79" in _html.format_html_page(long._build_printable_report(), generated_by=FOOTER)
+    assert "key-79" in format_html_page(long._build_printable_report(), generated_by=FOOTER)
 
 
 def test_only_reports_have_a_notebook_display() -> None:
@@ -183,7 +184,7 @@ def test_an_error_names_the_directory_that_does_not_exist(
 
 def test_a_browser_shows_html_in_names_as_text(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    page.write_text(_html.format_html_page(STATS._build_printable_report(), generated_by=FOOTER), encoding="utf-8")
+    page.write_text(format_html_page(STATS._build_printable_report(), generated_by=FOOTER), encoding="utf-8")
 
     seen = browser.open_page(page)
 

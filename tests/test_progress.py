@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from dcos_etcd._progress import open_progress_callback
+from dcos_etcd._calls.progress import open_progress_callback
 from dcos_etcd.models import Progress
 
 
@@ -56,7 +56,7 @@ def test_a_bar_is_drawn_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
         assert callback is not None
         callback("receive", 0, 1000)
         assert not terminal.getvalue(), "fast calls show no progress"
-        monkeypatch.setattr("dcos_etcd._progress._SECONDS_WITHOUT_PROGRESS_LINE", 0)
+        monkeypatch.setattr("dcos_etcd._calls.progress._SECONDS_WITHOUT_PROGRESS_LINE", 0)
         callback("receive", 500, 1000)
         callback("check", 1000, 1000)
 

@@ -16,7 +16,7 @@ import dcos_etcd
 from command_line import environment
 from conftest import AT_LEAST
 from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredWrites
-from dcos_etcd._formats import dump_json
+from dcos_etcd._output.formats import dump_json
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from etcd_flags import QUICK_START

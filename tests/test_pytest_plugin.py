@@ -16,7 +16,7 @@ import trustme  # noqa: F401 - see below
 import dcos_etcd._core  # noqa: F401
 from command_line import run_program
 from dcos_etcd.testing import EtcdBinaries
-from dcos_etcd.testing._binaries import list_default_release_dirs
+from dcos_etcd._servers.binaries import list_default_release_dirs
 from processes import is_running, wait_until_ended
 from test_testing import create_fake_releases
 from waiting import wait_until

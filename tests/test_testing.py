@@ -66,7 +66,7 @@ def test_etcdctl_repeats_a_command_only_after_an_election(etcd_state: Cluster) -
     election = CommandFailedError("etcdctl", 1, "", f"{timeout}, possibly due to previous leader failure")
     no_quorum = CommandFailedError("etcdctl", 1, "", timeout)
 
-    with mock.patch("dcos_etcd.testing._cluster.run_program", side_effect=[election, "OK\n", no_quorum]):
+    with mock.patch("dcos_etcd._servers.cluster.run_program", side_effect=[election, "OK\n", no_quorum]):
         assert etcd_state.etcdctl("put", "/a", "1") == "OK\n"
         with pytest.raises(CommandFailedError, match="timed out"):
             etcd_state.etcdctl("put", "/a", "2")

@@ -147,7 +147,7 @@ def add_old_names(module_name: str) -> None:
     if module_name in CLASSES:
         module.__class__ = _Module
     for name, value in vars(module).items():
-        if isinstance(value, type) and value.__module__.startswith(module_name):
+        if isinstance(value, type) and value.__module__.startswith((module_name, "dcos_etcd._servers.")):
             _add_old_members(name, value)
 
 

@@ -5,7 +5,7 @@ Most tasks return a dictionary with the fields of a class in `dcos_etcd.models`.
 
 from typing import Any, TypeAlias, final
 
-from dcos_etcd._arguments import ClusterAccess
+from dcos_etcd._calls.arguments import ClusterAccess
 
 __all__ = [
     "LATEST",

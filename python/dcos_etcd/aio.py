@@ -28,16 +28,16 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dcos_etcd import api, comparing, drilling, putting_back, repository
-from dcos_etcd._tasks import get_task_creator
+from dcos_etcd._calls.tasks import get_task_creator
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from contextlib import AbstractAsyncContextManager
     from typing import ParamSpec
 
-    from dcos_etcd._arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._moments import Revision
-    from dcos_etcd._tasks import StartableTask
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision
+    from dcos_etcd._calls.tasks import StartableTask
     from dcos_etcd.drilling import TimeOrRandom
     from dcos_etcd.models import DrillResult
 

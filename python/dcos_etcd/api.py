@@ -35,7 +35,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
 from dcos_etcd import _compat, _core
-from dcos_etcd._arguments import (
+from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
@@ -48,9 +48,9 @@ from dcos_etcd._arguments import (
     encode_keys,
     read_identities,
 )
-from dcos_etcd._moments import choose_moment
+from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
 from dcos_etcd._paths import clean_local_path
-from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
@@ -59,8 +59,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from datetime import timedelta
 
-    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._moments import Revision, Time
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Time
     from dcos_etcd.models import DataDirMoveHooks, Tls
 
     InitialCluster = str | Mapping[str, str | Iterable[str]]

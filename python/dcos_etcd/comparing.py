@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import (
+from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DIAL_TIMEOUT,
     ClusterAccess,
@@ -23,8 +23,8 @@ from dcos_etcd._arguments import (
     encode_prefixes,
     read_identities,
 )
-from dcos_etcd._moments import Moment, choose_moment
-from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd._calls.moments import Moment, choose_moment
+from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from typing import TypeAlias
 
-    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._moments import Revision, Time
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Time
     from dcos_etcd.models import Tls
 
     Side: TypeAlias = StrPath | SnapshotAtRevision | list[str] | tuple[str, ...]

@@ -6,8 +6,15 @@ from functools import singledispatch
 from itertools import pairwise
 
 from dcos_etcd import models
-from dcos_etcd._formats import dump_json, escape_as_text_or_base64, format_age, format_count, format_size, to_json_value
-from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._output.formats import (
+    dump_json,
+    escape_as_text_or_base64,
+    format_age,
+    format_count,
+    format_size,
+    to_json_value,
+)
+from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd.models._restorable import (
     list_failed_revision_drills,
     list_parts_without_backup,

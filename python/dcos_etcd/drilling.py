@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from dcos_etcd import _core, api, reader
-from dcos_etcd._arguments import (
+from dcos_etcd._calls.arguments import (
     ClusterAccess,
     check_integer,
     convert_snapshot_path,
@@ -27,9 +27,15 @@ from dcos_etcd._arguments import (
     is_directory_path,
     read_identities,
 )
-from dcos_etcd._formats import to_json_value
-from dcos_etcd._moments import choose_moment
-from dcos_etcd._tasks import StartableTask, get_task_creator, make_model_task, run_core_task_without_progress, run_task
+from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.tasks import (
+    StartableTask,
+    get_task_creator,
+    make_model_task,
+    run_core_task_without_progress,
+    run_task,
+)
+from dcos_etcd._output.formats import to_json_value
 from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import (
     CompactedError,
@@ -50,8 +56,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
     from typing import Any, Literal, TypeAlias
 
-    from dcos_etcd._arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._moments import Revision
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision
     from dcos_etcd.testing import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["now", "random"] | None
@@ -418,8 +424,8 @@ def _summarize_error_with_log(error: Exception) -> str:
 
 async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
+    from dcos_etcd._servers.binaries import find_server  # noqa: PLC0415
     from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
-    from dcos_etcd.testing._binaries import find_server  # noqa: PLC0415
 
     try:
         with closing(Cluster(drill.members, binaries=find_server())) as cluster:
@@ -446,8 +452,8 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
         RestoredDataError: The restore has found defects in its result.
         _RestoredClusterError: The cluster has other keys than the source, or rejects requests.
     """
+    from dcos_etcd._servers.binaries import find_server  # noqa: PLC0415
     from dcos_etcd.testing import BinariesNotFoundError, Cluster  # noqa: PLC0415
-    from dcos_etcd.testing._binaries import find_server  # noqa: PLC0415
 
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.

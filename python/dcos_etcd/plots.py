@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._formats import escape_as_text_or_base64, format_size
+from dcos_etcd._output.formats import escape_as_text_or_base64, format_size
 from dcos_etcd.display import sort_prefixes_by_size
 from dcos_etcd.exceptions import InvalidArgumentError, MissingDependencyError
 

@@ -14,10 +14,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_prefixes
-from dcos_etcd._formats import format_size
-from dcos_etcd._printable import FieldList, PrintableReport
-from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_prefixes
+from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd._output.formats import format_size
+from dcos_etcd._output.printable import FieldList, PrintableReport
 from dcos_etcd.display import format_unanswered_requests_warning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from datetime import timedelta
 
-    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._moments import Moment, Revision, Time
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Moment, Revision, Time
     from dcos_etcd.models import Tls
     from dcos_etcd.reader import SnapshotAtRevision
 

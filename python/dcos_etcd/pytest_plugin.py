@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from _pytest import nodes
     from pluggy import Result
 
+    from dcos_etcd._servers.snapshots import Keys
     from dcos_etcd.testing import Cluster, ClusterFactory, EtcdBinaries, Releases, RestoredFactory, SnapshotFactory
     from dcos_etcd.testing._factories import SharedClusters
-    from dcos_etcd.testing._snapshots import Keys
 
 MARK = "etcd"
 

@@ -13,8 +13,8 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
 
-from dcos_etcd import _compat, _core, _html, display
-from dcos_etcd._arguments import (
+from dcos_etcd import _compat, _core, display
+from dcos_etcd._calls.arguments import (
     check_integer,
     check_revision,
     convert_snapshot_path,
@@ -23,10 +23,11 @@ from dcos_etcd._arguments import (
     has_key_type,
     read_identities,
 )
-from dcos_etcd._formats import escape_as_text_or_base64
-from dcos_etcd._moments import Moment, choose_moment
-from dcos_etcd._printable import FieldList, PrintableReport
-from dcos_etcd._tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
+from dcos_etcd._calls.moments import Moment, choose_moment
+from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
+from dcos_etcd._output import html
+from dcos_etcd._output.formats import escape_as_text_or_base64
+from dcos_etcd._output.printable import FieldList, PrintableReport
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
 from dcos_etcd.models._convert import build_model
@@ -38,8 +39,8 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
-    from dcos_etcd._arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._moments import Revision, Time
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Time
 
     class ArrowStream(Protocol):
         """A table that can be read through Arrow's PyCapsule interface."""
@@ -398,7 +399,7 @@ class Snapshot(SnapshotAtRevision):
         properties = [("format", self.kind), ("storage version", self.storage_version), ("closed", self.closed)]
         blocks = () if self.closed else display.build_printable_stats(self.stats(), database_size=self.size).blocks[:2]
         report = PrintableReport(f"Snapshot {self.path}", (FieldList(properties), *blocks), self.warnings)
-        return _html.format_html_fragment(report)
+        return html.format_html_fragment(report)
 
     def __enter__(self) -> Self:
         return self

@@ -16,7 +16,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from dcos_etcd import _core, api, reader
-from dcos_etcd._arguments import (
+from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
@@ -27,9 +27,9 @@ from dcos_etcd._arguments import (
     convert_timeout_to_seconds,
     convert_to_string_list,
 )
-from dcos_etcd._formats import format_age
+from dcos_etcd._calls.tasks import StartableTask, get_task_creator, make_blocking, make_model_task
+from dcos_etcd._output.formats import format_age
 from dcos_etcd._paths import clean_path
-from dcos_etcd._tasks import StartableTask, get_task_creator, make_blocking, make_model_task
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from typing import Concatenate, ParamSpec
 
-    from dcos_etcd._arguments import ProgressArgument, StrPath
+    from dcos_etcd._calls.arguments import ProgressArgument, StrPath
     from dcos_etcd.models import StoredBackup, Tls
 
     P = ParamSpec("P")
@@ -362,7 +362,7 @@ def make_background_recorder(
 
     @wraps(record)
     def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        from dcos_etcd._background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
+        from dcos_etcd._calls.background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
 
         return run_task_in_background(get_task_creator(record)(path, *args, **kwargs))
 

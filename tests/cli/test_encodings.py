@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_to_one_line
+from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, escape_to_one_line
 from dcos_etcd.testing import make_snapshot
 
 KEYS: dict[str | bytes, str | bytes] = {

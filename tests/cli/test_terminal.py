@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 import terminal
-from dcos_etcd._printable import FieldList
-from dcos_etcd._text import format_blocks_as_text
+from dcos_etcd._output.printable import FieldList
+from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.cli import _report
 from dcos_etcd.testing import make_snapshot
 from sample_models import REPORTS, STATS
@@ -131,8 +131,9 @@ def test_json_is_the_same_on_a_terminal_and_in_a_pipe() -> None:
 
 DIFF = """
 import sys
-from dcos_etcd import _progress, cli
-_progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+from dcos_etcd import cli
+from dcos_etcd._calls import progress
+progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
 sys.exit(cli.main(["diff", *sys.argv[1:]]))
 """
 
@@ -164,9 +165,9 @@ def test_long_values_are_shortened_on_a_terminal(tmp_path: Path) -> None:
 
 
 FAIL = """
-from dcos_etcd import _progress
-from dcos_etcd._progress import open_progress_callback
-_progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+from dcos_etcd._calls import progress
+from dcos_etcd._calls.progress import open_progress_callback
+progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
 with open_progress_callback(True) as callback:
     callback("receive", 500, 1000)
     raise RuntimeError("the disk is full")
@@ -185,9 +186,9 @@ def test_a_dumb_terminal_shows_no_progress() -> None:
 
 
 REPORT_AFTER_THE_END = """
-from dcos_etcd import _progress
-_progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
-with _progress.open_progress_callback(True) as callback:
+from dcos_etcd._calls import progress
+progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+with progress.open_progress_callback(True) as callback:
     pass
 callback("read", 500, 1000)
 """

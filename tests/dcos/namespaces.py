@@ -29,8 +29,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from dcos.machine import CLONE_NEWNET
-from dcos_etcd.testing._binaries import get_environment_without_etcd_variables
-from dcos_etcd.testing._processes import spawn_process
+from dcos_etcd._servers.binaries import get_environment_without_etcd_variables
+from dcos_etcd._servers.processes import spawn_process
 from gateway import open_connection
 
 TOOLS = {"ip": "iproute2", "nsenter": "util-linux", "setpriv": "util-linux", "setsid": "util-linux"}

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import api
-from dcos_etcd._arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
-from dcos_etcd._formats import dump_json
+from dcos_etcd._calls.arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
+from dcos_etcd._output.formats import dump_json
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from getpass import getpass
 from typing import Any
 
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_to_string_list
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_to_string_list
 from dcos_etcd.cli._etcdctl import UNSUPPORTED_VARIABLES
 from dcos_etcd.cli._flags import parse_duration_to_seconds, parse_go_boolean
 from dcos_etcd.cli._output import UsageError, warn_if_world_readable

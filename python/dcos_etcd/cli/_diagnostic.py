@@ -8,7 +8,7 @@ from typing import Any
 
 from dcos_etcd import api
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._formats import add_connection_variables, dump_json, to_json_value
+from dcos_etcd._output.formats import add_connection_variables, dump_json, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments

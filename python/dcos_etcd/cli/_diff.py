@@ -8,8 +8,8 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from dcos_etcd import comparing, display
-from dcos_etcd._formats import dump_json, escape_as_text_or_base64
-from dcos_etcd._progress import open_progress_callback
+from dcos_etcd._calls.progress import open_progress_callback
+from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings_unless_quiet

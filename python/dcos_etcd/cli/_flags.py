@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Literal
 
-from dcos_etcd._moments import AssumedUtc
+from dcos_etcd._calls.moments import AssumedUtc
 from dcos_etcd.cli._output import UsageError
 
 _SECONDS_PER_UNIT = {

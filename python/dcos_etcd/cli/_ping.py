@@ -7,8 +7,8 @@ from functools import wraps
 from itertools import pairwise
 
 from dcos_etcd import _core
+from dcos_etcd._calls.tasks import run_core_task_without_progress
 from dcos_etcd._notes import get_notes
-from dcos_etcd._tasks import run_core_task_without_progress
 from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, get_error_message_and_hint, print_to_stderr
 
 _SCHEMES = ("https://", "http://")

@@ -6,7 +6,7 @@ import sys
 
 from dcos_etcd import display
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._formats import dump_json, escape_as_text_or_base64, to_json_value
+from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet

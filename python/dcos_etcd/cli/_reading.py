@@ -9,10 +9,10 @@ from itertools import chain, islice
 from typing import Any
 
 from dcos_etcd import display, reader
-from dcos_etcd._arguments import check_integer, encode_prefixes
-from dcos_etcd._formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
-from dcos_etcd._printable import FieldList
-from dcos_etcd._text import format_blocks_as_text
+from dcos_etcd._calls.arguments import check_integer, encode_prefixes
+from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
+from dcos_etcd._output.printable import FieldList
+from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
 from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet, write_html_page

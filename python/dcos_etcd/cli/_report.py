@@ -8,10 +8,11 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from datetime import datetime, timezone
 
-from dcos_etcd import _core, _html
-from dcos_etcd._formats import dump_json
-from dcos_etcd._printable import PrintableReport
-from dcos_etcd._text import format_blocks_as_text
+from dcos_etcd import _core
+from dcos_etcd._output import html
+from dcos_etcd._output.formats import dump_json
+from dcos_etcd._output.printable import PrintableReport
+from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.cli._output import IS_QUIET, print_warnings_unless_quiet
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models._report_display import ReportDisplay
@@ -43,7 +44,7 @@ def print_report_or_json(result: ReportDisplay, output_format: str, json_documen
 def write_html_page(path: str, report: PrintableReport) -> None:
     """Write a report to a file as an HTML page, and replace an existing file."""
     now = datetime.now(timezone.utc)
-    text = _html.format_html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
+    text = html.format_html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
     _core.replace_file(path, text.encode(), mode=0o600, owner=None)
 
 

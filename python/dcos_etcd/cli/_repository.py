@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Literal
 
 from dcos_etcd import _core
-from dcos_etcd._formats import to_json_value
+from dcos_etcd._output.formats import to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url

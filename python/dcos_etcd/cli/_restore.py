@@ -11,8 +11,8 @@ from functools import partial
 from typing import cast
 
 from dcos_etcd import api
-from dcos_etcd._arguments import get_local_path
-from dcos_etcd._formats import dump_json, escape_to_one_line, to_json_value
+from dcos_etcd._calls.arguments import get_local_path
+from dcos_etcd._output.formats import dump_json, escape_to_one_line, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
 from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, add_note_on_failure, print_warnings_unless_quiet

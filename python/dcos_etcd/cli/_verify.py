@@ -3,9 +3,9 @@
 import argparse
 
 from dcos_etcd import api
-from dcos_etcd._arguments import read_identities
+from dcos_etcd._calls.arguments import read_identities
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._formats import dump_json, escape_control_characters, format_count, to_json_value
+from dcos_etcd._output.formats import dump_json, escape_control_characters, format_count, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, FAILED, print_error_and_get_exit_status, print_to_stderr
 from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timezone
 
-from dcos_etcd._formats import add_connection_variables
+from dcos_etcd._output.formats import add_connection_variables
 from dcos_etcd.dcos._local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 

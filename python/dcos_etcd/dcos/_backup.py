@@ -11,7 +11,7 @@ from dcos_etcd.dcos import _local_master, _masters
 from dcos_etcd.exceptions import DcosError
 
 if TYPE_CHECKING:
-    from dcos_etcd._arguments import StrPath
+    from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd.models import BackupReport
 
 

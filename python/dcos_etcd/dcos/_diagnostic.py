@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import api, display
-from dcos_etcd._arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
-from dcos_etcd._printable import FieldList
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
+from dcos_etcd._output.printable import FieldList
 from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
     from matplotlib.axes import Axes
 
-    from dcos_etcd._arguments import StrPath
-    from dcos_etcd._printable import PrintableReport
+    from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd._output.printable import PrintableReport
     from dcos_etcd.dcos._local_master import LocalMaster
     from dcos_etcd.models import DataDirInspection, EndpointFacts
 

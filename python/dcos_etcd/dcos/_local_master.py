@@ -17,7 +17,7 @@ from dcos_etcd.models import Tls
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from dcos_etcd._arguments import StrPath
+    from dcos_etcd._calls.arguments import StrPath
 
 CONFIG = "opt/mesosphere/etc/expanded.config.json"
 DETECT_IP = "opt/mesosphere/bin/detect_ip"

@@ -36,8 +36,8 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import convert_to_string_list
-from dcos_etcd._tasks import run_core_task_without_progress
+from dcos_etcd._calls.arguments import convert_to_string_list
+from dcos_etcd._calls.tasks import run_core_task_without_progress
 from dcos_etcd.dcos._local_master import LocalMaster, parse_ipv4_address
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import DataDirInspection

@@ -40,7 +40,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core, api
-from dcos_etcd._arguments import get_local_path
+from dcos_etcd._calls.arguments import get_local_path
 from dcos_etcd.dcos import _files, _local_master, _lock, _masters, _service
 from dcos_etcd.exceptions import DataDirInUseError, DcosError
 
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from pathlib import Path
     from types import FrameType
 
-    from dcos_etcd._arguments import StrPath
+    from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd.models import RestoreReport
 
 _FILE_MODE = 0o644

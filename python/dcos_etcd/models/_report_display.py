@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from dcos_etcd._printable import PrintableReport
+    from dcos_etcd._output.printable import PrintableReport
 
     class IPythonPrettyPrinter(Protocol):
         """The pretty printer of IPython."""
@@ -30,14 +30,14 @@ class ReportDisplay:
 
     def __str__(self) -> str:
         """Return the report as text with tables, for `print`."""
-        from dcos_etcd import _text  # noqa: PLC0415
+        from dcos_etcd._output import text  # noqa: PLC0415
 
-        return _text.format_blocks_as_text(self._build_printable_report().get_blocks_including_warnings())
+        return text.format_blocks_as_text(self._build_printable_report().get_blocks_including_warnings())
 
     def _repr_html_(self) -> str:
-        from dcos_etcd import _html  # noqa: PLC0415
+        from dcos_etcd._output import html  # noqa: PLC0415
 
-        return _html.format_html_fragment(self._build_printable_report())
+        return html.format_html_fragment(self._build_printable_report())
 
     def _repr_pretty_(self, printer: IPythonPrettyPrinter, cycle: bool) -> None:  # noqa: FBT001 - IPython's signature
         del cycle  # a report never contains itself

@@ -27,13 +27,13 @@ process that started them ends, even if it is killed. Only `Certificates.create`
 """
 
 from dcos_etcd import _compat
-from dcos_etcd.testing._binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
-from dcos_etcd.testing._certificates import Certificates
-from dcos_etcd.testing._cluster import Cluster
+from dcos_etcd._servers.binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
+from dcos_etcd._servers.certificates import Certificates
+from dcos_etcd._servers.cluster import Cluster
+from dcos_etcd._servers.member import Member, NotReadyError, PortTakenError, ServerExitedError
+from dcos_etcd._servers.snapshots import make_snapshot
 from dcos_etcd.testing._factories import ClusterFactory, RestoredFactory, SnapshotFactory
-from dcos_etcd.testing._member import Member, NotReadyError, PortTakenError, ServerExitedError
 from dcos_etcd.testing._releases import Releases
-from dcos_etcd.testing._snapshots import make_snapshot
 
 __all__ = [
     "BinariesNotFoundError",

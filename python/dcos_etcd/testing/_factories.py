@@ -7,17 +7,17 @@ import tempfile
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd.testing._cluster import Cluster
-from dcos_etcd.testing._snapshots import make_snapshot
+from dcos_etcd._servers.cluster import Cluster
+from dcos_etcd._servers.snapshots import make_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from dcos_etcd._arguments import StrPath
-    from dcos_etcd.testing._binaries import EtcdBinaries
+    from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd._servers.binaries import EtcdBinaries
+    from dcos_etcd._servers.snapshots import Keys
     from dcos_etcd.testing._releases import Releases
-    from dcos_etcd.testing._snapshots import Keys
 
 LOG_LEVEL = "info"
 """The log level of the servers. The log is shown for failed tests."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dcos_etcd.testing._binaries import BinariesNotFoundError, EtcdBinaries
+from dcos_etcd._servers.binaries import BinariesNotFoundError, EtcdBinaries
 
 if TYPE_CHECKING:
     import os

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from dcos_etcd._arguments import StrPath
+    from dcos_etcd._calls.arguments import StrPath
 
 _VERSION = re.compile(r"\d+\.\d+\.\d+\S*")
 _VERSION_OR_LINE = re.compile(r"\d+(\.\d+(\.\d+\S*)?)?")

@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 from typing import Literal, TypeAlias
 
 from dcos_etcd import _core
-from dcos_etcd._arguments import check_revision
+from dcos_etcd._calls.arguments import check_revision
 from dcos_etcd.exceptions import InvalidArgumentError
 
 Time: TypeAlias = datetime | Literal["now"] | None

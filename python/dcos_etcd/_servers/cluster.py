@@ -18,20 +18,20 @@ from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api
 from dcos_etcd._paths import clean_local_path
+from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_program
+from dcos_etcd._servers.certificates import Certificates
+from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError
+from dcos_etcd._servers.processes import ReservedPort
+from dcos_etcd._servers.snapshots import get_or_create_snapshot_file
 from dcos_etcd.putting_back import put_back
-from dcos_etcd.testing._binaries import CommandFailedError, EtcdBinaries, run_program
-from dcos_etcd.testing._certificates import Certificates
-from dcos_etcd.testing._member import START_TIMEOUT, Member, NotReadyError
-from dcos_etcd.testing._processes import ReservedPort
-from dcos_etcd.testing._snapshots import get_or_create_snapshot_file
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from typing_extensions import Self
 
-    from dcos_etcd._arguments import StrPath
-    from dcos_etcd.testing._snapshots import Keys
+    from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd._servers.snapshots import Keys
 
 POLL_INTERVAL = 0.02
 """Seconds between two checks whether members are ready."""

@@ -6,8 +6,8 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 import re
 from html import escape
 
-from dcos_etcd._formats import escape_to_one_line
-from dcos_etcd._printable import FieldList, PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._output.formats import escape_to_one_line
+from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 
 _STYLE = """\
 .dcos-etcd{overflow-x:auto}

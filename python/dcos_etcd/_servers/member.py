@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from http.client import HTTPException
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd.testing._processes import spawn_process
+from dcos_etcd._servers.processes import spawn_process
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from dcos_etcd.testing._cluster import Cluster
-    from dcos_etcd.testing._processes import ReservedPort
+    from dcos_etcd._servers.cluster import Cluster
+    from dcos_etcd._servers.processes import ReservedPort
 
 START_TIMEOUT = 60.0
 """Seconds to wait until all members of a cluster are ready and have a leader."""

@@ -8,7 +8,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from dcos_etcd.testing._binaries import get_environment_without_etcd_variables
+from dcos_etcd._servers.binaries import get_environment_without_etcd_variables
 
 _LAUNCHER = """
 import ctypes, os, sys

@@ -14,9 +14,9 @@ from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from dcos_etcd import _compat, _core
-from dcos_etcd._arguments import ProgressArgument
+from dcos_etcd._calls.arguments import ProgressArgument
+from dcos_etcd._calls.progress import open_progress_callback
 from dcos_etcd._notes import add_note, warn_caller
-from dcos_etcd._progress import open_progress_callback
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
 

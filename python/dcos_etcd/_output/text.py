@@ -5,8 +5,8 @@ import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
-from dcos_etcd._formats import escape_to_one_line
-from dcos_etcd._printable import FieldList, Highlight, ReportBlock, ReportTable
+from dcos_etcd._output.formats import escape_to_one_line
+from dcos_etcd._output.printable import FieldList, Highlight, ReportBlock, ReportTable
 
 _COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critical": 31}
 # The minimum width of the last column of a table. On a narrower terminal, each table row is printed as a list.

@@ -1,0 +1,1 @@
+"""Checks the arguments of a call, and runs its task in the core."""

@@ -1,0 +1,1 @@
+"""Formats keys, numbers and reports as text and as HTML."""
