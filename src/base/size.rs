@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn formats_sizes_like_the_python_package() {
-        // `tests/test_models.py` has the same sizes and texts.
+        // `tests/api/test_models.py` has the same sizes and texts.
         for (size, text) in [
             (0, "0 B"),
             (9, "9 B"),

@@ -133,7 +133,7 @@ fn check_membership(
 pub(super) fn open_if_regular_file(path: &Path) -> Result<Option<(File, u64)>> {
     use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
     let opened =
-        durable::open_regular_file_unless_untrusted_symlink(path).and_then(|file| Ok((file.metadata()?.len(), file)));
+        disk::open_regular_file_unless_untrusted_symlink(path).and_then(|file| Ok((file.metadata()?.len(), file)));
     match opened {
         Ok((len, file)) => Ok(Some((file, len))),
         Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidInput) => Ok(None),

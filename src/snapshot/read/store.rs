@@ -74,7 +74,7 @@ impl SnapshotReader {
     ///
     /// An uncompressed database and an archive with a block index are opened in place. Any other compressed file is
     /// first extracted into an unnamed temporary file, and [`SnapshotReader::warnings`] reports this. The SHA-256 is
-    /// compared only for such a file. Use [`snapshot::verify`] to check a snapshot.
+    /// compared only for such a file. Use [`verify::verify`] to check a snapshot.
     ///
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] for damaged meta pages or a damaged root; [`Error::StorageVersion`];
@@ -108,8 +108,8 @@ impl SnapshotReader {
         let OpenedStorage { storage, has_hash_trailer, mut warnings } =
             DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;
         let database = Database::open(storage).map_err(|error| convert_read_error(error, path))?;
-        warnings.extend(snapshot::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
-        warnings.extend(snapshot::warn_if_meta_page_is_damaged(path, &database));
+        warnings.extend(verify::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
+        warnings.extend(verify::warn_if_meta_page_is_damaged(path, &database));
         let read = open_key_bucket_and_read_meta(&database);
         fail_if_txid_changed(path, format, &database)?;
         let KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision } =
@@ -152,7 +152,7 @@ impl SnapshotReader {
     pub fn check_hash_trailer_if_uncompressed(&self, progress: &dyn Progress) -> Result<()> {
         match (self.format, self.database.source()) {
             (SnapshotFileFormat::DATABASE, DatabaseStorage::File(file)) => {
-                snapshot::check_hash_or_length_alignment(&self.path, file.file(), progress)
+                verify::check_hash_or_length_alignment(&self.path, file.file(), progress)
             }
             _ => Ok(()),
         }
@@ -305,7 +305,7 @@ impl SnapshotReader {
         }
         for bucket in self.database.buckets().map_err(to_error)? {
             if bucket.name() == name || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(name) {
-                return Err(to_error(snapshot::misnamed_bucket_defect(name, bucket.name()).into()));
+                return Err(to_error(verify::misnamed_bucket_defect(name, bucket.name()).into()));
             }
         }
         self.fail_if_database_changed_since_open()?;
