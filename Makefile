@@ -121,10 +121,10 @@ test-wheels: dist etcd-binaries ## Install the wheels and the sdist in clean env
 	$(BIN)/python tools/distributions.py test
 
 test-bundle: bundle target/centos7 ## Build the bundle, and run it as on CentOS 7
-	$(BIN)/python -m pytest $(ARGS) tests/check_portable.py -k 'not image'
+	$(BIN)/python -m pytest $(ARGS) tests/project/check_portable.py -k 'not image'
 
 test-portable: test-bundle image ## Also build the container image, and run it as in a cluster
-	$(BIN)/python -m pytest $(ARGS) tests/check_portable.py -k image
+	$(BIN)/python -m pytest $(ARGS) tests/project/check_portable.py -k image
 
 target/centos7:
 	rm -rf $@.new
@@ -132,7 +132,7 @@ target/centos7:
 	mv $@.new $@
 
 test-stores: $(MODULE) target/stores ## Run the tests of object stores with MinIO and Azurite
-	$(BIN)/python -m pytest $(ARGS) tests/check_object_stores.py
+	$(BIN)/python -m pytest $(ARGS) tests/repository/check_object_stores.py
 
 target/stores:
 	rm -rf $@.new

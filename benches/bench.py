@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 from cost import PutLatencies
 from dcos_etcd.testing import EtcdBinaries, make_snapshot
 from fill import ETCD_RELEASE, key_name, run_server, stopped_server
-from gateway import connect
 from report import Run, Step, combine_steps, format_comparisons, format_mib, format_steps
 from runner import OURS, Benchmark, MeasurementError, create_parser, open_benchmark
+from support.gateway import connect
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -17,9 +17,9 @@ import pyrage  # type: ignore[import-untyped]
 import dcos_etcd
 from bench import measure_restore
 from fill import key_name, run_server
-from object_stores import run_minio
 from report import MIB, format_comparisons, format_steps
 from runner import OURS, Benchmark, create_parser, open_benchmark
+from support.object_stores import run_minio
 
 BACKUPS_IN_LARGE_REPOSITORY = 10_000
 

@@ -21,7 +21,7 @@ from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests"))
 
-from gateway import connect, delete_op, put_op
+from support.gateway import connect, delete_op, put_op
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -40,12 +40,11 @@ STABLE_WHEEL = f"*-abi3-manylinux*_{platform.machine()}.whl"
 REQUIREMENTS = ["pytest>=9.0,<10", "pytest-timeout>=2.4,<3"]
 
 TESTS = [
-    "test_public_api.py",
-    "test_exceptions.py",
-    "test_models.py",
-    "test_make_snapshot.py",
+    "project/test_public_api.py",
+    "api/test_exceptions.py",
+    "api/test_models.py",
+    "snapshot/test_make_snapshot.py",
     "cli",
-    "test_cli_live.py",
 ]
 """Tests that run with every CPython."""
 

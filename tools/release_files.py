@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Lets a release write the files with which `tests/test_release_files.py` checks all later versions.
+"""Lets a release write the files with which `tests/project/test_release_files.py` checks all later versions.
 
 Usage: release_files.py PROGRAM ETCD_DIR DIRECTORY
 

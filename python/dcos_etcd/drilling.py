@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision
-    from dcos_etcd.testing import Cluster
+    from dcos_etcd._servers.cluster import Cluster
 
     TimeOrRandom: TypeAlias = datetime | Literal["now", "random"] | None
 
@@ -249,7 +249,8 @@ async def run_drill(drill: Drill) -> DrillResult:
 
 async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tuple[int | None, str | None]:
     """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
-    from dcos_etcd.testing import BinariesNotFoundError, NotReadyError, ServerExitedError  # noqa: PLC0415
+    from dcos_etcd._servers.binaries import BinariesNotFoundError  # noqa: PLC0415
+    from dcos_etcd._servers.member import NotReadyError, ServerExitedError  # noqa: PLC0415
 
     try:
         return await _test_until_certain(drill, source), None
@@ -290,7 +291,7 @@ async def _find_revision_and_failure(drill: Drill, source: _DrillSource) -> tupl
 
 async def _test_until_certain(drill: Drill, source: _DrillSource) -> int:
     """Call `_restore_and_test_cluster`, and repeat it if only the servers fail. `prune` deletes what fails the test."""
-    from dcos_etcd.testing import ServerExitedError  # noqa: PLC0415
+    from dcos_etcd._servers.member import ServerExitedError  # noqa: PLC0415
 
     for _ in range(_SERVER_ATTEMPTS - 1):
         earlier_warnings = drill.warnings.copy()
@@ -425,7 +426,8 @@ def _summarize_error_with_log(error: Exception) -> str:
 async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     from dcos_etcd._servers.binaries import find_server  # noqa: PLC0415
-    from dcos_etcd.testing import Cluster, NotReadyError  # noqa: PLC0415
+    from dcos_etcd._servers.cluster import Cluster  # noqa: PLC0415
+    from dcos_etcd._servers.member import NotReadyError  # noqa: PLC0415
 
     try:
         with closing(Cluster(drill.members, binaries=find_server())) as cluster:
@@ -452,8 +454,11 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
         RestoredDataError: The restore has found defects in its result.
         _RestoredClusterError: The cluster has other keys than the source, or rejects requests.
     """
-    from dcos_etcd._servers.binaries import find_server  # noqa: PLC0415
-    from dcos_etcd.testing import BinariesNotFoundError, Cluster  # noqa: PLC0415
+    from dcos_etcd._servers.binaries import (  # noqa: PLC0415
+        BinariesNotFoundError,
+        find_server,
+    )
+    from dcos_etcd._servers.cluster import Cluster  # noqa: PLC0415
 
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
@@ -497,7 +502,7 @@ async def _restore_and_test_cluster(drill: Drill, source: _DrillSource) -> int:
 @contextmanager
 def _detect_machine_failure(cluster: Cluster) -> Generator[None]:
     """Turn a failure of the servers into `NotReadyError` if a log shows that the machine has caused it."""
-    from dcos_etcd.testing import NotReadyError, ServerExitedError  # noqa: PLC0415
+    from dcos_etcd._servers.member import NotReadyError, ServerExitedError  # noqa: PLC0415
 
     try:
         yield
@@ -556,7 +561,7 @@ async def _check_members_have_snapshot_hash(drill: Drill, cluster: Cluster, snap
 
 async def _write_and_read_key(drill: Drill, cluster: Cluster) -> None:
     """Write a new key, and read it from each member. A cluster can return its old keys, but reject all writes."""
-    from dcos_etcd.testing import make_snapshot  # noqa: PLC0415
+    from dcos_etcd._servers.snapshots import make_snapshot  # noqa: PLC0415
 
     key, written = f"dcos-etcd-drill-{secrets.token_hex(8)}", cluster.directory / "written.db"
     make_snapshot(written, {key: "written by a test restore"})

@@ -15,15 +15,15 @@ import pytest
 
 import dcos_etcd
 from aio.tasks import SLOW_RATE, TIMEOUT, expect_cancelled, list_names, start_task
-from command_line import run_program
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster, Member, make_snapshot
-from diagnosing import LONG_TIMEOUTS
-from etcd_flags import QUICK_START
-from faulty_servers import SilentServer, StallingProxy
-from gateway import connect
-from processes import list_open_files
-from waiting import wait_until
+from support.command_line import run_program
+from support.diagnosing import LONG_TIMEOUTS
+from support.etcd_flags import QUICK_START
+from support.faulty_servers import SilentServer, StallingProxy
+from support.gateway import connect
+from support.processes import list_open_files
+from support.waiting import wait_until
 
 
 @pytest.mark.parametrize("compact", [False, True], ids=["copied database", "rewritten database"])

@@ -18,8 +18,8 @@ from aio.tasks import list_names
 from dcos_etcd import aio
 from dcos_etcd._notes import get_notes
 from dcos_etcd.testing import Cluster
-from diagnosing import LONG_TIMEOUTS
-from waiting import wait_until
+from support.diagnosing import LONG_TIMEOUTS
+from support.waiting import wait_until
 
 
 def test_the_callback_runs_on_the_event_loops_thread_in_the_tasks_context(archive: Path) -> None:

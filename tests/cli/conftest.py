@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dcos_etcd import api
-from sample_models import REPORTS
+from support.sample_models import REPORTS
 
 
 class FakeApiFunction:

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from cli.conftest import FakeApiFunction
-from command_line import run
 from dcos_etcd import cli
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.models import Tls
+from support.command_line import run
 
 
 def parse_cluster_flags(arguments: list[str], **environment: str) -> dict[str, Any]:

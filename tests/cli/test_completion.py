@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from command_line import call_main, run_program
+from support.command_line import call_main, run_program
 
 COMPLETE = """
 source "$1"; shift

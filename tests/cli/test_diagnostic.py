@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-import sample_reports
 from cli.conftest import FakeApiFunction, replace_api_function
 from dcos_etcd import cli
-from sample_models import REPORTS
+from support import sample_reports
+from support.sample_models import REPORTS
 
 
 def test_an_unhealthy_cluster_exits_1(diagnose: FakeApiFunction, capsys: pytest.CaptureFixture[str]) -> None:

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from command_line import call_main
 from dcos_etcd.cli._help import COMMANDS
+from support.command_line import call_main
 
 
 @pytest.mark.parametrize("command", ["", *COMMANDS])

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from command_line import call_main, cluster_flags, environment, run
 from dcos_etcd.testing import Cluster, make_snapshot
-from http_server import FixedAnswerServer
-from waiting import TIMEOUT
+from support.command_line import call_main, cluster_flags, environment, run
+from support.http_server import FixedAnswerServer
+from support.waiting import TIMEOUT
 
 TOKEN = "s3cret-token"
 

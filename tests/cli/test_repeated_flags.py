@@ -2,11 +2,11 @@
 
 import pytest
 
-from command_line import call_main
 from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parser import build_command_parser, parse_command_line
 from dcos_etcd.testing import make_snapshot
+from support.command_line import call_main
 
 ADDED_UP = {
     "--endpoints", "--exclude-prefix", "--expect", "--identity", "--masters", "--prefix", "--recipient",

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from cli.conftest import FakeApiFunction, replace_api_function
-from command_line import run_program
 from dcos_etcd import cli
 from dcos_etcd.testing import make_snapshot
-from sample_models import REPORTS
+from support.command_line import run_program
+from support.sample_models import REPORTS
 
 
 def test_restore_passes_its_defaults(restore: FakeApiFunction) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from cli.conftest import replace_api_function
 from dcos_etcd import cli
-from sample_models import REPORTS
+from support.sample_models import REPORTS
 
 
 @pytest.mark.parametrize(

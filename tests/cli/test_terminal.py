@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
-import terminal
 from dcos_etcd._output.printable import FieldList
 from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.cli import _report
 from dcos_etcd.testing import make_snapshot
-from sample_models import REPORTS, STATS
+from support import terminal
+from support.sample_models import REPORTS, STATS
 
 SHOW = """
 import sys
-from sample_models import REPORTS
+from support.sample_models import REPORTS
 from dcos_etcd.cli import _report
 sys.stdout.reconfigure(errors='surrogateescape')
 _report.print_report_unless_quiet(REPORTS[sys.argv[1]]._build_printable_report())
@@ -27,7 +27,7 @@ _report.print_report_unless_quiet(REPORTS[sys.argv[1]]._build_printable_report()
 
 DIAGNOSTIC = """
 import sys
-from sample_models import REPORTS
+from support.sample_models import REPORTS
 from dcos_etcd import api, cli
 api.diagnose = lambda *_, **__: REPORTS["diagnosis"]
 sys.exit(cli.main(["diagnostic", *sys.argv[1:]]))

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from cli.conftest import FakeApiFunction
-from command_line import environment, run
 from dcos_etcd import cli
 from dcos_etcd.cli._flags import normalize_boolean_flags, parse_duration_to_seconds
 from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._parser import build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
-from etcd_flags import QUICK_START
+from support.command_line import environment, run
+from support.etcd_flags import QUICK_START
 
 
 @pytest.mark.parametrize(

@@ -16,10 +16,10 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from conftest import LINES, find_etcd
 from dcos_etcd.testing import EtcdBinaries
 from oracle import bbolt, raft
-from sample_cluster import SampleSnapshot
+from support.etcd_releases import LINES, find_etcd
+from support.sample_cluster import SampleSnapshot
 
 UTILITY_LINES = LINES[1:]
 """Release lines with etcdutl. Later releases can't start from a restore by etcdctl 3.4."""

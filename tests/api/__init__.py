@@ -1,0 +1,1 @@
+"""Tests of what all functions of the Python package share: arguments, results, progress and threads."""

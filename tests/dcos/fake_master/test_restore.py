@@ -1,0 +1,209 @@
+"""Tests of the result of a restore on a master, and of its errors."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+import dcos_etcd
+from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from dcos_etcd.dcos import _service
+from dcos_etcd.testing import Cluster
+from support.command_line import call_main
+from support.file_trees import read_tree
+from support.gateway import connect
+from support.waiting import wait_for_time_between_changes, wait_until
+
+pytestmark = needs_root
+
+
+def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path) -> None:
+    machine.write_old_member()
+    old = read_tree(machine.data_dir)
+
+    report = restore_on_master(machine, archive)
+
+    assert machine.read_text("initial-nodes") == ",".join(f"etcd-{ip}=https://{ip}:2380" for ip in MASTERS)
+    assert machine.read_text("initial-state") == "new"
+    assert [(member.name, member.peer_urls) for member in report.members if member.id == report.member_id] == [
+        ("etcd-10.93.0.1", ("https://10.93.0.1:2380",))
+    ]
+    assert {member.name for member in report.members} == {f"etcd-{ip}" for ip in MASTERS}
+    assert report.initial_cluster_token == f"etcd-cluster-{dcos_etcd.verify(archive).sha256}"
+    assert report.replaced is not None
+    [old_data_dir] = machine.list_old_data_dirs()
+    assert report.replaced == machine.state_dir / old_data_dir
+    assert read_tree(report.replaced) == old
+    new = read_tree(machine.data_dir)
+    key = new["fixtures/client/key.pem"]
+    assert (key.mode, key.content) == (0o100600, b"old fixtures/client/key.pem")
+    assert {file.owner for file in new.values()} == {OWNER}
+    assert (new["."].mode, new["member/snap/db"].mode) == (0o40700, 0o100600)
+    after = machine.read_state_dir()
+    assert {(after[name].mode, after[name].owner) for name in ("initial-nodes", "initial-state")} == {(0o100644, OWNER)}
+    assert sorted(path.name for path in machine.state_dir.iterdir()) == sorted(
+        ["default.etcd", old_data_dir, "initial-nodes", "initial-state"]
+    )
+
+
+def test_all_masters_get_the_same_cluster_id(tmp_path: Path, archive: Path) -> None:
+    reports = [restore_on_master(FakeMaster(tmp_path / ip, ip), archive) for ip in MASTERS]
+
+    assert len({report.cluster_id for report in reports}) == 1
+    assert len({report.member_id for report in reports}) == 3
+    given = restore_on_master(FakeMaster(tmp_path / "given", MASTERS[0]), archive, initial_cluster_token="etcd-dcos")
+    assert given.cluster_id != reports[0].cluster_id
+    assert given.initial_cluster_token == "etcd-dcos"
+
+
+def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archive: Path) -> None:
+    first = restore_on_master(machine, archive, discard_old=True)
+    second = restore_on_master(machine, archive, discard_old=True)
+
+    assert not any("same cluster" in warning for warning in first.warnings)
+    assert any("the old data belongs to the same cluster" in warning for warning in second.warnings)
+    assert machine.list_old_data_dirs() == []
+
+
+def test_warns_if_the_revision_goes_back(machine: FakeMaster, archive: Path) -> None:
+    restore_on_master(machine, archive, bump_revision=3_000_000_000, mark_compacted=True)
+
+    report = restore_on_master(machine, archive, bump_revision=1_000_000_000, mark_compacted=True, discard_old=True)
+
+    assert any("--bump-revision 4000000000" in warning for warning in report.warnings)
+
+
+@pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])
+def test_fails_if_the_unit_runs(machine: FakeMaster, archive: Path, state: str) -> None:
+    machine.write_old_member()
+    machine.set_unit_state(state)
+    before = machine.read_state_dir()
+
+    with pytest.raises(dcos_etcd.DataDirInUseError, match=f"the unit dcos-etcd is {state}; stop it"):
+        restore_on_master(machine, archive)
+    assert machine.read_state_dir() == before
+
+
+def test_does_not_run_a_systemctl_on_the_path(
+    machine: FakeMaster, archive: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (machine.root / "usr/bin/systemctl").unlink()
+    machine.write("hostile/systemctl", '#!/bin/sh\n: > "$0.was-run"\n', 0o755)
+    monkeypatch.setenv("PATH", str(machine.root / "hostile"), prepend=os.pathsep)
+
+    restore_on_master(machine, archive)
+
+    assert not (machine.root / "hostile/systemctl.was-run").exists()
+
+
+@pytest.mark.parametrize("state", ["inactive", "failed", "unknown", ""])
+def test_accepts_a_stopped_or_unknown_unit(machine: FakeMaster, archive: Path, state: str) -> None:
+    machine.set_unit_state(state)
+
+    restore_on_master(machine, archive)
+
+    assert machine.read_text("initial-state") == "new"
+
+
+def test_fails_if_another_etcd_locks_the_data_dir(machine: FakeMaster, archive: Path, etcd_state: Cluster) -> None:
+    machine.data_dir.symlink_to(etcd_state.members[0].data_dir)
+
+    with pytest.raises(dcos_etcd.DataDirInUseError, match=r"is locked by etcd \(pid \d+\)"):
+        restore_on_master(machine, archive)
+
+
+@pytest.mark.parametrize("file", ["member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"])
+def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Path, file: str) -> None:
+    machine.write_old_member()
+    before = machine.read_state_dir()
+    with (machine.data_dir / file).open("rb") as locked:
+        fcntl.flock(locked, fcntl.LOCK_EX)
+
+        with pytest.raises(dcos_etcd.DataDirInUseError, match="is locked by"):
+            restore_on_master(machine, archive)
+    assert machine.read_state_dir() == before
+
+
+def test_fails_if_the_port_of_etcd_is_in_use(
+    machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_service, "CLIENT_PORT", mesos_dns.server_port)
+
+    with pytest.raises(dcos_etcd.DataDirInUseError, match=r"a process listens on 127\.0\.0\.1:"):
+        restore_on_master(machine, archive)
+
+
+def test_fails_if_this_master_is_not_listed(tmp_path: Path, archive: Path) -> None:
+    unlisted = FakeMaster(tmp_path / "root", "10.93.0.9")
+    unlisted.write_old_member()
+    (unlisted.state_dir / "initial-nodes").unlink()
+    before = unlisted.read_state_dir()
+
+    with pytest.raises(dcos_etcd.DcosError, match=r"10\.93\.0\.9, is not in the list of masters 10\.93\.0\.1"):
+        restore_on_master(unlisted, archive)
+    with pytest.raises(dcos_etcd.DcosError, match=r"10\.93\.0\.9, is not in the list of masters 10\.93\.0\.1"):
+        restore_on_master(unlisted, archive, masters=MASTERS[0])
+    assert unlisted.read_state_dir() == before
+
+
+def test_fails_if_not_run_as_root(machine: FakeMaster, archive: Path) -> None:
+    machine.write_old_member()
+    before = machine.read_state_dir()
+    os.seteuid(65534)
+    try:
+        with pytest.raises(PermissionError, match="only root can restore"):
+            restore_on_master(machine, archive)
+    finally:
+        os.seteuid(0)
+    assert machine.read_state_dir() == before
+
+
+@pytest.mark.parametrize("lost", [False, True], ids=["member there", "data lost"])
+def test_damaged_archive_changes_nothing(machine: FakeMaster, archive: Path, tmp_path: Path, *, lost: bool) -> None:
+    machine.write_old_member()
+    if lost:
+        shutil.rmtree(machine.data_dir)
+        machine.write("var/lib/dcos/etcd/initial-state", "new")
+    before = machine.read_state_dir()
+
+    damaged = Path(shutil.copy(archive, tmp_path / "damaged.tar.gz"))
+    os.truncate(damaged, damaged.stat().st_size // 2)
+    with pytest.raises(dcos_etcd.SnapshotError):
+        restore_on_master(machine, damaged)
+    assert machine.read_state_dir() == before
+
+
+def test_dry_run_changes_nothing(machine: FakeMaster, archive: Path) -> None:
+    machine.write_old_member()
+    before = machine.read_state_dir()
+
+    report = restore_on_master(machine, archive, dry_run=True)
+
+    assert report.dry_run
+    assert any("initial-nodes" in step for step in report.steps)
+    assert machine.read_state_dir() == before
+
+
+def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: Cluster, tmp_path: Path) -> None:
+    repository = dcos_etcd.Repository(tmp_path / "backups")
+    with repository.record_in_background(max_delay=0.01, **etcd_state.access):
+        wanted = connect(etcd_state).put(b"key", b"wanted")
+        wait_until(lambda: any(changes.last_revision == wanted for changes in repository.list().spans))
+        at = f"{wait_for_time_between_changes(etcd_state):%Y-%m-%dT%H:%M:%SZ}"
+        etcd_state.put("key", "mistake")
+
+    by_time = call_main("restore", repository.path, "--at", at, "--root", machine.root, "-w", "json")
+    report = restore_on_master(machine, tmp_path / "backups", revision=wanted)
+
+    assert by_time.returncode == 0, by_time.stderr
+    assert json.loads(by_time.stdout)["revision"] == report.revision == wanted
+    assert not [warning for warning in report.warnings if "SHA-256" in warning]
+    with pytest.warns(match="the database file of a member"):
+        restored = dcos_etcd.open(report.data_dir / "member/snap/db")
+    with restored:
+        assert restored["key"].value == b"wanted"

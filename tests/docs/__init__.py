@@ -1,0 +1,1 @@
+"""Tests that the documentation and the files in `deploy/` work."""

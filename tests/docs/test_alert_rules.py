@@ -1,0 +1,68 @@
+"""Tests the alert rules in `deploy/` and the metrics of `check` with the tools of Prometheus."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from support.command_line import run
+from support.paths import ROOT
+
+pytestmark = pytest.mark.skipif(not shutil.which("promtool"), reason="promtool of Prometheus is not installed")
+
+HOURS = 40 * 24
+PROBLEM, NOT_CHECKED, MISSING = "EtcdBackupProblem", "EtcdBackupNotChecked", "EtcdBackupMetricsMissing"
+
+
+def checks(repository: str, hours: int) -> dict[str, str]:
+    """Returns the metric of a repository that is checked every hour, until its machine is gone."""
+    series = f'dcos_etcd_repository_check_timestamp_seconds{{repository="{repository}"}}'
+    return {"series": series, "values": f"0+3600x{hours}"}
+
+
+ALARM = {"series": 'dcos_etcd_repository_alarms{repository="a"}', "values": "0 1 0"}
+
+
+@pytest.mark.parametrize(
+    ("series", "alerts_by_hour"),
+    [
+        pytest.param([checks("a", HOURS)], {1: [], HOURS: []}, id="checked"),
+        pytest.param([checks("a", 2), ALARM], {0: [], 1: [PROBLEM], 2: []}, id="problem"),
+        pytest.param([], {1: [MISSING], HOURS: [MISSING]}, id="never-checked"),
+        pytest.param(
+            [checks("a", 1)], {2: [], 4: [NOT_CHECKED], 9 * 24: [NOT_CHECKED, MISSING], HOURS: [MISSING]}, id="gone"
+        ),
+        pytest.param([checks("a", 1), checks("b", HOURS)], {9 * 24: [NOT_CHECKED]}, id="one-of-two-gone"),
+    ],
+)
+def test_rules_fire(tmp_path: Path, series: list[dict[str, str]], alerts_by_hour: dict[int, list[str]]) -> None:
+    expectations = [
+        {
+            "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+            "eval_time": f"{hour}h",
+            "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts],
+        }
+        for hour, alerts in alerts_by_hour.items()
+    ]
+    tests = {
+        "rule_files": [str(ROOT / "deploy" / "backup-etcd.rules.yaml")],
+        "evaluation_interval": "1h",
+        "tests": [{"interval": "1h", "input_series": series, "promql_expr_test": expectations}],
+    }
+    (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests))
+
+    subprocess.run(["promtool", "test", "rules", tmp_path / "tests.yaml"], check=True)
+
+
+def test_prometheus_reads_the_metrics_of_any_path(tmp_path: Path) -> None:
+    repository, metrics = tmp_path / 'a\x1b\t\n"\\ä\udcff', tmp_path / "etcd.prom"
+    repository.mkdir()
+
+    assert run("check", repository, "--textfile", metrics).returncode == 1
+
+    subprocess.run(["promtool", "check", "metrics"], input=metrics.read_bytes(), check=True)
+    assert '/a\x1b\t\\n\\"\\\\ä\\\\udcff/"} 1\n' in metrics.read_text(encoding="utf-8")

@@ -1,0 +1,161 @@
+"""Tests of the files in `deploy/`: they are valid, they work, and the documentation shows or names each."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from dcos_etcd.cli._parser import parse_command_line
+from dcos_etcd.testing import Cluster
+from support.command_line import call_main
+from support.diagnosing import LONG_TIMEOUT_VARIABLES
+from support.documents import PAGES, read_code_blocks
+from support.paths import ROOT
+
+DEPLOY = ROOT / "deploy"
+
+
+def test_documentation_shows_or_names_these_files() -> None:
+    shown = {block.file: block.text for page in PAGES for block in read_code_blocks(page) if block.file}
+    text = "".join(page.read_text() for page in (ROOT / "docs" / "guide").glob("*.md"))
+
+    for path in DEPLOY.glob("*-etcd.*"):
+        if path.name in shown:
+            assert shown[path.name] == path.read_text(), path.name
+        else:
+            assert f"deploy/{path.name}" in text
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+def test_systemd_accepts_the_units(tmp_path: Path) -> None:
+    units = []
+    for path in [*DEPLOY.glob("*.service"), *DEPLOY.glob("*.timer")]:
+        units.append(tmp_path / path.name)
+        # systemd reports programs that are not installed.
+        units[-1].write_text(path.read_text().replace("/usr/local/bin/dcos-etcdctl", "/bin/true"))
+    done = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True, check=False)
+
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+
+
+def read_commands(unit: str, repository: Path) -> list[list[str]]:
+    """Returns the arguments of each `dcos-etcdctl` in a systemd unit."""
+    text = (DEPLOY / unit).read_text().replace("/var/lib/node_exporter", str(repository))
+    found = re.findall(r"^Exec\w+=-?/usr/local/bin/dcos-etcdctl (.*)", text, re.MULTILINE)
+    return [shlex.split(arguments.replace("${REPOSITORY}", f"{repository}/")) for arguments in found]
+
+
+def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> None:
+    snapshots = tmp_path / "snapshots"
+    snapshots.mkdir()
+    for name in ("20200101T000000Z-r1-4f2a9c", "20200101T010000Z-r2-4f2a9c"):
+        (snapshots / f"{name}.tar.zst").touch()
+        (snapshots / f"{name}.json").write_text('{"archive_size": 0}')
+    with Cluster(1, tls=True) as cluster:
+        tls = cluster.access["tls"]
+        values = {
+            "REPOSITORY": str(tmp_path),
+            "ETCDCTL_ENDPOINTS": cluster.endpoints[0],
+            "ETCDCTL_CACERT": str(tls.cacert),
+            "ETCDCTL_CERT": str(tls.cert),
+            "ETCDCTL_KEY": str(tls.key),
+        }
+        settings = (DEPLOY / "backup-etcd.env").read_text().splitlines()
+        assert [line.partition("=")[0] for line in settings if not line.startswith("#")] == list(values)
+        for arguments in read_commands("backup-etcd.service", tmp_path):
+            done = call_main(*arguments, **values, **LONG_TIMEOUT_VARIABLES)
+            assert done.returncode == 0, done.stderr
+
+    # The newest backup of each day is kept.
+    assert [path.name[:16] for path in sorted(snapshots.glob("*.tar.zst"))[:-1]] == ["20200101T010000Z"]
+    assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
+
+
+@pytest.mark.parametrize("damaged_share", [0, 0.5], ids=["start", "middle"])
+def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
+    tmp_path: Path, etcd_state: Cluster, damaged_share: float
+) -> None:
+    backup, verify, _prune, check = read_commands("backup-etcd.service", tmp_path)
+    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
+    [archive] = tmp_path.glob("snapshots/*.tar.zst")
+    content = bytearray(archive.read_bytes())
+    content[int(damaged_share * len(content))] ^= 0xFF
+    archive.write_bytes(content)
+
+    assert call_main(*verify).returncode == 1
+    assert "[backup-not-restorable]" in call_main(*check).stdout
+    assert re.search(r"_alarms\{.*\} [1-9]", (tmp_path / "etcd.prom").read_text())
+
+
+def test_systemd_service_does_not_mark_a_backup_that_is_still_copied(tmp_path: Path, etcd_state: Cluster) -> None:
+    backup, verify, *_ = read_commands("backup-etcd.service", tmp_path)
+    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
+    [archive] = tmp_path.glob("snapshots/*.tar.zst")
+    archive.write_bytes(archive.read_bytes()[:300])
+
+    assert "was not marked as bad: it is incomplete" in call_main(*verify).stderr
+    assert not list(tmp_path.glob("drills/*"))
+
+
+def test_a_rule_fires_if_the_systemd_service_fails() -> None:
+    rules = (DEPLOY / "backup-etcd.rules.yaml").read_text()
+    [unit] = re.findall(r'node_systemd_unit_state\{name="(\S+)", state="failed"\} == 1', rules)
+
+    # systemd ignores the failure of a command whose path has the prefix "-".
+    commands = re.findall(r"^ExecStart=/\S+ (\w+)", (DEPLOY / unit).read_text(), re.MULTILINE)
+    assert commands == ["backup", "verify", "prune"]
+    assert re.search(r"^ExecStopPost=/\S+ check ", (DEPLOY / unit).read_text(), re.MULTILINE)
+
+
+def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
+    cron_job = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]
+    job = cron_job["jobTemplate"]["spec"]
+    [minutes] = re.findall(r"^TimeoutStartSec=(\d+)min", (DEPLOY / "backup-etcd.service").read_text(), re.MULTILINE)
+
+    assert cron_job["schedule"].endswith(" * * * *")
+    assert job["activeDeadlineSeconds"] + job["template"]["spec"]["terminationGracePeriodSeconds"] < 3600
+    assert int(minutes) < 60
+
+
+def test_commands_of_the_cron_job_work(tmp_path: Path, etcd_state: Cluster) -> None:
+    pod = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    containers = [*pod["initContainers"], *pod["containers"]]
+
+    assert [container["args"][0] for container in containers] == ["backup", "verify", "prune", "check"]
+    for container in containers:
+        assert "/tmp" in [mount["mountPath"] for mount in container["volumeMounts"]]  # noqa: S108 - in the container
+        arguments = [argument.replace("/backups", str(tmp_path)) for argument in container["args"]]
+        done = call_main(*arguments, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES)
+        assert done.returncode == 0, done.stderr
+
+
+def test_the_recorder_is_not_killed_while_it_stops() -> None:
+    pod = yaml.safe_load((DEPLOY / "record-etcd.yaml").read_text())["spec"]["template"]["spec"]
+    [seconds] = re.findall(r"^TimeoutStopSec=(\d+)$", (DEPLOY / "record-etcd.service").read_text(), re.MULTILINE)
+    source = (ROOT / "src" / "change_recorder" / "recorder" / "stop.rs").read_text()
+    [minutes] = re.findall(r"MAX_STOP_TIME: Duration = Duration::from_mins\((\d+)\)", source)
+
+    assert min(pod["terminationGracePeriodSeconds"], int(seconds)) > 60 * int(minutes)
+
+
+def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
+    [arguments] = read_commands("record-etcd.service", tmp_path)
+
+    assert parse_command_line(arguments).path == f"{tmp_path}/"
+
+
+def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> None:
+    job = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    deployment = yaml.safe_load((DEPLOY / "record-etcd.yaml").read_text())["spec"]
+    pod = deployment["template"]["spec"]
+    [recorder], backup = pod.pop("containers"), job["initContainers"][0]
+
+    assert parse_command_line(recorder.pop("args")).path == "/backups/"
+    assert {**recorder, "name": "backup"}.items() <= backup.items()
+    assert pod.items() <= job.items()

@@ -1,0 +1,147 @@
+"""Tests of the documentation: code blocks run, links work, and the reference is complete."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd import dcos, repository, testing
+from dcos_etcd.cli import _flags
+from dcos_etcd.cli._help import COMMANDS
+from support.documents import (
+    CODE,
+    PAGES,
+    ROOT,
+    find_links,
+    page_name,
+    read_code_blocks,
+    read_inline_tokens,
+)
+from support.etcd_releases import find_etcd
+from support.generated_docs import DOCS, generate_pages
+from support.paths import ROOT
+
+if TYPE_CHECKING:
+    from support.page_runner import PageRunner
+
+
+@pytest.fixture
+def page_runner(tmp_path: Path) -> Iterator[PageRunner]:
+    pytest.importorskip("tomllib", reason="the documentation is tested with CPython 3.11 or newer")
+    from support.page_runner import PageRunner  # noqa: PLC0415 - it needs tomllib
+
+    runner = PageRunner(tmp_path, find_etcd("3.6"))
+    yield runner
+    runner.close()
+
+
+def test_every_code_block_has_a_language() -> None:
+    assert [block.location for page in PAGES for block in read_code_blocks(page) if block.language not in CODE] == []
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if read_code_blocks(page)], ids=page_name)
+def test_every_code_block_runs(page: Path, page_runner: PageRunner) -> None:
+    for block in read_code_blocks(page):
+        page_runner.run(block)
+    page_runner.run_tests()
+
+
+def test_links_work() -> None:
+    found = [(page, line, target) for page in PAGES for line, target in find_links(page)]
+
+    assert len(found) > 50
+    errors = [(f"{page_name(page)}:{line}: {target}", find_link_error(page, target)) for page, line, target in found]
+    assert [(link, error) for link, error in errors if error] == []
+
+
+def test_file_names_in_the_text_exist() -> None:
+    path = re.compile(r"(docs|src|tests|python|benches|demo|deploy|tools|\.ci)/[\w./-]*\w/?")
+    named = [(page, line, token) for page in PAGES for line, token in read_inline_tokens(page)]
+
+    assert [
+        f"{page_name(page)}:{line}: {token.content}"
+        for page, line, token in named
+        if token.type == "code_inline" and path.fullmatch(token.content) and not (ROOT / token.content).exists()
+    ] == []
+
+
+# Completeness
+
+
+def test_generated_pages_are_current() -> None:
+    for page, text in generate_pages().items():
+        if os.environ.get("DCOS_ETCD_UPDATE_DOCS") == "1":
+            page.write_text(text, encoding="utf-8")
+
+        assert page.read_text(encoding="utf-8") == text, "run this test with DCOS_ETCD_UPDATE_DOCS=1"
+
+
+def test_reference_lists_every_public_name() -> None:
+    text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "reference").glob("*.md"))
+    names = [name for module in (dcos_etcd, dcos, testing) for name in module.__all__]
+
+    assert Counter(re.findall(r"^### `(\w+)`", text, re.MULTILINE)) == Counter(names) - Counter(["__version__", "aio"])
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_command_has_its_flags_and_an_example(command: str) -> None:
+    page = DOCS / "commands.md"
+
+    assert f"## {command}\n\n<!-- generated: flags of {command} -->" in page.read_text(encoding="utf-8")
+    assert any(f"dcos-etcdctl {command} " in block.text for block in read_code_blocks(page))
+
+
+def test_readme_links_to_every_page() -> None:
+    linked = {ROOT / target.partition("#")[0] for _, target in find_links(ROOT / "README.md")}
+
+    assert {*DOCS.glob("*.md"), *DOCS.glob("guide/*.md")} - linked == {DOCS / "index.md"}
+
+
+def read_values(heading: str, column: int = 0) -> list[str]:
+    """Returns the code in one column of the tables below a heading of the page of values."""
+    section = (DOCS / "values.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    cells = [line.split("|")[column + 1] for line in section.splitlines() if line.startswith("|")]
+    values = re.findall(r"`(.+?)`", " ".join(cells))
+    assert values
+    return values
+
+
+def search_sources(pattern: str, *paths: Path) -> set[str]:
+    return {found for path in paths for found in re.findall(pattern, path.read_text(encoding="utf-8"))}
+
+
+def test_every_finding_is_listed() -> None:
+    rules = [path for path in ROOT.glob("src/commands/diagnose/rules/*.rs") if path.name != "tests.rs"]
+    if not rules:
+        pytest.skip("the Rust sources are missing")
+    ids = search_sources(r'(?:_finding\(|=> \(\n)\s*"([a-z-]+)",', *rules)
+    ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos.__file__).parent.glob("*.py"))
+
+    assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids)
+
+
+def test_every_alarm_is_listed() -> None:
+    ids = search_sources(r'RepositoryAlarm\(\s*id="(.+?)"', Path(repository.__file__))
+    ids |= {f"backup-{problem}" for problem in repository._MESSAGES_BY_PROBLEM}
+
+    assert sorted(read_values("Alarms of `check`")) == sorted(ids)
+
+
+@pytest.mark.parametrize(
+    ("heading", "parse"),
+    [
+        ("Times", _flags.parse_time_or_age),
+        ("Durations", _flags.parse_duration_to_seconds),
+        ("Sizes and rates", _flags.parse_bytes_per_second),
+    ],
+)
+def test_listed_forms_are_accepted(heading: str, parse: Callable[[str], object]) -> None:
+    for text in read_values(heading):
+        assert parse(text)

@@ -1,0 +1,130 @@
+"""Tests in a real Jupyter kernel: the notebooks of the documentation, tracebacks and progress bars."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import nbformat.v4
+import pytest
+from jupyter_client.manager import KernelManager
+from nbclient import NotebookClient
+from traitlets.config import Config
+
+from support.paths import ROOT
+
+NOTEBOOKS = sorted((ROOT / "docs" / "notebooks").glob("*.ipynb"))
+
+each_notebook = pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
+
+Message = dict[str, Any]
+
+
+def read_notebook(path: Path) -> Any:
+    return nbformat.v4.reads(path.read_text(encoding="utf-8"))  # type: ignore[no-untyped-call]
+
+
+@each_notebook
+def test_notebooks_are_stored_without_output(path: Path) -> None:
+    cells = [cell for cell in read_notebook(path).cells if cell.cell_type == "code"]
+
+    assert cells
+    assert [cell for cell in cells if cell.outputs or cell.execution_count] == []
+
+
+def use_unix_sockets(directory: Path) -> dict[str, str]:
+    """Return settings of a kernel. With TCP, another program could take the port before the kernel uses it."""
+    return {"transport": "ipc", "ip": str(directory / "kernel")}
+
+
+@each_notebook
+def test_notebooks_run_and_show_tables_and_plots(path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    notebook, directory = read_notebook(path), tmp_path_factory.mktemp("notebook")
+    config = Config(KernelManager=use_unix_sockets(directory))
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(directory)}}, config=config).execute()
+    outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
+
+    assert [output for output in outputs if output.get("name") == "stderr"] == []
+    tables = [output.data for output in outputs if "text/html" in output.get("data", {})]
+    assert len(tables) >= 1
+    assert all("text/plain" in data for data in tables)
+    assert len([output for output in outputs if "image/png" in output.get("data", {})]) >= 1
+
+
+# The tests below run single cells in a kernel.
+
+
+class Kernel:
+    """A running Jupyter kernel. `run` returns the messages that a cell sends to its notebook."""
+
+    def __init__(self, directory: Path) -> None:
+        self.manager = KernelManager(kernel_name="python3", **use_unix_sockets(directory))
+        self.manager.start_kernel()
+        self.client = self.manager.blocking_client()
+        self.client.start_channels()
+        self.client.wait_for_ready(timeout=60)
+
+    def run(self, cell: str) -> list[Message]:
+        messages: list[Message] = []
+        self.client.execute_interactive(cell, output_hook=messages.append, timeout=60, store_history=True)
+        return messages
+
+    def run_and_get_traceback(self, cell: str) -> list[str]:
+        """Run a cell that raises an error. Returns the lines of the traceback without colors."""
+        [error] = [message["content"] for message in self.run(cell) if message["msg_type"] == "error"]
+        return re.sub(r"\x1b\[[0-9;]*m", "", "\n".join(error["traceback"])).splitlines()
+
+
+@pytest.fixture(scope="module")
+def kernel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kernel]:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        kernel = Kernel(tmp_path_factory.mktemp("kernel"))
+    kernel.run("import dcos_etcd")
+    yield kernel
+    kernel.client.stop_channels()
+    with contextlib.suppress(RuntimeError):
+        kernel.manager.shutdown_kernel(now=True)
+
+
+FAILING_CALL = 'dcos_etcd.member_list("http://127.0.0.1:1", dial_timeout=0.2, command_timeout=0.2)'
+
+
+def test_a_traceback_shows_the_users_line_the_message_and_a_hint(kernel: Kernel) -> None:
+    lines = kernel.run_and_get_traceback(FAILING_CALL)
+
+    assert f"----> 1 {FAILING_CALL}" in lines
+    assert "    [... skipping hidden 1 frame]" in lines
+    assert lines[-2].startswith("NoEndpointAvailableError: ")
+    assert lines[-1].startswith("hint: check the endpoints")
+
+
+PROGRESS = """
+from dcos_etcd._calls import progress
+progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+with progress.open_progress_callback(True) as callback:
+    callback("receive", 250, 1000)
+    callback("receive", 1000, 1000)
+    callback("check", 10, None)
+"""
+
+
+@pytest.mark.parametrize("error", ["", "    raise RuntimeError('no')"])
+def test_the_progress_line_is_shown_and_removed(kernel: Kernel, error: str) -> None:
+    messages = kernel.run(PROGRESS + error)
+
+    contents = [message["content"] for message in messages if "display" in message["msg_type"]]
+    assert len({content["transient"]["display_id"] for content in contents}) == 1
+    first, *lines, last = (content["data"] for content in contents)
+    assert first == {"text/plain": ""}
+    assert [line["text/plain"].split(",")[0] for line in lines] == [
+        "receiving [#####---------------] 250 B of 1.0 kB",
+        "receiving [####################] 1.0 kB of 1.0 kB",
+        "checking 10 B",
+    ]
+    assert last == {"text/html": "", "text/plain": ""}
+    assert [message for message in messages if message["msg_type"] == "stream"] == []

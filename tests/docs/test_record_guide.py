@@ -1,0 +1,86 @@
+"""Runs the commands of the page "Go back to any moment" with a real cluster and a real S3 server."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from support.command_line import call_main
+from support.documents import group_code_blocks
+from support.etcd_flags import QUICK_START
+from support.gateway import connect, delete_op, hash_members
+from support.object_stores import ObjectStore
+from support.paths import ROOT
+from support.waiting import wait_for_time_between_changes, wait_until
+
+GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "record.md")
+
+
+def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]:
+    """Returns the arguments of each `dcos-etcdctl` command below a heading, after the replacements."""
+    [block] = GUIDE[heading]
+    text = block.text.replace("\\\n", "")
+    for documented, real in replacements.items():
+        text = text.replace(documented, real)
+    return [shlex.split(line)[1:] for line in text.splitlines() if line.startswith("dcos-etcdctl ")]
+
+
+def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -> None:
+    repository = dcos_etcd.Repository(f"{object_store.url}/record-guide")
+    # The recorded cluster has one member, so that no election interrupts the commands.
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        real = {f"https://10.0.0.{number}:2379": cluster.endpoints[0] for number in (1, 2, 3)}
+        real |= {"s3://backups/etcd/": repository.path, "--owner etcd": f"--owner {os.getuid()}:{os.getgid()}"}
+        gateway = connect(cluster)
+
+        def is_recorded(revision: int) -> bool:
+            listed = repository.list()
+            return bool(listed.snapshots) and any(recorded.last_revision >= revision for recorded in listed.spans)
+
+        [record] = read_commands("Record all changes", real)
+        with subprocess.Popen([sys.executable, "-m", "dcos_etcd", *record]) as recorder:
+            try:
+                first = gateway.put(b"/app/owner", b"bob")
+                wait_until(lambda: is_recorded(first))
+                written = gateway.put(b"/app/owner", b"alice")
+                wait_until(lambda: is_recorded(written))
+                before_mistake = wait_for_time_between_changes(cluster)
+                deleted = gateway.transact([delete_op(b"/app/owner")])
+            finally:
+                recorder.send_signal(signal.SIGTERM)
+        assert recorder.returncode == 0
+        at = f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}"
+        real |= {"2026-12-17T05:59:59Z": at, "12890": str(deleted)}
+
+        assert "/app/owner" in call_main("keys", repository.path, "--at", at).stdout
+        assert call_main("get", repository.path, "/app/owner", "--at", at, "--print-value-only").stdout == "alice"
+        with repository.open(at=before_mistake) as snapshot:
+            assert snapshot["/app/owner"].value == b"alice"
+        assert repository.restore(at=before_mistake, data_dir=scratch / "data").revision == written
+
+        [drill] = read_commands("Test a random moment", real)
+        assert call_main(*drill).returncode == 0
+
+        diff, put_back = read_commands("Put back the keys of a moment", real)
+        assert "/app/owner" in call_main(*diff).stdout
+        assert call_main(*put_back, "--yes").returncode == 0
+        assert cluster.get("/app/owner") == "alice"
+
+    for heading, owner in (("Restore the newest data", None), ("Restore the cluster as it was at a time", "alice")):
+        [restore] = read_commands(heading, {**real, "--data-dir /var/lib/etcd": ""})
+        with closing(Cluster(3)) as cluster:
+            for member in cluster.members:
+                restored = call_main(*restore, *member.restore_flags)
+                assert restored.returncode == 0, restored.stderr
+            cluster.start()
+            assert cluster.get("/app/owner") == owner
+            # etcd 3.4 has no hash for a revision that is marked as compacted.
+            cluster.put("/app/next", "write")
+            assert len(hash_members(cluster)) == 1

@@ -1,0 +1,91 @@
+"""Tests of the inspection of a data directory: detection of a running etcd, and the data of a stopped member."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from dcos_etcd import _core
+from dcos_etcd._calls.tasks import run_core_task_without_progress
+from dcos_etcd.models import DataDirInspection
+from dcos_etcd.testing import ClusterFactory
+from support.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids
+from support.etcd_flags import QUICK_START, STABLE_LEADER
+from support.etcd_releases import oldest_and_newest
+from support.gateway import connect, wait_until_writes_are_applied
+
+
+def find_user_process(data_dir: Path) -> str | None:
+    """Returns the process that uses a data directory, or None."""
+    return _core.find_lock_holder(str(data_dir), wal_dir=None)
+
+
+def inspect_data_dir(data_dir: Path) -> DataDirInspection:
+    return run_core_task_without_progress(
+        DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=True)
+    )
+
+
+@oldest_and_newest
+def test_detects_a_running_member_but_not_a_stopped_or_killed_one(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    [member] = cluster.members
+    assert find_user_process(member.data_dir) is None
+    cluster.start()
+
+    for _ in range(200):
+        assert find_user_process(member.data_dir) == f"etcd (pid {member.pid})"
+
+    # The detection must not disturb the member.
+    cluster.etcdctl("put", "key", "value")
+    cluster.stop()
+    assert find_user_process(member.data_dir) is None
+    cluster.start()
+    assert cluster.etcdctl("get", "key", "--print-value-only") == "value\n"
+    member.kill()
+    assert find_user_process(member.data_dir) is None
+
+
+@oldest_and_newest
+def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(3, extra_args=STABLE_LEADER)
+    cluster.start()
+    revision = [connect(cluster).put(b"key%d" % (number % 5), b"value") for number in range(20)][-1]
+    wait_until_writes_are_applied(cluster)
+    diagnosis = diagnose_until(cluster, lambda found: finding_ids(found) == [])
+    diagnosed = {facts.name: facts for facts in diagnosis.endpoints}
+    cluster.stop()
+
+    for member in cluster.members:
+        found = inspect_data_dir(member.data_dir)
+
+        facts = diagnosed[member.name]
+        assert (found.exists, found.in_use, found.defects) == (True, None, ())
+        assert (found.name, found.member_id, found.cluster_id) == (member.name, facts.member_id, facts.cluster_id)
+        # The diagnosed revision can be older than the last write.
+        assert (found.revision, found.total_key) == (revision, 5)
+        assert found.database_size == (member.data_dir / "member/snap/db").stat().st_size
+        expected = {(one.id, one.name, one.peer_urls) for one in diagnosis.members}
+        assert {(one.id, one.name, one.peer_urls) for one in found.members} == expected
+        assert {(one.id, one.peer_urls) for one in found.log_members} == {(i, urls) for i, _, urls in expected}
+        assert found.term is not None
+        assert facts.raft_index is not None
+        assert found.last_index is not None
+        assert found.last_index >= facts.raft_index
+        assert found.commit is not None
+        assert found.commit <= found.last_index
+
+
+def test_removed_member_is_in_neither_member_list(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(3, extra_args=[*ALLOW_EARLY_RECONFIG, *STABLE_LEADER])
+    cluster.start()
+    removed, kept, _ = cluster.members
+    gone = f"{removed.id:x}"
+    cluster.remove_member(removed)
+    wait_until_writes_are_applied(cluster)
+    cluster.stop()
+
+    found = inspect_data_dir(kept.data_dir)
+
+    for listed in (found.members, found.log_members):
+        assert len(listed) == 2
+        assert gone not in {member.id for member in listed}

@@ -1,0 +1,1 @@
+"""Tests of `dcos_etcd.testing` and of the pytest plugin."""

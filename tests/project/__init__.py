@@ -1,0 +1,1 @@
+"""Tests of the layers, the packages, and the promises to users of a release."""

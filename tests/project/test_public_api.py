@@ -1,0 +1,63 @@
+from __future__ import annotations
+
+import inspect
+
+import pytest
+
+import dcos_etcd
+from support.command_line import run_program
+from support.paths import ROOT
+
+PACKAGE = ROOT / "python" / "dcos_etcd"
+SOURCES = ROOT / "src"
+
+
+def test_all_is_sorted_and_has_no_duplicates() -> None:
+    assert dcos_etcd.__all__ == sorted(set(dcos_etcd.__all__))
+
+
+def test_all_names_can_be_imported() -> None:
+    for name in dcos_etcd.__all__:
+        getattr(dcos_etcd, name)
+    public = {name for name, value in vars(dcos_etcd).items() if name[0] != "_" and not inspect.ismodule(value)}
+
+    assert public - {"TYPE_CHECKING", "annotations"} == {*dcos_etcd.__all__} - {"__version__", "aio"}
+    assert dir(dcos_etcd) == dcos_etcd.__all__
+
+
+def test_all_contains_the_names_of_all_public_modules() -> None:
+    from dcos_etcd import api, comparing, exceptions, models, putting_back, reader, repository  # noqa: PLC0415
+
+    assert set(dcos_etcd.__all__) == {
+        *models.__all__,
+        *exceptions.__all__,
+        *api.__all__,
+        *reader.__all__,
+        *comparing.__all__,
+        *putting_back.__all__,
+        *repository.__all__,
+        "__version__",
+        "aio",
+    }
+
+
+def test_an_unknown_name_raises_attribute_error() -> None:
+    with pytest.raises(AttributeError, match="no_such_name"):
+        dcos_etcd.no_such_name  # noqa: B018
+
+
+def test_all_names_have_a_docstring() -> None:
+    assert [name for name in dcos_etcd.__all__ if not inspect.getdoc(getattr(dcos_etcd, name))] == []
+
+
+def test_only_the_first_argument_is_positional() -> None:
+    for name in ("backup", "verify", "status", "restore", "diagnose", "member_list", "open"):
+        _, *options = inspect.signature(getattr(dcos_etcd, name)).parameters.values()
+        assert {option.kind for option in options} == {inspect.Parameter.KEYWORD_ONLY}
+
+
+def test_importing_the_package_imports_no_submodule() -> None:
+    program = "import sys, dcos_etcd; sys.exit(sorted(m for m in sys.modules if m.startswith('dcos_etcd.')))"
+    result = run_program(program)
+
+    assert result.stderr == "[]\n"

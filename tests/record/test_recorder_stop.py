@@ -1,0 +1,108 @@
+"""Tests that a recorder fails if it can't show at its stop that all changes are saved."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import socket
+from pathlib import Path
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd import UnsavedChangesError, aio
+from dcos_etcd.testing import Cluster
+from record.test_change_log import record
+from support.etcd_flags import QUICK_START
+from support.faulty_servers import FaultyHttpProxy
+from support.gateway import connect
+from support.object_stores import S3Server
+from support.waiting import TIMEOUT, wait_until
+
+
+def test_command_fails_after_a_lost_login(scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, auth=True, extra_args=QUICK_START) as cluster:
+        cluster.etcdctl("user", "add", "recorder:old")
+        cluster.etcdctl("user", "grant-role", "recorder", "root")
+        with record(repository, cluster.endpoints, "--user=recorder:old") as recorder:
+            saved = cluster.etcdctl_json("put", "key", "saved")["header"]["revision"]
+            recorder.wait_for(saved)
+            cluster.etcdctl("user", "delete", "recorder")
+            recorder.wait_for_message("reconnecting")
+            cluster.etcdctl("put", "key", "not saved")
+            recorder.process.send_signal(signal.SIGTERM)
+            assert recorder.process.wait(TIMEOUT) == 1
+
+    *_, error, hint = recorder.log.read_text().splitlines()
+    assert error.startswith("dcos-etcdctl: error: the recording has stopped, and changes may be missing: ")
+    assert "check user name and password" in error
+    assert error.endswith(f"the data up to revision {saved} is saved in {repository}/")
+    assert "start 'record' again" in hint
+
+
+def test_background_recorder_fails_if_the_cluster_is_down(scratch: Path) -> None:
+    repository = dcos_etcd.Repository(scratch / "backups")
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+
+        def record_until_cluster_is_down() -> None:
+            with repository.record_in_background(max_delay=0.01, **cluster.access):
+                connect(cluster).put(b"key", b"value")
+                wait_until(lambda: repository.list().spans)
+                cluster.members[0].kill()
+
+        with pytest.raises(UnsavedChangesError, match="the newest revision of the cluster could not be read") as raised:
+            record_until_cluster_is_down()
+
+    with repository.open(revision=raised.value.saved_revision) as snapshot:
+        assert snapshot["key"].value == b"value"
+
+
+def test_ctrl_c_during_the_first_backup_is_a_failure(scratch: Path, etcd_state: Cluster) -> None:
+    def press_ctrl_c(notice: str) -> None:
+        if notice.startswith("a new backup is needed"):
+            raise KeyboardInterrupt
+
+    with pytest.raises(UnsavedChangesError, match="the first backup was not complete") as raised:
+        dcos_etcd.Repository(scratch / "backups").record(max_rate=1, on_notice=press_ctrl_c, **etcd_state.access)
+
+    assert raised.value.saved_revision is None
+    assert isinstance(raised.value.__cause__, KeyboardInterrupt)
+
+
+def test_cancelled_task_fails_if_it_has_never_connected(scratch: Path) -> None:
+    async def cancel_while_connecting(silent: socket.socket) -> None:
+        endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        recording = aio.Repository(scratch).record(endpoints=endpoint, dial_timeout=600, command_timeout=600)
+        task = asyncio.create_task(recording)
+        connection, _ = await asyncio.to_thread(silent.accept)
+        with connection:
+            task.cancel()
+            await task
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(TIMEOUT)
+        with pytest.raises(UnsavedChangesError, match=r"has not connected to the cluster .* has saved nothing"):
+            asyncio.run(cancel_while_connecting(silent))
+
+
+def test_ends_by_itself_if_the_credentials_of_the_store_have_expired(
+    object_store: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new process can get new credentials from its supervisor."""
+    repository = dcos_etcd.Repository(f"{object_store.url}/{tmp_path.name}")
+    faults: list[str] = []
+    with (
+        Cluster(1, extra_args=QUICK_START) as cluster,
+        FaultyHttpProxy(object_store.endpoint, lambda _: next(iter(faults), None)) as proxy,
+    ):
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
+
+        def expire_and_write() -> None:
+            faults.append("400 ExpiredToken")
+            connect(cluster).put(b"key", b"value")
+
+        with pytest.raises(UnsavedChangesError, match=r"the credentials have expired \(ExpiredToken\)") as raised:
+            repository.record(max_delay=0.01, on_start=expire_and_write, **cluster.access)
+
+    assert raised.value.saved_revision == 1

@@ -1,0 +1,76 @@
+"""Tests that the reports about a repository claim only what was checked."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import dcos_etcd
+from dcos_etcd.models import DrillResult
+from repository.test_repository import add_fake_backup
+from support.command_line import call_main
+from support.http_server import FixedAnswerServer
+from support.sample_models import RECORDED_CHANGES
+
+
+def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(days=400))
+
+    checked = call_main("check", tmp_path)
+
+    assert checked.returncode == 0
+    assert checked.stdout.startswith("healthy, but the age of the backups was not checked: add --max-age\n")
+    assert json.loads(call_main("check", tmp_path, "-w", "json").stdout)["not_checked"] == [
+        "age",
+        "drill-age",
+        "backup-data",
+    ]
+    assert call_main("check", tmp_path, "--max-age=500d").stdout.startswith("healthy\n")
+    assert dcos_etcd.Repository(tmp_path).check(max_age=1, max_drill_age=1).not_checked == ("backup-data",)
+
+
+def test_list_names_a_revision_whose_last_test_restore_has_failed(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    revision, now = RECORDED_CHANGES.last_revision, datetime.now(timezone.utc)
+    failed = DrillResult(backup=None, revision=revision, finished_at=now, seconds=1, members=1, failure="damaged")
+    listed = replace(dcos_etcd.Repository(tmp_path).list(), spans=(RECORDED_CHANGES,), drills=(failed,))
+
+    assert str(listed).split()[-6:] == ["NOT", "RESTORABLE", "REASON", "revision", str(revision), "damaged"]
+    assert "NOT RESTORABLE" not in str(replace(listed, drills=(failed, replace(failed, failure=None))))
+
+
+def test_prune_says_that_a_plan_deletes_nothing(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    plan = replace(dcos_etcd.Repository(tmp_path).prune(keep_last=1, dry_run=True), change_files=3)
+
+    assert str(plan).endswith("files with changes: 3 (to delete)")
+    assert str(replace(plan, dry_run=False)).endswith("files with changes: 3 (deleted)")
+
+
+def test_huge_ages_mean_no_limit(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(days=400))
+    add_fake_backup(tmp_path, timedelta(days=1))
+    repository = dcos_etcd.Repository(tmp_path)
+
+    assert [alarm.id for alarm in repository.check(max_age=1e30, max_drill_age=1e30).alarms] == ["drill-too-old"]
+    assert all("within" in decision.keep for decision in repository.prune(keep_within=1e30).decisions)
+
+
+def test_metrics_that_cannot_be_written_are_a_failure(tmp_path: Path) -> None:
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    textfile = tmp_path / "absent" / "etcd.prom"
+
+    with FixedAnswerServer() as service:
+        assert call_main("check", tmp_path, "--textfile", textfile, "--ping-url", f"{service.url}/id").returncode == 1
+
+    assert [path for _, path, _ in service.requests] == ["/id/fail"]
+    assert f"{textfile} was not written" in call_main("check", tmp_path / "no", "--textfile", textfile).stderr
+
+
+def test_diff_explains_the_flags_in_its_advice(archive: Path) -> None:
+    failed = call_main("diff", archive, archive, "--at-a=1h")
+
+    assert failed.returncode == 2
+    assert "--at-a or --at-b for --at" in failed.stderr

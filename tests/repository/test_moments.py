@@ -1,0 +1,182 @@
+"""Tests which data of a repository is read, and that the commands say what they leave out or assume."""
+
+import json
+import shutil
+import time
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from support.command_line import call_main, cluster_flags
+from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd_flags import QUICK_START
+from support.gateway import connect, delete_op
+from support.waiting import wait_for_next_second, wait_until
+
+
+@dataclass
+class Recording:
+    path: Path
+    cluster: Cluster
+    last: int
+    after: datetime
+
+
+@pytest.fixture(scope="module")
+def recording(tmp_path_factory):
+    """A backup with `/a` = 1. Then `/a` is changed, `/gone` is written, deleted and compacted, and `/b` is written."""
+    path = tmp_path_factory.mktemp("recording")
+    repository = dcos_etcd.Repository(path)
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        gateway = connect(cluster)
+        gateway.put(b"/a", b"1")
+
+        def wait_until_recorded(revision):
+            wait_until(lambda: any(one.last_revision >= revision for one in repository.list().spans))
+
+        with repository.record_in_background(max_delay=0.05, **cluster.access):
+            wait_until(lambda: repository.list().snapshots)
+            gateway.put(b"/gone", b"precious")
+            gateway.transact([delete_op(b"/gone")])
+            wait_until_recorded(compacted := gateway.put(b"/a", b"2"))
+            gateway.compact(compacted)
+            wait_until_recorded(gateway.put(b"/b", b"1"))
+            wait_until_recorded(gateway.put(b"/b", b"2"))
+            last = gateway.put(b"/b", b"3")
+        yield Recording(path, cluster, last, wait_for_next_second())
+
+
+def list_readers(recording):
+    """Returns each command that reads a repository, and the suffix of its flags `--at` and `--revision`."""
+    path, cluster = recording.path, recording.cluster
+    return [
+        (["keys", path], ""),
+        (["get", path, "/a"], ""),
+        (["get", path, "/", "--prefix"], ""),
+        (["stats", path], ""),
+        (["put-back", path, "--prefix=/", "--dry-run", *cluster_flags(cluster.access)], ""),
+        (["restore", path, "--data-dir", path.with_name("restored"), "--dry-run"], ""),
+        (["diff", path, cluster.endpoints[0], "--only-keys", *LONG_TIMEOUT_FLAGS], "-a"),
+        (["diff", cluster.endpoints[0], path, "--only-keys", *LONG_TIMEOUT_FLAGS], "-b"),
+    ]
+
+
+def test_commands_name_the_changes_after_the_backup(recording):
+    for command, suffix in list_readers(recording):
+        stderr = call_main(*command).stderr
+        assert stderr.count("this backup ends at revision 2, but changes were recorded") == 1, command
+        assert f" --revision{suffix} {recording.last}" in stderr, command
+
+        advised = call_main(*command, f"--revision{suffix}={recording.last}")
+        assert (advised.returncode, advised.stderr) == (0, ""), command
+        for flag in (f"--revision{suffix}=latest", f"--at{suffix}=now"):
+            latest = call_main(*command, flag)
+            assert (latest.returncode, latest.stdout, latest.stderr) == (0, advised.stdout, ""), (command, flag)
+
+
+def test_functions_name_the_changes_after_the_backup(recording):
+    path, access = recording.path, recording.cluster.access
+    message = f"recorded up to revision {recording.last}"
+
+    with pytest.warns(dcos_etcd.SnapshotWarning, match=message), dcos_etcd.open(path) as snapshot:
+        assert (snapshot["/a"].value, message in snapshot.warnings[0]) == (b"1", True)
+    with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
+        assert message in dcos_etcd.plan_put_back(path, prefix="/a", **access).warnings[0]
+    with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
+        assert message in dcos_etcd.compare(path, recording.cluster.endpoints, **LONG_TIMEOUTS).warnings[0]
+    for latest in ({"at": "now"}, {"revision": "latest"}):
+        with dcos_etcd.open(path, **latest) as snapshot:
+            assert (snapshot.revision, snapshot["/b"].value) == (recording.last, b"3")
+
+
+def test_history_has_recorded_changes_that_the_cluster_has_compacted(recording):
+    with dcos_etcd.open(recording.path, revision="latest") as snapshot:
+        assert snapshot.history("/gone") == []
+
+    result = call_main("get", recording.path, "/gone", "--history", "-w", "json")
+
+    versions = [json.loads(line) for line in result.stdout.splitlines()]
+    assert [(one["mod_revision"], one.get("value")) for one in versions] == [(3, "precious"), (4, None)]
+    assert (result.returncode, result.stderr) == (0, "")
+
+
+def test_history_says_that_versions_were_compacted(recording, tmp_path):
+    dcos_etcd.backup(tmp_path / "late.tar.zst", **recording.cluster.access)
+
+    for key in ("/gone", "/a"):
+        assert "compacted at revision 5" in call_main("get", tmp_path / "late.tar.zst", key, "--history").stderr
+    assert call_main("get", tmp_path / "late.tar.zst", "/b", "--history").stderr == ""
+
+
+def test_latest_is_a_backup_that_is_newer_than_the_changes(recording, tmp_path):
+    path = shutil.copytree(recording.path, tmp_path / "copy")
+    with Cluster(1, extra_args=QUICK_START) as restored:
+        connect(restored).put(b"/a", b"restored")
+        report = dcos_etcd.backup(path, allow_other_cluster=True, **restored.access)
+
+    for source in (path, report.path):
+        assert call_main("get", source, "/a", "--at=now", "--print-value-only").stdout == "restored"
+
+
+def test_names_recorded_changes_after_a_gap(recording, tmp_path):
+    path = shutil.copytree(recording.path, tmp_path / "copy")
+    for file in path.glob("changes/*.r6-r6.*"):
+        file.unlink()
+
+    for flags in ([], ["--revision=latest"]):
+        result = call_main("get", path, "/a", "--print-value-only", *flags)
+        assert f"the revisions 7 to {recording.last} " in result.stderr
+        assert result.stdout == ("2" if flags else "1")
+
+
+@pytest.fixture
+def zone(monkeypatch):
+    """Returns a function that sets the local time zone."""
+
+    def set_zone(name):
+        monkeypatch.setenv("TZ", name)
+        time.tzset()
+
+    yield set_zone
+    monkeypatch.undo()
+    time.tzset()
+
+
+def test_commands_say_how_they_read_a_time_without_a_zone(recording, zone):
+    utc = f"{recording.after:%Y-%m-%d %H:%M:%S}"
+    local = f"{recording.after + timedelta(hours=2):%Y-%m-%d %H:%M:%S}"
+
+    for command, suffix in list_readers(recording):
+        zone("EAST-2")
+        note = f"{utc} has no time zone, and was read as UTC, which is {local} EAST here"
+        assert call_main(*command, f"--at{suffix}={utc}").stderr.count(note) == 1, command
+        assert "time zone" not in call_main(*command, f"--at{suffix}={local}+02:00").stderr, command
+        zone("UTC0")
+        assert "was read as UTC\n" in call_main(*command, f"--at{suffix}={utc}").stderr, command
+
+
+@pytest.mark.filterwarnings("ignore:.*nothing was recorded:dcos_etcd.SnapshotWarning")
+def test_functions_say_how_they_read_a_time_without_a_zone(recording, zone, tmp_path):
+    zone("WEST5")
+    at = recording.after.astimezone(timezone(timedelta(hours=-5))).replace(tzinfo=None)
+    note = f"{at} has no time zone, and was read as local time (WEST), which is {recording.after:%Y-%m-%d %H:%M:%S} UTC"
+
+    with dcos_etcd.open(recording.path, at=at) as snapshot:
+        assert (snapshot.revision, snapshot.warnings[0]) == (recording.last, note)
+    assert note in dcos_etcd.restore(recording.path, at=at, data_dir=tmp_path / "m1", dry_run=True).warnings
+    assert note in dcos_etcd.put_back(recording.path, at=at, prefix="/", **recording.cluster.access).warnings
+    assert note in dcos_etcd.compare(recording.path, recording.cluster.endpoints, at_a=at, **LONG_TIMEOUTS).warnings
+
+
+def test_drill_tests_the_newest_recorded_data_and_local_times(recording, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(recording.path, tmp_path / "copy"))
+
+    latest = json.loads(call_main("drill", repository.path, "--revision=latest", "--members=1", "-w", "json").stdout)
+    local = repository.drill(at=recording.after.astimezone().replace(tzinfo=None), members=1)
+
+    assert (latest["revision"], latest["failure"]) == (local.revision, local.failure) == (recording.last, None)
+    assert "has no time zone" in local.warnings[0]

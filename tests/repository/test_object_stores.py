@@ -1,0 +1,131 @@
+"""Tests that snapshots in object stores can be used like local files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from support.command_line import environment, run
+from support.faulty_servers import CountingProxy
+from support.http_server import FixedAnswerServer
+from support.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
+from support.sample_cluster import SampleSnapshot
+
+
+@pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("name", ["archive", "db"])
+def test_reads_snapshots(
+    object_store: ObjectStore, source: Callable[[str], SampleSnapshot], scratch: Path, name: str
+) -> None:
+    path: Path = getattr(source("3.6"), name)
+    url = object_store.upload(path)
+
+    assert dcos_etcd.status(url) == dcos_etcd.status(path)
+    assert dcos_etcd.verify(url).sha256 == dcos_etcd.verify(path).sha256
+    with dcos_etcd.open(url) as remote, dcos_etcd.open(path) as local:
+        assert dict(remote) == dict(local)
+    assert dcos_etcd.compare(url, path).equal
+    report = dcos_etcd.restore(url, data_dir=scratch / "restored.etcd")
+    assert report.sha256 == dcos_etcd.verify(path).sha256
+
+
+def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluster) -> None:
+    """The backup of `member` is uploaded in several parts."""
+    for extension, cluster in (("tar.zst", member), ("tar.gz", etcd_state), ("tar", etcd_state), ("db", etcd_state)):
+        url = f"{object_store.url}/new/backup.{extension}"
+
+        report = dcos_etcd.backup(url, **cluster.access)
+
+        assert str(report.path) == url
+        assert dcos_etcd.verify(url).sha256 == report.manifest.sha256
+        with pytest.raises(dcos_etcd.ArchiveExistsError):
+            dcos_etcd.backup(url, **cluster.access)
+
+
+def test_reads_a_single_key_without_the_rest_of_the_backup(
+    object_store: S3Server, member: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = f"s3://{BUCKET}/single.tar.zst"
+    size = dcos_etcd.backup(url, **member.access).archive_size
+
+    with CountingProxy(object_store.endpoint) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
+        with dcos_etcd.open(url) as snapshot:
+            assert len(snapshot["/7"].value) == 1_000_000
+            assert b"/absent" not in snapshot
+
+    assert proxy.count_received_bytes() < size / 2
+
+
+def test_encrypts_with_a_kms_key(object_store: S3Server, etcd_state: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms")
+    monkeypatch.setenv("AWS_SSE_KMS_KEY_ID", "backup-key")
+
+    dcos_etcd.backup(f"s3://{BUCKET}/kms/", **etcd_state.access)
+
+    client = object_store.connect()
+    names = [found["Key"] for found in client.list_objects_v2(Bucket=BUCKET, Prefix="kms/")["Contents"]]
+    objects = [client.head_object(Bucket=BUCKET, Key=name) for name in names]
+    assert [(found["ServerSideEncryption"], found["SSEKMSKeyId"]) for found in objects] == [
+        ("aws:kms", "backup-key")
+    ] * 2
+
+
+def test_explains_errors(object_store: ObjectStore, tmp_path: Path) -> None:
+    (tmp_path / "empty").touch()
+    for url, message in (
+        (f"{object_store.url}/absent", "there is no such object"),
+        (object_store.url.replace(BUCKET, "absent/x"), "the bucket absent does not exist"),
+        (object_store.upload(tmp_path / "empty"), "the object is empty"),
+    ):
+        with pytest.raises(OSError, match=message):
+            dcos_etcd.status(url)
+
+
+def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The server sends always the first 1000 objects, like servers that do not support `ListObjectsV2`."""
+    content = "".join(
+        f"<Contents><Key>etcd/snapshots/{number}</Key><Size>1</Size>"
+        "<LastModified>2026-12-17T06:00:00.000Z</LastModified></Contents>"
+        for number in range(1000, 2000)
+    )
+    answer = f"<ListBucketResult><IsTruncated>true</IsTruncated>{content}</ListBucketResult>"
+
+    with FixedAnswerServer(answer) as server:
+        for name, value in S3Server(server.url).environment.items():
+            monkeypatch.setenv(name, value)
+        with pytest.raises(OSError, match="only the first part of the list"):
+            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1)
+
+
+def run_and_get_error_line(*arguments: str, **variables: str) -> str:
+    """Runs `dcos-etcdctl` with only these AWS variables, and returns its error, which must be one line."""
+    others = {name: value for name, value in environment().items() if not name.startswith("AWS_")}
+    failed = run(*arguments, env={**others, **variables})
+    assert failed.returncode != 0
+    assert re.fullmatch(r"dcos-etcdctl: error: .*\n", failed.stderr), failed.stderr
+    return failed.stderr
+
+
+def test_explains_wrong_settings(object_store_server: S3Server) -> None:
+    command, endpoint = ("status", f"s3://{BUCKET}/x"), object_store_server.endpoint
+    without_scheme = object_store_server.environment | {"AWS_ENDPOINT_URL": endpoint.removeprefix("http://")}
+    assert "AWS_ENDPOINT_URL is not a URL" in run_and_get_error_line(*command, **without_scheme)
+    without_key = run_and_get_error_line(*command, AWS_ENDPOINT_URL=endpoint)
+    assert "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" in without_key
+    without_bucket = run_and_get_error_line("backup", "s3://absent/x.tar.zst", **object_store_server.environment)
+    assert "the bucket absent does not exist" in without_bucket
+
+
+def test_explains_missing_rights(tmp_path: Path) -> None:
+    with run_moto_with_read_only_user(tmp_path) as server:
+        for secret, message in ((server.secret_access_key, "access denied"), ("wr0ng", "rejects the credentials")):
+            variables = server.environment | {"AWS_SECRET_ACCESS_KEY": secret}
+            error = run_and_get_error_line("backup", f"s3://{BUCKET}/x.tar.zst", **variables)
+            assert message in error
+            assert secret not in error

@@ -1,0 +1,1 @@
+"""Tests of verifying and reading snapshots."""

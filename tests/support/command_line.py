@@ -1,0 +1,58 @@
+"""Runs `dcos-etcdctl` and Python code, and returns their output."""
+
+from __future__ import annotations
+
+import io
+import os
+import subprocess
+import sys
+import textwrap
+from contextlib import redirect_stderr, redirect_stdout
+from typing import Any
+from unittest import mock
+
+from dcos_etcd import cli
+from support.paths import TESTS
+
+
+def run(*arguments: str | os.PathLike[str], **options: Any) -> subprocess.CompletedProcess[str]:
+    """Run `dcos-etcdctl` in a separate process, as a shell does, and return its output and exit status."""
+    command = [sys.executable, "-m", "dcos_etcd", *arguments]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, **options)
+
+
+def call_main(*arguments: str | os.PathLike[str], **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run `dcos-etcdctl` in this process, with additional environment variables. This is much faster than `run`."""
+    stdout, stderr = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
+    changed_environment = mock.patch.dict(os.environ, environment(**variables), clear=True)
+    with redirect_stdout(stdout), redirect_stderr(stderr), changed_environment:
+        status = cli.main([os.fspath(argument) for argument in arguments])
+    stdout.seek(0)
+    stderr.seek(0)
+    return subprocess.CompletedProcess(arguments, status, stdout.read(), stderr.read())
+
+
+def run_program(code: str, *arguments: object) -> subprocess.CompletedProcess[str]:
+    """Run Python code in a separate process. The code can import the modules of the tests."""
+    command = [sys.executable, "-c", textwrap.dedent(code), *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, cwd=TESTS)
+
+
+def environment(**variables: str) -> dict[str, str]:
+    """Return the environment without the variables of etcdctl, and with the given variables."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
+    return {**kept, **variables}
+
+
+def cluster_flags(access: dict[str, Any]) -> list[str]:
+    """Return the command-line flags for `Cluster.access`."""
+    flags = [
+        f"--endpoints={','.join(access['endpoints'])}",
+        f"--dial-timeout={access['dial_timeout']}s",
+        f"--command-timeout={access['command_timeout']}s",
+    ]
+    if tls := access["tls"]:
+        flags += [f"--cacert={tls.cacert}", f"--cert={tls.cert}", f"--key={tls.key}"]
+    if user := access["user"]:
+        flags.append(f"--user={':'.join(user)}")
+    return flags

@@ -1,0 +1,40 @@
+"""Mounts small file systems, for tests that need a full disk or a mount point."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from support.waiting import wait_until
+
+
+@contextmanager
+def mount_tmpfs(directory: Path, size: str) -> Iterator[Path]:
+    """Creates a directory and mounts a tmpfs on it. Skips the test if this is not allowed.
+
+    Args:
+        directory: The mount point.
+        size: The size in the syntax of mount(8), such as `100m`.
+    """
+    if os.geteuid() != 0:
+        pytest.skip("mounting a small tmpfs needs root")
+    directory.mkdir()
+    mounted = subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(directory)], capture_output=True, check=False
+    )
+    if mounted.returncode != 0:
+        pytest.skip(f"can't mount a tmpfs here: {mounted.stderr.decode().strip()}")
+    try:
+        yield directory
+    finally:
+        unmount(directory)
+
+
+def unmount(directory: Path) -> None:
+    # A process that was just killed may keep a file open for a moment.
+    wait_until(lambda: subprocess.run(["umount", str(directory)], capture_output=True, check=False).returncode == 0)
