@@ -125,7 +125,7 @@ def test_without_matplotlib_the_error_says_how_to_install_it(monkeypatch: pytest
 
 def test_reports_are_displayed_without_importing_matplotlib_or_ipython() -> None:
     program = (
-        "import sys, sample_models as s; [r._repr_html_() for r in s.REPORTS.values()];"
+        "import sys, support.sample_models as s; [r._repr_html_() for r in s.REPORTS.values()];"
         "sys.exit(sorted({'matplotlib', 'IPython'} & set(sys.modules)))"
     )
     result = run_program(program)

@@ -138,7 +138,7 @@ def test_commands_of_the_cron_job_work(tmp_path: Path, etcd_state: Cluster) -> N
 def test_the_recorder_is_not_killed_while_it_stops() -> None:
     pod = yaml.safe_load((DEPLOY / "record-etcd.yaml").read_text())["spec"]["template"]["spec"]
     [seconds] = re.findall(r"^TimeoutStopSec=(\d+)$", (DEPLOY / "record-etcd.service").read_text(), re.MULTILINE)
-    source = (ROOT / "src" / "change_recorder" / "recorder" / "stop.rs").read_text()
+    source = (ROOT / "src" / "commands" / "record" / "recorder" / "stop.rs").read_text()
     [minutes] = re.findall(r"MAX_STOP_TIME: Duration = Duration::from_mins\((\d+)\)", source)
 
     assert min(pod["terminationGracePeriodSeconds"], int(seconds)) > 60 * int(minutes)

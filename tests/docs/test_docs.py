@@ -18,7 +18,7 @@ from dcos_etcd.cli._help import COMMANDS
 from support.documents import (
     CODE,
     PAGES,
-    ROOT,
+    find_link_error,
     find_links,
     page_name,
     read_code_blocks,
