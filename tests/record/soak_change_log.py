@@ -38,8 +38,8 @@ from typing import Literal, TypeAlias
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, NotReadyError
-from record.test_change_log import Hashes, Recorder, set_directory_available, write_randomly
 from support.gateway import Gateway, GatewayError, connect, hash_kv, hash_members, open_connection
+from support.recording import Hashes, Recorder, set_directory_available, write_randomly
 from support.waiting import wait_until
 
 UNANSWERED = (

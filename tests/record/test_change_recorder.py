@@ -14,7 +14,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from record.test_change_log import (
+from support.etcd_flags import QUICK_START, STABLE_LEADER
+from support.etcd_releases import LINES, find_etcd
+from support.faulty_servers import DisconnectingProxy, put_proxies_between_members
+from support.gateway import connect, delete_op, encode_base64, put_op
+from support.recording import (
     count_backups,
     hash_kv_of_archive,
     read_hashes,
@@ -22,10 +26,6 @@ from record.test_change_log import (
     record,
     set_directory_available,
 )
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import LINES, find_etcd
-from support.faulty_servers import DisconnectingProxy, put_proxies_between_members
-from support.gateway import connect, delete_op, encode_base64, put_op
 from support.waiting import TIMEOUT, count_requests, wait_for_next_second, wait_until
 
 

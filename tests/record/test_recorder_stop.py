@@ -12,11 +12,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd import UnsavedChangesError, aio
 from dcos_etcd.testing import Cluster
-from record.test_change_log import record
 from support.etcd_flags import QUICK_START
 from support.faulty_servers import FaultyHttpProxy
 from support.gateway import connect
 from support.object_stores import S3Server
+from support.recording import record
 from support.waiting import TIMEOUT, wait_until
 
 
