@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dcos_etcd import api, comparing, drilling, putting_back, repository
 from dcos_etcd._calls.tasks import get_task_creator
+from dcos_etcd._drill.runner import Drill
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision
     from dcos_etcd._calls.tasks import StartableTask
-    from dcos_etcd.drilling import TimeOrRandom
+    from dcos_etcd._drill.runner import TimeOrRandom
     from dcos_etcd.models import DrillResult
 
     P = ParamSpec("P")
@@ -135,7 +136,7 @@ plan_put_back: Final = _make_coroutine_function(putting_back.plan_put_back)
 apply: Final = _make_coroutine_function(putting_back.PutBackPlan.apply)
 
 
-class _AwaitingDrill(drilling.Drill):
+class _AwaitingDrill(Drill):
     """Awaits the tasks of a test restore, so the event loop continues to run."""
 
     async def run_task(self, task: StartableTask[R]) -> R:

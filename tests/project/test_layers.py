@@ -109,6 +109,7 @@ PYTHON_LAYERS = (
     {"api", "reader"},
     {"comparing", "putting_back"},
     {"_servers"},
+    {"_drill"},
     {"drilling"},
     {"repository"},
     {"aio"},

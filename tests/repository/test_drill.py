@@ -19,7 +19,8 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from dcos_etcd import _core, drilling
+from dcos_etcd import _core
+from dcos_etcd._drill import verdict
 from dcos_etcd.drilling import (
     choose_drill_source,
     delete_directories_of_killed_drills,
@@ -112,8 +113,8 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
         """Replaces the start of servers without data, which `test_repository.py` tests."""
 
     monkeypatch.setattr(Cluster, "start", damage_and_start)
-    monkeypatch.setattr(drilling, "_fail_unless_empty_cluster_starts", skip_start_of_empty_cluster)
-    monkeypatch.setattr(drilling, "_SERVER_ATTEMPTS", 1)
+    monkeypatch.setattr(verdict, "_fail_unless_empty_cluster_starts", skip_start_of_empty_cluster)
+    monkeypatch.setattr(verdict, "_SERVER_ATTEMPTS", 1)
 
     def find_failure(damage: Damage) -> str | None:
         current.damage = damage
@@ -245,38 +246,68 @@ def test_deletes_directories_of_killed_tests(tmp_path: Path, monkeypatch: pytest
     assert sorted(tmp_path.iterdir()) == [running, other]
 
 
-def test_tests_recorded_revisions(tmp_path: Path) -> None:
-    repository = dcos_etcd.Repository(tmp_path / "backups")
-    with Cluster(1) as cluster:
+@pytest.fixture(scope="module")
+def recorded(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[int]]:
+    """A repository with a backup and three revisions, each in a change file of its own."""
+    path = tmp_path_factory.mktemp("recorded")
+    revisions: list[int] = []
+    with Cluster(1) as cluster, dcos_etcd.Repository(path).record_in_background(max_delay=0.01, **cluster.access):
         gateway = connect(cluster)
-        revisions: list[int] = []
-        with repository.record_in_background(max_delay=0.01, **cluster.access):
-            for number in range(3):
-                revisions.append(gateway.put(b"key", b"%d" % number))
-                wait_until(lambda: [*tmp_path.glob(f"backups/changes/*-r{revisions[-1]}.*")])
-    after_changes = wait_for_next_second()
+        for number in range(3):
+            revisions.append(gateway.put(b"key", b"%d" % number))
+            wait_until(lambda: [*path.glob(f"changes/*-r{revisions[-1]}.*")])
+    wait_for_next_second()
+    return path, revisions
 
+
+@pytest.fixture
+def repository(recorded: tuple[Path, list[int]], tmp_path: Path) -> dcos_etcd.Repository:
+    """A copy of the recorded repository, in `tmp_path / "backups"`."""
+    return dcos_etcd.Repository(shutil.copytree(recorded[0], tmp_path / "backups"))
+
+
+@pytest.fixture
+def revisions(recorded: tuple[Path, list[int]]) -> list[int]:
+    return recorded[1]
+
+
+def test_tests_a_random_recorded_revision(repository: dcos_etcd.Repository, revisions: list[int]) -> None:
     result = asyncio.run(dcos_etcd.aio.Repository(repository.path).drill(members=2, at="random"))
+
     assert (result.backup, result.failure, result.warnings) == (None, None, ())
     assert result.revision in revisions
     assert repository.check(max_drill_age=3600).healthy
 
-    # Two results of the same revision in the same second have no order.
-    shutil.rmtree(tmp_path / "backups" / "drills")
+
+def test_fails_for_a_revision_after_a_missing_file(
+    repository: dcos_etcd.Repository, revisions: list[int], tmp_path: Path
+) -> None:
     [middle] = tmp_path.glob(f"backups/changes/*-r{revisions[1]}.*")
-    moved = middle.rename(tmp_path / middle.name)
+    middle.unlink()
     assert [alarm.id for alarm in repository.check(max_age=7200).alarms] == ["changes-without-backup"]
+
     failed = repository.drill(members=1, revision=revisions[2])
+
     assert "verdict:  can't be restored: not all changes up to it were recorded" in str(failed)
+    assert repository.list().drills == (failed,)
+
+
+def test_stores_no_result_for_a_future_revision(repository: dcos_etcd.Repository, revisions: list[int]) -> None:
     with pytest.raises(dcos_etcd.FutureRevisionError):
         repository.drill(members=1, revision=revisions[2] + 1)
-    assert repository.list().drills == (failed,)
-    moved.rename(middle)
 
-    shutil.rmtree(tmp_path / "backups" / "drills")
-    for changes in (tmp_path / "backups" / "changes").glob("*.zst"):
+    assert repository.list().drills == ()
+
+
+def test_damaged_changes_are_an_alarm_but_no_problem_of_the_backup(
+    repository: dcos_etcd.Repository, tmp_path: Path
+) -> None:
+    for changes in tmp_path.glob("backups/changes/*.zst"):
         changes.write_bytes(b"damaged")
-    drilled = run("drill", repository.path, f"--at={after_changes:%Y-%m-%dT%H:%M:%SZ}", "--members=1", "--quiet")
+    now = datetime.now(timezone.utc)
+
+    drilled = run("drill", repository.path, f"--at={now:%Y-%m-%dT%H:%M:%SZ}", "--members=1", "--quiet")
+
     assert (drilled.returncode, drilled.stdout) == (1, "")
     assert drilled.stderr.count("can't be restored") == 1
     [alarm] = repository.check().alarms

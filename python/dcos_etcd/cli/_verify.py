@@ -56,7 +56,7 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
 def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
     if not flags.mark_bad:
         return
-    from dcos_etcd.drilling import mark_backup_as_bad, shows_damage  # noqa: PLC0415 - `verify` starts faster
+    from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: PLC0415 - `verify` starts faster
 
     if not shows_damage(error):
         return

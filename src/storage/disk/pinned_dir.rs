@@ -38,7 +38,7 @@
 //! | renames and deletions of `initial-nodes` and `initial-state`, the lock of their directory | `dcos/_files.py`, `dcos/_lock.py` | Only root can replace the directory, and a rename or deletion follows no link at the end of a path. |
 //! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `data_dir/inspect.rs` | They read no content and change nothing. |
 //! | the etcd that `drill` runs | `testing/_binaries.py` | Root's own environment selects it, for example `PATH`. |
-//! | temporary directories of `drill` and `backup -` | `drilling.py`, `cli/_backup.py` | Root's own `TMPDIR` selects their parent. |
+//! | temporary directories of `drill` and `backup -` | `_drill/`, `cli/_backup.py` | Root's own `TMPDIR` selects their parent. |
 //! | snapshots that tests create | `compose.rs` | No command uses it. |
 
 use std::ffi::{OsStr, OsString};

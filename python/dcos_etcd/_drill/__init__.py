@@ -1,0 +1,1 @@
+"""The parts of a drill. `dcos_etcd.drilling` puts them together."""

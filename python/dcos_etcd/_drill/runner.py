@@ -1,0 +1,60 @@
+"""Holds the arguments of a drill, and runs its slow steps."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import TYPE_CHECKING, TypeVar
+
+from dcos_etcd import _core
+from dcos_etcd._calls.tasks import StartableTask, run_task
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from typing import Any, Literal, TypeAlias
+
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision
+    from dcos_etcd._servers.cluster import Cluster
+
+    TimeOrRandom: TypeAlias = datetime | Literal["now", "random"] | None
+
+R = TypeVar("R")
+
+
+@dataclass
+class Drill:
+    """One test restore: the arguments of `drill_backup_and_store_result`, and the warnings so far.
+
+    Its methods run all slow tasks, and block the calling thread. The subclass in `dcos_etcd.aio` awaits the tasks.
+    """
+
+    path: StrPath
+    members: int = 3
+    at: TimeOrRandom = None
+    revision: Revision = None
+    identity: IdentityFiles | _core.Identities = None
+    progress: ProgressArgument = None
+    warnings: list[str] = field(default_factory=list[str])
+
+    async def run_task(self, task: StartableTask[R]) -> R:
+        """Block the thread until the task has ended, and return its result."""
+        return run_task(task)
+
+    async def start_cluster(self, cluster: Cluster) -> None:
+        """Block the thread until all members are ready."""
+        cluster.start()
+
+    async def run_blocking_function(self, function: Callable[[], R]) -> R:
+        """Block the thread until the function returns."""
+        return function()
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine whose `Drill` blocks. It is never suspended, so it needs no event loop."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: R = end.value
+        return result
+    raise AssertionError("the coroutine was suspended")
