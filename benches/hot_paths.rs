@@ -18,6 +18,7 @@ use dcos_etcd::snapshot::file::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, 
 use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
 use dcos_etcd::snapshot::schema::{KeyValue, Revision};
 use dcos_etcd::snapshot::verify::{DatabaseSummary, VerifyOptions, verify};
+use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
 use divan::Bencher;
 use divan::counter::{BytesCount, ItemsCount};
@@ -181,7 +182,7 @@ fn create_archive_file(compression: Codec, snapshot: &[u8]) -> (TempDir, PathBuf
 fn inflate_blocks(bencher: Bencher<'_, '_>, compression: Codec) {
     let bytes = build_snapshot();
     let (_dir, path) = create_archive_file(compression, &bytes);
-    let archive = unwrap_result(SnapshotFile::open(&path, &Identities::default()));
+    let archive = unwrap_result(SnapshotFile::open(&Location::local(&path), &Identities::default()));
     bencher.counter(BytesCount::new(bytes.len())).bench_local(|| {
         let target = unwrap_result(tempfile::tempfile());
         unwrap_result(archive.extract_database(&target, &channel().0, &NoProgress))
@@ -195,7 +196,9 @@ fn verify_database(bencher: Bencher<'_, '_>) {
     let path = dir.path().join("snapshot.db");
     unwrap_result(std::fs::write(&path, &bytes));
     let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
-    bencher.counter(BytesCount::new(bytes.len())).bench_local(|| unwrap_result(verify(&path, &options, &NoProgress)));
+    bencher
+        .counter(BytesCount::new(bytes.len()))
+        .bench_local(|| unwrap_result(verify(&Location::local(&path), &options, &NoProgress)));
 }
 
 fn create_five_member_cluster() -> InitialMembership {

@@ -8,6 +8,7 @@ use std::io::Write;
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileFormat};
 use dcos_etcd::snapshot::verify::{VerifyOptions, VerifyReport, verify};
+use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd::{Error, Result};
 use dcos_etcd_fuzz::{database, memory_limit, readers, run_mutator, temp_files};
@@ -23,15 +24,16 @@ fuzz_target!(|bytes: &[u8]| {
     let path = temp_files::write_temp_file("snapshot.db", bytes);
     memory_limit::set_memory_limit(bytes, 32 << 20, 64);
     let options = VerifyOptions { skip_hash_check: bytes.len().is_multiple_of(512), ..VerifyOptions::default() };
-    let verified = verify(&path, &options, &NoProgress);
+    let verified = verify(&Location::local(&path), &options, &NoProgress);
     // A compressed input is not compressed again, because only one layer is supported.
-    if SnapshotFile::open(&path, &Identities::default()).is_ok_and(|file| file.format() == SnapshotFileFormat::DATABASE)
+    if SnapshotFile::open(&Location::local(&path), &Identities::default())
+        .is_ok_and(|file| file.format() == SnapshotFileFormat::DATABASE)
     {
         let mut compressed = GzEncoder::new(Vec::new(), Compression::none());
         compressed.write_all(bytes).expect("there is memory");
         let compressed = temp_files::write_temp_file("snapshot.db.gz", &compressed.finish().expect("there is memory"));
         assert_eq!(
-            format_comparable_result(&verify(&compressed, &options, &NoProgress)),
+            format_comparable_result(&verify(&Location::local(&compressed), &options, &NoProgress)),
             format_comparable_result(&verified)
         );
     }

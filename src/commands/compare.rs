@@ -445,6 +445,7 @@ mod tests {
     use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
     use crate::snapshot::file::Codec;
     use crate::snapshot::file::tests::archive;
+    use crate::storage::Location;
     use crate::storage::encryption::Identities;
 
     const KEYS: usize = 3000;
@@ -470,7 +471,9 @@ mod tests {
             let bytes = make_test_snapshot(directory.path(), side);
             let path = directory.path().join(format!("{side} as it is read"));
             fs::write(&path, if compressed { archive(Codec::Zstd, &bytes) } else { bytes }).unwrap();
-            let store = Arc::new(SnapshotReader::open_snapshot(&path, &Identities::default(), &NoProgress).unwrap());
+            let store = Arc::new(
+                SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress).unwrap(),
+            );
             assert_eq!(store.is_decompressed_while_reading(), compressed);
             KeySource::from_snapshot(store, &KeyRange::with_prefix(b""), None, &NoProgress).unwrap()
         };

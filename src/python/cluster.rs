@@ -15,6 +15,7 @@ use crate::commands::backup::BackupOptions;
 use crate::commands::diagnose::DiagnoseOptions;
 use crate::commands::record::{NoticeFunction, RecordingOptions, StartFunction};
 use crate::snapshot::file::SnapshotFileFormat;
+use crate::storage::Location;
 
 /// Time that the task waits for a cancelled backup or recorder. It is unlimited, because both have their own time
 /// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
@@ -36,8 +37,9 @@ pub(super) fn back_up_cluster(
     let access = access.into_cluster_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
-    let work =
-        |reporter: Arc<TaskReporter>| async move { crate::commands::backup::backup(&path, &options, reporter).await };
+    let work = |reporter: Arc<TaskReporter>| async move {
+        crate::commands::backup::backup(&Location::parse(&path)?, &options, reporter).await
+    };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
 
@@ -69,7 +71,14 @@ pub(super) fn record_changes_and_back_up(
         let notify: NoticeFunction =
             Arc::new(move |message: String| notice_reporter.send_event_without_pause("notice", (message,)));
         let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
-        crate::commands::record::record_changes_and_back_up(&path, &options, reporter, notify, on_start).await
+        crate::commands::record::record_changes_and_back_up(
+            &Location::parse(&path)?,
+            &options,
+            reporter,
+            notify,
+            on_start,
+        )
+        .await
     };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }

@@ -7,10 +7,10 @@ use pyo3::prelude::*;
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
 use crate::base::clock::{current_unix_seconds, format_rfc3339};
-use crate::repository::changes::ChangeLog;
 use crate::repository::{
     DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup, find_end_of_saved_data,
 };
+use crate::storage::Location;
 
 /// The backups of a repository, the results of its test restores, and its recorded changes.
 #[derive(IntoPyObject)]
@@ -26,9 +26,9 @@ struct RepositoryContents {
 #[pyfunction]
 pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |_| {
-        let repository = Repository::at_path_or_url(&path)?;
+        let repository = Repository::open(&Location::parse(&path)?);
         // The status is read first, because it is written after the files to which it refers.
-        let status = ChangeLog::at_path_or_url(&path)?.read_status()?;
+        let status = repository.changes().read_status()?;
         let (snapshots, drills) = repository.list_backups_and_drill_results()?;
         let spans = repository.list_recorded_revision_ranges(&snapshots)?;
         let changes_saved_until =
@@ -55,7 +55,7 @@ pub(super) struct KeepRulesFromPython {
 pub(super) fn prune_backups(path: PathBuf, rules: KeepRulesFromPython, dry_run: bool) -> PyStartableTask {
     let KeepRulesFromPython { last, hourly, daily, weekly, monthly, within_seconds } = rules;
     let rules = KeepRules { last, hourly, daily, weekly, monthly, within_seconds };
-    PyStartableTask::from_blocking_function(move |_| Repository::at_path_or_url(&path)?.prune(&rules, dry_run))
+    PyStartableTask::from_blocking_function(move |_| Repository::open(&Location::parse(&path)?).prune(&rules, dry_run))
 }
 
 /// Creates a task that stores the result of a test restore that has just ended.
@@ -73,7 +73,7 @@ pub(super) fn add_drill_result(
     let result =
         DrillResult { backup, revision, finished_at: current_unix_seconds(), seconds, members, failure, warnings };
     PyStartableTask::from_blocking_function(move |_| {
-        Repository::at_path_or_url(&path)?.add_drill_result(&result).map(|()| result)
+        Repository::open(&Location::parse(&path)?).add_drill_result(&result).map(|()| result)
     })
 }
 
@@ -86,6 +86,6 @@ pub(super) fn find_approximate_revision_at(
     identities: PyIdentities,
 ) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |_| {
-        Repository::at_path_or_url(&path)?.find_approximate_revision_at(unix_seconds, &identities.0)
+        Repository::open(&Location::parse(&path)?).find_approximate_revision_at(unix_seconds, &identities.0)
     })
 }

@@ -12,6 +12,7 @@ use crate::commands::restore::{
 };
 use crate::member::raft::BootstrapConfig;
 use crate::repository::restore_from_file_or_repository;
+use crate::storage::Location;
 
 /// Options of a restore, from a Python dictionary.
 #[derive(FromPyObject)]
@@ -111,7 +112,7 @@ pub(super) fn restore_snapshot(
     let options = options.into_restore_options()?;
     let work = move |reporter: &TaskReporter| {
         let hooks: &dyn MoveHooks = if calls_hooks_around_move { &MoveHooksInPython(reporter) } else { &NoMoveHooks };
-        restore_from_file_or_repository(&path, at, &options, reporter, hooks)
+        restore_from_file_or_repository(&Location::parse(&path)?, at, &options, reporter, hooks)
     };
     Ok(PyStartableTask::from_blocking_function(work))
 }

@@ -87,7 +87,10 @@ into_python!(MemberInspection, |py, found| {
 // Results for repositories.
 
 into_python!(DrillResult, RecordedRevisionRange);
-into_python!(StoredBackup, |py, backup| serialize_to_dict(&backup, dict!(py, path: backup.path.as_os_str()))?);
+into_python!(StoredBackup, |py, backup| serialize_to_dict(
+    &backup,
+    dict!(py, path: backup.location.to_path().into_os_string())
+)?);
 into_python!(PruneDecision, |py, decision| dict!(py, backup: decision.backup, keep: decision.keep));
 into_python!(PruneReport, |py, report| {
     let PruneReport { decisions, incomplete, change_files, dry_run } = report;

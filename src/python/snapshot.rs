@@ -23,6 +23,7 @@ use crate::snapshot::compose::KeyChange;
 use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
 use crate::snapshot::schema::{KeyVersion, StoredAlarm};
 use crate::snapshot::verify::VerifyOptions;
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 /// Creates a task that describes the content of a snapshot file.
@@ -30,8 +31,8 @@ use crate::storage::encryption::Identities;
 #[pyo3(signature = (path, *, identities))]
 pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
     PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&path, Selection::default(), &identities.0, reporter)?;
-        crate::snapshot::verify::check_database_and_get_status(&snapshot.path, &identities.0, reporter)
+        let snapshot = find_or_build_snapshot(&Location::parse(&path)?, Selection::default(), &identities.0, reporter)?;
+        crate::snapshot::verify::check_database_and_get_status(&snapshot.location, &identities.0, reporter)
     })
 }
 
@@ -41,8 +42,9 @@ pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentit
 pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
     PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&path, Selection::default(), &options.identities, reporter)?;
-        crate::snapshot::verify::verify(&snapshot.path, &options, reporter)
+        let snapshot =
+            find_or_build_snapshot(&Location::parse(&path)?, Selection::default(), &options.identities, reporter)?;
+        crate::snapshot::verify::verify(&snapshot.location, &options, reporter)
     })
 }
 
@@ -160,11 +162,12 @@ impl LazySnapshotReader {
                 (path, Selection { at: *at, revision, keep_history: *keep_history }, identities)
             }
         };
-        let snapshot = find_or_build_snapshot(path, selection, identities, progress)?;
-        let reader = SnapshotReader::open_snapshot(&snapshot.path, identities, progress)?;
+        let location = &Location::parse(path)?;
+        let snapshot = find_or_build_snapshot(location, selection, identities, progress)?;
+        let reader = SnapshotReader::open_snapshot(&snapshot.location, identities, progress)?;
         let mut warnings = snapshot.warnings;
         if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
-            let changes = Repository::at_path_or_url(path)?.find_newer_changes(None);
+            let changes = Repository::open(location).find_newer_changes(None);
             warnings.extend(warn_about_newer_changes(changes, reader.current_revision(), &format!("pass {flag}")));
         }
         let reader = Arc::new(reader.with_warnings(warnings));

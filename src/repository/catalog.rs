@@ -1,7 +1,6 @@
 //! Names of the files in a repository, and the list of its backups.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use serde::{Serialize, Serializer};
 
@@ -9,6 +8,7 @@ use super::BackupProblem;
 use crate::base::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
 use crate::base::hex::generate_random_hex;
 use crate::repository::changes::parse_revision_in_file_name;
+use crate::storage::Location;
 use crate::storage::cloud::ListedFile;
 
 /// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have
@@ -29,9 +29,9 @@ const ENCRYPTED_EXTENSION: &str = ".age";
 pub struct StoredBackup {
     /// Name of the backup, for example `20261217T060000Z-r12345-4f2a9c`.
     pub name: String,
-    /// Path or URL of the archive. Every function that reads snapshot files accepts it.
+    /// Location of the archive.
     #[serde(skip)]
-    pub path: PathBuf,
+    pub location: Location,
     /// Start of the backup as Unix time in seconds.
     #[serde(serialize_with = "serialize_rfc3339")]
     pub created_at: u64,
@@ -105,10 +105,10 @@ struct FilesOfOneBackup<'a> {
 
 /// Finds the backups among the files of a repository, and each manifest whose archive is missing. Ignores other files.
 ///
-/// `path_or_url_of` returns the path or URL of a file.
+/// `locate` returns the location of a file.
 pub(super) fn find_backups_and_orphaned_manifests(
     files: &[ListedFile],
-    path_or_url_of: impl Fn(&str) -> PathBuf,
+    locate: impl Fn(&str) -> Location,
 ) -> BackupsAndOrphanedManifests {
     let mut files_by_backup: BTreeMap<_, FilesOfOneBackup<'_>> = BTreeMap::new();
     for file in files {
@@ -129,7 +129,7 @@ pub(super) fn find_backups_and_orphaned_manifests(
         if let (Some(_), Some(archive)) = (manifest, archive) {
             catalog.backups.push(StoredBackup {
                 name: name.to_owned(),
-                path: path_or_url_of(&archive.name),
+                location: locate(&archive.name),
                 created_at,
                 revision,
                 size: archive.size,
@@ -177,11 +177,11 @@ mod tests {
             names.iter().map(|name| ListedFile { name: (*name).to_owned(), size: 7, modified }).collect();
 
         let BackupsAndOrphanedManifests { backups: found, incomplete } =
-            find_backups_and_orphaned_manifests(&files, |name| name.into());
+            find_backups_and_orphaned_manifests(&files, |name| Location::local(name));
 
         let summary: Vec<_> = found.iter().map(|backup| (backup.revision, backup.encrypted)).collect();
         assert_eq!(summary, [(999, true), (12345, false)]);
-        assert_eq!(found[1].path, PathBuf::from(names[1]));
+        assert_eq!(found[1].location, Location::local(names[1]));
         assert_eq!(incomplete, files[5..6]);
         assert_eq!(
             serde_json::to_string(&found[1]).unwrap(),

@@ -125,7 +125,7 @@ impl Repository {
         self.snapshots
             .read_json(&name)?
             .transpose()
-            .map_err(|error| Error::io("reading", &self.snapshots.path_or_url_of(&name))(error.into()))
+            .map_err(|error| Error::io("reading", &self.snapshots.join(&name).to_path())(error.into()))
     }
 
     /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
@@ -160,7 +160,7 @@ impl Repository {
                  don't distinguish them"
             )));
         }
-        let (repository, old_cluster) = (self.path.display(), newest.id_and_member_names());
+        let (repository, old_cluster) = (&self.location, newest.id_and_member_names());
         Err(Error::invalid_argument(format!(
             "{repository} contains backups of another cluster: {old_cluster}, and not {}. Give each cluster its own \
              repository, because 'prune' and 'restore' don't distinguish them. If {new_id} has replaced {old_id}, run \
@@ -177,6 +177,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::storage::Location;
 
     /// Creates a cluster. Each member is written as `NAME=URL`.
     fn cluster(cluster_id: &str, members: &[&str]) -> ClusterIdAndMembers {
@@ -202,7 +203,7 @@ mod tests {
         for (hour, cluster) in stored.iter().enumerate() {
             add_backup(&snapshots, &format!("20201217T{hour:02}0000Z"), cluster);
         }
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
         assert!(repository.check_new_backup(new, true).unwrap().is_empty());
         repository.check_new_backup(new, false).map_err(|error| error.to_string())
     }
@@ -258,7 +259,7 @@ mod tests {
         add_backup(&snapshots, "99990101T000000Z", &old);
         add_backup(&snapshots, "20201217T000000Z", &new);
 
-        let warnings = Repository::at_path_or_url(dir.path()).unwrap().check_new_backup(&new, false).unwrap();
+        let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&new, false).unwrap();
 
         assert_eq!(warnings.len(), 1, "{warnings:?}");
     }
@@ -269,7 +270,7 @@ mod tests {
         let (path, new) = (dir.path().join("repository"), cluster("a1", &[]));
         let snapshots = path.join("snapshots");
         let count_warnings = || {
-            let warnings = Repository::at_path_or_url(&path).unwrap().check_new_backup(&new, false).unwrap();
+            let warnings = Repository::open(&Location::local(&path)).check_new_backup(&new, false).unwrap();
             assert!(warnings.iter().all(|warning| warning.starts_with("can't check whether")), "{warnings:?}");
             warnings.len()
         };

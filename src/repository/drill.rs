@@ -8,12 +8,10 @@ use super::Repository;
 use super::catalog::{generate_drill_name, parse_end_time_of_drill, serialize_rfc3339};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::repository::changes::ChangeLog;
-use crate::storage::cloud::LocalOrRemoteDir;
 use crate::storage::encryption::Identities;
 
 /// Directory of the results of test restores.
-const DRILL_DIR: &str = "drills";
+pub(super) const DRILL_DIR: &str = "drills";
 
 const EXTENSION: &str = ".json";
 
@@ -61,10 +59,10 @@ pub(super) fn find_backups_whose_last_drill_failed<'a>(
 impl Repository {
     /// Stores the result of a test restore.
     pub fn add_drill_result(&self, result: &DrillResult) -> Result<()> {
-        let dir = LocalOrRemoteDir::at_path_or_url(&self.path.join(DRILL_DIR))?;
+        let dir = &self.drills;
         let name = format!("{}{EXTENSION}", generate_drill_name(result.finished_at));
         let text = serde_json::to_vec_pretty(result)
-            .map_err(|error| Error::io("writing", &dir.path_or_url_of(&name))(error.into()))?;
+            .map_err(|error| Error::io("writing", &dir.join(&name).to_path())(error.into()))?;
         dir.create(&name, &text)
     }
 
@@ -76,7 +74,7 @@ impl Repository {
     /// Reads the results of the test restores that ended at `unix_seconds` or later, with their file names. The oldest
     /// result is the first. Damaged and unknown files are ignored.
     pub(super) fn read_drill_files_since(&self, unix_seconds: u64) -> Result<Vec<(String, DrillResult)>> {
-        let dir = LocalOrRemoteDir::at_path_or_url(&self.path.join(DRILL_DIR))?;
+        let dir = &self.drills;
         let mut files = Vec::new();
         for file in dir.list()? {
             let finished_at = file.name.strip_suffix(EXTENSION).and_then(parse_end_time_of_drill);
@@ -104,7 +102,7 @@ impl Repository {
         now: u64,
         is_data_stored: impl Fn(&DrillResult) -> bool,
     ) -> Result<()> {
-        let dir = LocalOrRemoteDir::at_path_or_url(&self.path.join(DRILL_DIR))?;
+        let dir = &self.drills;
         let (mut data_with_later_result, mut has_later_success) = (BTreeSet::new(), false);
         for (name, result) in files.iter().rev() {
             let tested_data = (result.backup.as_deref(), result.revision.filter(|_| result.backup.is_none()));
@@ -124,9 +122,9 @@ impl Repository {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if no changes were recorded before this time, and the errors of
-    /// [`ChangeLog::find_last_revision_at`].
+    /// [`ChangeLog::find_last_revision_at`](super::changes::ChangeLog::find_last_revision_at).
     pub fn find_approximate_revision_at(&self, unix_seconds: u64, identities: &Identities) -> Result<i64> {
-        let change_log = ChangeLog::at_path_or_url(&self.path)?;
+        let change_log = self.changes();
         let files = change_log.list_files()?;
         let last_file = files.clone().keep_files_started_before(unix_seconds).find_newest_file().ok_or_else(|| {
             Error::invalid_argument(format!("no changes were recorded before {}", format_rfc3339(unix_seconds)))
@@ -141,11 +139,12 @@ impl Repository {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::Location;
 
     #[test]
     fn deletes_old_results_except_last_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
         let results = [("kept", false), ("deleted", false), ("kept", true), ("deleted", false), ("deleted", true)];
         for (finished_at, (backup, has_failed)) in (1..).zip(results) {
             let (backup, failure) = (Some(backup.to_owned()), has_failed.then(|| "damaged".to_owned()));

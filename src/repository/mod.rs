@@ -27,7 +27,7 @@ mod restoring;
 mod retention;
 mod revision;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use serde::Serialize;
@@ -36,6 +36,7 @@ pub use self::catalog::StoredBackup;
 use self::catalog::{
     BackupsAndOrphanedManifests, find_backups_and_orphaned_manifests, generate_backup_name, manifest_file_name,
 };
+use self::changes::ChangeLog;
 pub use self::cluster_check::ClusterIdAndMembers;
 pub use self::drill::DrillResult;
 pub use self::newer_changes::{LATEST, NewerChanges, warn_about_newer_changes};
@@ -49,16 +50,18 @@ pub use self::revision::{Selection, SnapshotFileAtRevision, find_or_build_snapsh
 use crate::base::clock::{current_unix_seconds, format_rfc3339};
 use crate::base::error::{Error, Result};
 use crate::snapshot::file::Manifest;
-use crate::storage::cloud::{LocalOrRemoteDir, ObjectUrl};
+use crate::storage::{Dir, Location};
 
 /// Directory of the archives and their manifests.
 const SNAPSHOT_DIR: &str = "snapshots";
 
 /// A directory, or a prefix in a bucket, with the backups of one cluster.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Repository {
-    path: PathBuf,
-    snapshots: LocalOrRemoteDir,
+    location: Location,
+    snapshots: Dir,
+    changes: ChangeLog,
+    drills: Dir,
 }
 
 /// Content of the manifest file next to an archive.
@@ -72,23 +75,37 @@ struct ManifestFileContent<'a> {
 }
 
 impl Repository {
-    /// Returns the repository at a path or URL. Sends no request, and does not check that the repository exists.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid URL.
-    pub fn at_path_or_url(path: &Path) -> Result<Self> {
-        Ok(Self { path: path.to_owned(), snapshots: LocalOrRemoteDir::at_path_or_url(&path.join(SNAPSHOT_DIR))? })
+    /// Returns the repository at `location`. Sends no request, and does not check that the repository exists.
+    #[must_use]
+    pub fn open(location: &Location) -> Self {
+        Self {
+            location: location.clone(),
+            snapshots: Dir::new(location.join(SNAPSHOT_DIR)),
+            changes: ChangeLog::open(location),
+            drills: Dir::new(location.join(drill::DRILL_DIR)),
+        }
     }
 
-    /// Returns the repository at `path` if `path` ends with a slash or is a local directory. Does not check that the
-    /// repository exists. Returns `None` for the paths of snapshot files, and for data directories of etcd.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid URL.
-    pub fn at_path_if_repository(path: &Path) -> Result<Option<Self>> {
-        let is_dir = path.as_os_str().as_encoded_bytes().ends_with(b"/") || path.is_dir();
-        let is_repository = is_dir && !path.join("member/snap/db").exists();
-        is_repository.then(|| Self::at_path_or_url(path)).transpose()
+    /// Returns the repository at `location` if it ends with a slash or is a local directory. Does not check that the
+    /// repository exists. Returns `None` for snapshot files, and for data directories of etcd.
+    #[must_use]
+    pub fn detect(location: &Location) -> Option<Self> {
+        let path = location.as_local();
+        let is_dir = location.ends_with_slash() || path.is_some_and(Path::is_dir);
+        let is_data_dir = path.is_some_and(|path| path.join("member/snap/db").exists());
+        (is_dir && !is_data_dir).then(|| Self::open(location))
+    }
+
+    /// Returns the location of the repository.
+    #[must_use]
+    pub fn location(&self) -> &Location {
+        &self.location
+    }
+
+    /// Returns the recorded changes.
+    #[must_use]
+    pub fn changes(&self) -> &ChangeLog {
+        &self.changes
     }
 
     /// Lists all backups that have an archive and a manifest. The oldest backup is the first. The backups are not
@@ -99,10 +116,12 @@ impl Repository {
 
     fn list_backups_and_orphaned_manifests(&self) -> Result<BackupsAndOrphanedManifests> {
         let files = self.snapshots.list()?;
-        if files.is_empty() && ObjectUrl::parse(&self.path)?.is_none() {
-            fs::read_dir(&self.path).map_err(Error::io("opening", &self.path))?;
+        if files.is_empty()
+            && let Some(path) = self.location.as_local()
+        {
+            fs::read_dir(path).map_err(Error::io("opening", path))?;
         }
-        Ok(find_backups_and_orphaned_manifests(&files, |name| self.snapshots.path_or_url_of(name)))
+        Ok(find_backups_and_orphaned_manifests(&files, |name| self.snapshots.join(name)))
     }
 
     /// Returns the newest backup. With `at` (Unix time in seconds), later backups are ignored.
@@ -120,7 +139,7 @@ impl Repository {
             if oldest.created_at > at {
                 return Err(Error::invalid_argument(format!(
                     "--at: {} has no backup from {} or earlier; the oldest one is {}",
-                    self.path.display(),
+                    self.location,
                     format_rfc3339(at),
                     oldest.name
                 )));
@@ -128,7 +147,7 @@ impl Repository {
             backups.retain(|backup| backup.created_at <= at);
         }
         let newest = backups.pop().ok_or_else(|| Error::NotASnapshot {
-            path: self.path.clone(),
+            path: self.location.to_path(),
             reason: "it is a directory without a complete backup; check the path. Archives without a .json file are \
                      not listed: pass the path of one"
                 .to_owned(),
@@ -138,7 +157,7 @@ impl Repository {
                 "{} is from the future, so it may not be the newest backup: correct the clock of this machine, \
                  delete this backup if its time is wrong, or pass the path of one backup in {}",
                 newest.name,
-                self.path.join(SNAPSHOT_DIR).display()
+                self.snapshots.location()
             )));
         }
         let Some(revision) = revision else { return Ok(newest) };
@@ -153,10 +172,10 @@ impl Repository {
 
     /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is
     /// for example `tar.zst`.
-    pub fn create_dir_and_choose_archive_path(&self, revision: i64, extension: &str) -> Result<PathBuf> {
+    pub fn create_dir_and_choose_archive_path(&self, revision: i64, extension: &str) -> Result<Location> {
         self.snapshots.create_dir_if_missing()?;
         let name = generate_backup_name(current_unix_seconds(), revision);
-        Ok(self.snapshots.path_or_url_of(&format!("{name}.{extension}")))
+        Ok(self.snapshots.join(&format!("{name}.{extension}")))
     }
 
     /// Writes the manifest of a backup whose archive is complete. The backup is listed from now on.
@@ -177,7 +196,7 @@ impl Repository {
             let _ = self.snapshots.delete_if_exists(&name);
             let message =
                 "the store has other data than was sent; try again, and check the server if this happens again";
-            return Err(Error::io("checking", &self.snapshots.path_or_url_of(&name))(io::Error::other(message)));
+            return Err(Error::io("checking", &self.snapshots.join(&name).to_path())(io::Error::other(message)));
         }
         Ok(())
     }
@@ -200,7 +219,7 @@ mod tests {
     }
 
     fn find_newest_backup(path: &Path) -> Result<StoredBackup> {
-        Repository::at_path_or_url(path).unwrap().find_backup(None, None)
+        Repository::open(&Location::local(path)).find_backup(None, None)
     }
 
     #[test]
@@ -208,22 +227,22 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let names = ["20201217T060000Z-r10-4f2a9c", "20201217T070000Z-r20-4f2a9c", "20201217T080000Z-r30-4f2a9c"];
         add_backups(dir.path(), &[(names[0], true), (names[1], true), (names[2], false)]);
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
 
         for (revision, name) in [(None, names[1]), (Some(9), names[0]), (Some(11), names[1]), (Some(40), names[1])] {
             let found = repository.find_backup(None, revision).unwrap();
-            assert_eq!(found.path, dir.path().join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")));
+            assert_eq!(found.location.to_path(), dir.path().join(SNAPSHOT_DIR).join(format!("{name}.tar.zst")));
         }
     }
 
     #[test]
     fn a_time_needs_a_repository() {
-        let file = Path::new("etcd.tar.zst");
+        let file = Location::local("etcd.tar.zst");
         let find = |at| {
-            find_or_build_snapshot(file, Selection { at, ..Selection::default() }, &Identities::default(), &NoProgress)
+            find_or_build_snapshot(&file, Selection { at, ..Selection::default() }, &Identities::default(), &NoProgress)
         };
 
-        assert_eq!(find(None).unwrap().path, file);
+        assert_eq!(find(None).unwrap().location, file);
         assert!(find(Some(0)).unwrap_err().to_string().contains("etcd.tar.zst is a single file"));
     }
 
@@ -232,7 +251,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let names = ["20201214T000000Z-r10-4f2a9c", "20201214T000100Z-r20-4f2a9c", "99990101T000000Z-r30-4f2a9c"];
         add_backups(dir.path(), &names.map(|name| (name, true)));
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
         let first_time = 1_607_904_000;
 
         for (at, revision, name) in
@@ -254,7 +273,7 @@ mod tests {
             "20201217T090000Z-r15-4f2a9c",
         ];
         add_backups(dir.path(), &names.map(|name| (name, true)));
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
 
         for (revision, name) in [(4, names[2]), (8, names[3]), (18, names[3])] {
             assert_eq!(repository.find_backup(None, Some(revision)).unwrap().name, name);
@@ -277,7 +296,7 @@ mod tests {
         add_backups(dir.path(), &[("99990101T000000Z-r20-4f2a9c", true)]);
         let cluster = ClusterIdAndMembers { cluster_id: "a1".to_owned(), members: Vec::new() };
 
-        let warnings = Repository::at_path_or_url(dir.path()).unwrap().check_new_backup(&cluster, false).unwrap();
+        let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&cluster, false).unwrap();
 
         assert!(warnings.iter().any(|warning| warning.contains("correct the clock of this machine")), "{warnings:?}");
     }

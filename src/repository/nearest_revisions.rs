@@ -4,7 +4,6 @@ use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{Repository, StoredBackup};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::repository::changes::ChangeLog;
 
 impl Repository {
     /// Adds advice to the error about a missing revision: either that the revision is later than `at` (Unix time in
@@ -25,7 +24,7 @@ impl Repository {
 
     /// Returns whether a revision was recorded, or is in a backup, after a time (Unix time in seconds).
     fn is_revision_later_than(&self, revision: i64, unix_seconds: u64) -> Result<bool> {
-        let files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
+        let files = self.changes().list_files()?;
         let file = files.find_newest_file_with_revision(revision);
         let is_later_backup = |backup: &StoredBackup| backup.created_at > unix_seconds && backup.revision >= revision;
         Ok(file.is_some_and(|file| file.first_arrival >= unix_seconds)
@@ -61,7 +60,7 @@ impl Repository {
         are_changes_usable: bool,
         next_restorable_revision: Option<i64>,
     ) -> Result<String> {
-        let (backups, files) = (self.list_unchecked_backups()?, ChangeLog::at_path_or_url(&self.path)?.list_files()?);
+        let (backups, files) = (self.list_unchecked_backups()?, self.changes().list_files()?);
         let mut candidates: Vec<_> = backups.iter().map(|backup| backup.revision).collect();
         if are_changes_usable {
             candidates.extend(files.iter().flat_map(|file| [file.first_revision - 1, file.last_revision]));

@@ -97,7 +97,7 @@ impl Repository {
         if backup.problem.is_some() || backup.size == 0 {
             return Ok(());
         }
-        self.snapshots.check_readable(&backup.path.file_name().unwrap_or_default().to_string_lossy())
+        self.snapshots.check_readable(backup.location.file_name().unwrap_or_default())
     }
 
     /// Returns why a backup should not be restored: it is incomplete, or its last test restore has failed.
@@ -133,16 +133,15 @@ impl Repository {
             }
             (Ok(Some(good)), Ok(Some(changes))) if changes.last_revision > good.revision => format!(
                 "To restore all recorded changes, pass --revision {}. The newest good backup is {}",
-                changes.last_revision,
-                good.path.display()
+                changes.last_revision, good.location
             ),
-            (Ok(Some(good)), _) => format!("Pass the path of the newest good backup instead: {}", good.path.display()),
+            (Ok(Some(good)), _) => format!("Pass the path of the newest good backup instead: {}", good.location),
             (Ok(None), _) => "There is no older good backup".to_owned(),
         };
         Error::invalid_argument(format!(
             "the newest backup is not used, because {problem}. To use it anyway, pass its path {} instead of the \
              repository. {advice}",
-            bad.path.display()
+            bad.location
         ))
     }
 

@@ -82,7 +82,7 @@ impl Repository {
         let is_old = |modified| now.duration_since(modified).is_ok_and(|age| age > MIN_INCOMPLETE_AGE);
         let decisions: Vec<_> =
             backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect();
-        let change_log = ChangeLog::at_path_or_url(&self.path)?;
+        let change_log = self.changes();
         let change_files = change_log.list_files()?;
         let mut unneeded_change_files = find_deletable_superseded_files(&change_log, &change_files, now)?;
         unneeded_change_files.extend(find_unneeded_change_files(&change_files, &decisions));
@@ -95,7 +95,7 @@ impl Repository {
         if !dry_run {
             for PruneDecision { backup, .. } in report.decisions.iter().filter(|decision| decision.keep.is_empty()) {
                 // The manifest is deleted last. If only the manifest is left, it is not listed, and is deleted later.
-                self.snapshots.delete_if_exists(&backup.path.file_name().unwrap_or_default().to_string_lossy())?;
+                self.snapshots.delete_if_exists(backup.location.file_name().unwrap_or_default())?;
                 self.snapshots.delete_if_exists(&manifest_file_name(&backup.name))?;
             }
             report.incomplete.iter().try_for_each(|name| self.snapshots.delete_if_exists(name))?;
@@ -223,6 +223,7 @@ mod tests {
     use super::super::catalog::generate_backup_name;
     use super::*;
     use crate::base::clock::format_file_name_timestamp;
+    use crate::storage::Location;
 
     fn make_failed_drill(backup: &str, finished_at: u64) -> DrillResult {
         let (backup, failure) = (Some(backup.to_owned()), Some("damaged".to_owned()));
@@ -232,7 +233,7 @@ mod tests {
     #[test]
     fn deletes_only_old_backups_and_old_incomplete_files() {
         let dir = tempfile::tempdir().unwrap();
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
         let deleted = [
@@ -308,7 +309,7 @@ mod tests {
         }
         let merged = changes.join(format!("{time}.r1-r2.0000000000000000-0000000000000002.zst"));
         File::create(&merged).unwrap();
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
         let prune_at = |now| {
             let rules = KeepRules { last: 1, ..KeepRules::default() };
             repository.prune_at(&rules, false, now).unwrap().change_files
@@ -322,10 +323,10 @@ mod tests {
     fn keeps_the_changes_until_the_next_good_backup() {
         let make_decision = |(day, problem, keep): (u64, _, &[&'static str])| {
             let created_at = day * 86_400;
-            let (name, path) = (String::new(), "".into());
+            let (name, location) = (String::new(), Location::local(""));
             let backup = StoredBackup {
                 name,
-                path,
+                location,
                 created_at,
                 revision: 1,
                 size: 1,
@@ -378,10 +379,10 @@ mod tests {
             .map(|hour: u64| {
                 let clock_error = if hour == 2 { hour_2_backup_clock_error } else { 0 };
                 let created_at = (START + hour * HOUR).strict_add_signed(clock_error * 3600);
-                let (name, path, revision) = (String::new(), "".into(), hour.cast_signed() * 100 - 1);
+                let (name, location, revision) = (String::new(), Location::local(""), hour.cast_signed() * 100 - 1);
                 let backup = StoredBackup {
                     name,
-                    path,
+                    location,
                     created_at,
                     revision,
                     size: 1,
@@ -434,10 +435,10 @@ mod tests {
             let previous_id = if hour == 4 { make_hourly_file(0, 3, 0).id } else { file.previous_id };
             ChangeFileName { previous_id, ..file }
         });
-        let (name, path, created_at) = (String::new(), "".into(), START + 2 * HOUR);
+        let (name, location, created_at) = (String::new(), Location::local(""), START + 2 * HOUR);
         let backup = StoredBackup {
             name,
-            path,
+            location,
             created_at,
             revision: 199,
             size: 1,
@@ -475,7 +476,7 @@ mod tests {
             File::create(snapshots.join(format!("{name}.tar.zst"))).unwrap();
             fs::write(snapshots.join(format!("{name}.json")), format!("{{\"archive_size\": {archive_size}}}")).unwrap();
         }
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
 
         let report = repository.prune(&KeepRules { last: 2, ..KeepRules::default() }, false).unwrap();
 
@@ -506,7 +507,7 @@ mod tests {
             File::create(path.with_extension("tar.zst")).unwrap();
             fs::write(path.with_extension("json"), manifest).unwrap();
         }
-        let repository = Repository::at_path_or_url(dir.path()).unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
 
         let report = repository.prune(&KeepRules { last: 1, ..KeepRules::default() }, false).unwrap();
 
@@ -547,7 +548,7 @@ mod tests {
             let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
             let snapshots = dir.path().join("snapshots");
             fs::create_dir(&snapshots).unwrap();
-            let repository = Repository::at_path_or_url(dir.path()).unwrap();
+            let repository = Repository::open(&Location::local(dir.path()));
             let (mut good, mut other_files) = (Vec::new(), vec![snapshots.join("README")]);
             fs::write(&other_files[0], "").unwrap();
             for (kind, time) in backups {

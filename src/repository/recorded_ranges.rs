@@ -6,7 +6,7 @@ use super::catalog::serialize_rfc3339;
 use super::problem::MAX_CLOCK_DIFFERENCE;
 use super::{Repository, StoredBackup};
 use crate::base::error::Result;
-use crate::repository::changes::{ChangeFileList, ChangeFileName, ChangeLog, GapReason, RecordingStatus};
+use crate::repository::changes::{ChangeFileList, ChangeFileName, GapReason, RecordingStatus};
 
 /// Consecutive revisions whose changes were recorded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -56,7 +56,7 @@ impl Repository {
     /// restore of the cluster begins a new range, which can contain the same revisions as an older one. Each
     /// range names those of `backups` that belong to it.
     pub fn list_recorded_revision_ranges(&self, backups: &[StoredBackup]) -> Result<Vec<RecordedRevisionRange>> {
-        let all_files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
+        let all_files = self.changes().list_files()?;
         let sequences = all_files.split_at_gaps_newest_first();
         Ok(sequences
             .iter()
@@ -69,7 +69,7 @@ impl Repository {
     /// after `at`, because change files are not split. Returns `None` if there is no such range, or if no backup fits
     /// to it, so that it can't be restored. Older ranges are not searched.
     pub fn find_newest_range_if_restorable(&self, at: Option<u64>) -> Result<Option<RecordedRevisionRange>> {
-        let files = ChangeLog::at_path_or_url(&self.path)?.list_files()?;
+        let files = self.changes().list_files()?;
         let Some(newest_file) = files.find_newest_file_started_before(at.unwrap_or(u64::MAX)) else { return Ok(None) };
         let newest_files: Vec<_> = files.list_files_back_to_gap(newest_file).collect();
         let range = RecordedRevisionRange::from_gapless_files(&newest_files, &files, &self.list_unchecked_backups()?);

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::fs::File;
-use std::path::Path;
 
 use super::revision::{ExistingOrBuilt, find_snapshot_or_call_build};
 use super::{LATEST, Repository, SNAPSHOT_DIR, SnapshotFileAtRevision, StoredBackup, warn_about_newer_changes};
@@ -13,8 +12,9 @@ use crate::commands::restore::{
     restore_to_destination,
 };
 use crate::member::raft::derive_membership;
-use crate::repository::changes::{BackupWithChanges, ChangeLog};
+use crate::repository::changes::BackupWithChanges;
 use crate::snapshot::file::SnapshotFile;
+use crate::storage::Location;
 use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
 
 /// Says in a report what happens to the data that is not recorded.
@@ -27,12 +27,13 @@ type RestoreFunction<'a> = &'a dyn Fn(RestoreSource<'_>, &RestoreOptions) -> Res
 /// Restores a snapshot file, or the data of a repository. `at` (Unix time in seconds) and the revision in `options`
 /// select the data as in [`find_or_build_snapshot`](super::find_or_build_snapshot).
 pub fn restore_from_file_or_repository(
-    path: &Path,
+    location: &Location,
     at: Option<u64>,
     options: &RestoreOptions,
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
+    let path = &location.to_path();
     let destination = RestoreDestination::check_options_and_dirs(options).inspect_err(|error| {
         // A restore that was killed after its last rename is complete, and only its temporary directories are left.
         let is_source_kept = !is_in_restore_temp_dir(&path.canonicalize().unwrap_or_default());
@@ -43,7 +44,7 @@ pub fn restore_from_file_or_repository(
     if path.is_dir() {
         destination.fail_if_restore_would_delete(path, options)?;
     }
-    let (repository_revision, unlisted) = match options.bump_revision.map(|_| find_highest_revision(path)) {
+    let (repository_revision, unlisted) = match options.bump_revision.map(|_| find_highest_revision(location)) {
         Some(Err(Error::Interrupted)) => return Err(Error::Interrupted),
         Some(Err(error)) => (None, Some(error)),
         Some(Ok(found)) => (found, None),
@@ -54,14 +55,14 @@ pub fn restore_from_file_or_repository(
         restore_to_destination(source, &destination, options, progress, move_hooks)
     };
     let restore_changes = |backup: &StoredBackup, changes: &BackupWithChanges<'_>| {
-        Repository::at_path_or_url(path)?.restore_backup_with_changes(backup, changes, options, progress, &restore)
+        Repository::open(location).restore_backup_with_changes(backup, changes, options, progress, &restore)
     };
     let (revision, identities) = (options.rewrite.revision, &options.identities);
     // The recorded changes are listed before the restore, so that a slow repository can't delay the report of a finished
     // restore.
-    let repository = Repository::at_path_if_repository(path)?.filter(|_| revision.is_none());
+    let repository = Repository::detect(location).filter(|_| revision.is_none());
     let newer_changes = repository.map(|repository| repository.find_newer_changes(at));
-    let (found, warning) = find_snapshot_or_call_build(path, at, revision, identities, progress, &restore_changes)?;
+    let (found, warning) = find_snapshot_or_call_build(location, at, revision, identities, progress, &restore_changes)?;
     let is_time_recorded = matches!(
         found,
         ExistingOrBuilt::Built(_) | ExistingOrBuilt::Existing(SnapshotFileAtRevision { revision: Some(_), .. })
@@ -72,9 +73,9 @@ pub fn restore_from_file_or_repository(
             if let Some(backup) = &snapshot.backup {
                 let mut options = options.clone();
                 options.rewrite.revision = snapshot.revision;
-                Repository::at_path_or_url(path)?.restore_backup(backup, at, &options, &restore)?
+                Repository::open(location).restore_backup(backup, at, &options, &restore)?
             } else {
-                restore(RestoreSource::File(&SnapshotFile::open(path, identities)?), options)?
+                restore(RestoreSource::File(&SnapshotFile::open(location, identities)?), options)?
             }
         }
     };
@@ -94,21 +95,22 @@ pub fn restore_from_file_or_repository(
     Ok(report)
 }
 
-/// Returns the highest revision of all backups and recorded changes in a repository. `path` is the repository, or one
+/// Returns the highest revision of all backups and recorded changes in a repository. `location` is the repository, or one
 /// of its backups. Returns `None` for other files.
-fn find_highest_revision(path: &Path) -> Result<Option<SeenRevision>> {
-    let real_path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let root = real_path.parent().filter(|dir| dir.ends_with(SNAPSHOT_DIR)).and_then(Path::parent);
-    let repository = match (Repository::at_path_if_repository(path)?, root) {
+fn find_highest_revision(location: &Location) -> Result<Option<SeenRevision>> {
+    let real_path = location.as_local().and_then(|path| path.canonicalize().ok());
+    let dir = real_path.map_or_else(|| location.parent(), |path| Location::local(path).parent());
+    let root = dir.filter(|dir| dir.file_name() == Some(SNAPSHOT_DIR)).and_then(|dir| dir.parent());
+    let repository = match (Repository::detect(location), root) {
         (Some(repository), _) => repository,
-        (None, Some(root)) => Repository::at_path_or_url(&root.join(""))?,
+        (None, Some(root)) => Repository::open(&root.join("")),
         (None, None) => return Ok(None),
     };
     let backups = repository.list_unchecked_backups()?;
-    let change_files = ChangeLog::at_path_or_url(&repository.path)?.list_files()?;
+    let change_files = repository.changes().list_files()?;
     let revisions =
         backups.iter().map(|backup| backup.revision).chain(change_files.iter().map(|file| file.last_revision));
-    Ok(revisions.max().map(|revision| SeenRevision { revision, path: repository.path }))
+    Ok(revisions.max().map(|revision| SeenRevision { revision, path: repository.location.to_path() }))
 }
 
 impl Repository {
@@ -132,11 +134,11 @@ impl Repository {
             return Err(Error::invalid_argument(format!(
                 "restore all members from the same backup: omit --initial-cluster-token, or pass the path of one backup, \
                  such as {}",
-                backup.path.display()
+                backup.location
             )));
         }
         let mut report =
-            restore(RestoreSource::File(&SnapshotFile::open(&backup.path, &options.identities)?), options)?;
+            restore(RestoreSource::File(&SnapshotFile::open(&backup.location, &options.identities)?), options)?;
         report.warnings.extend(warn_about_bad_backup(backup, problem));
         if let Some(revision) = options.rewrite.revision {
             let source = format!(
@@ -165,8 +167,8 @@ impl Repository {
         options.derive_token |= has_several_members(&options);
         let facts = Cell::default();
         let write_database = |file: &File| changes.write_database(file, progress).map(|found| facts.set(found));
-        let database =
-            DatabaseWithChanges { repository: &self.path, backup: changes.backup, write_database: &write_database };
+        let repository = &self.location.to_path();
+        let database = DatabaseWithChanges { repository, backup: changes.backup, write_database: &write_database };
         let mut report = restore(RestoreSource::BackupWithChanges(&database), &options)?;
         let facts = facts.into_inner();
         report.warnings.extend(warn_about_bad_backup(backup, problem));

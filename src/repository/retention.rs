@@ -82,6 +82,7 @@ mod tests {
 
     use super::super::BackupProblem;
     use super::*;
+    use crate::storage::Location;
 
     const HOUR: u64 = 3600;
     const DAY: u64 = 24 * HOUR;
@@ -92,7 +93,7 @@ mod tests {
     fn make_backups(times: impl IntoIterator<Item = u64>) -> Vec<StoredBackup> {
         let make = |created_at| StoredBackup {
             name: String::new(),
-            path: "".into(),
+            location: Location::local(""),
             created_at,
             revision: 1,
             size: 1,

@@ -8,7 +8,6 @@
 //! - If there is no such change, because the recording ends or the cluster was restored, a restore warns.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
 
 use super::recorded_ranges::is_backup_of_recorded_cluster;
 use super::{LATEST, Repository, StoredBackup};
@@ -20,6 +19,7 @@ use crate::repository::changes::{
 };
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::storage::Location;
 use crate::storage::disk::proc_fd_path;
 use crate::storage::encryption::Identities;
 
@@ -37,8 +37,8 @@ pub struct Selection {
 /// A snapshot file, and the revision at which it must be read.
 #[derive(Debug)]
 pub struct SnapshotFileAtRevision {
-    /// Path or URL of the file. It is valid as long as this object exists.
-    pub path: PathBuf,
+    /// Location of the file. It is valid as long as this object exists.
+    pub location: Location,
     /// The revision, if the file also contains later changes. `None` if the newest revision is wanted.
     pub revision: Option<i64>,
     /// The backup in a repository that is used. `None` if a snapshot file was given.
@@ -50,12 +50,12 @@ pub struct SnapshotFileAtRevision {
 }
 
 impl SnapshotFileAtRevision {
-    fn in_file(path: &Path, revision: Option<i64>) -> Self {
-        Self { path: path.to_owned(), revision, backup: None, warnings: Vec::new(), _built_file: None }
+    fn in_file(location: &Location, revision: Option<i64>) -> Self {
+        Self { location: location.clone(), revision, backup: None, warnings: Vec::new(), _built_file: None }
     }
 
     fn in_backup(backup: &StoredBackup, revision: Option<i64>) -> Self {
-        Self { backup: Some(backup.clone()), ..Self::in_file(&backup.path, revision) }
+        Self { backup: Some(backup.clone()), ..Self::in_file(&backup.location, revision) }
     }
 }
 
@@ -70,16 +70,16 @@ pub(super) enum ExistingOrBuilt<T> {
 /// Function that builds a database from a backup and recorded changes: in a temporary file, or in a new member.
 pub(super) type BuildFunction<'a, T> = &'a dyn Fn(&StoredBackup, &BackupWithChanges<'_>) -> Result<T>;
 
-/// Finds the snapshot file for a time or a revision. `path` is a snapshot file, or a repository.
+/// Finds the snapshot file for a time or a revision. `location` is a snapshot file, or a repository.
 ///
 /// In a repository with recorded changes, the snapshot can be built in a temporary file. Without recorded changes, the
 /// result is that of [`Repository::find_backup`].
 ///
 /// # Errors
-/// The errors of [`Repository::find_backup`]. [`Error::InvalidArgument`] if a time is given, and `path` is a file.
+/// The errors of [`Repository::find_backup`]. [`Error::InvalidArgument`] if a time is given, and `location` is a file.
 /// [`Error::Corrupt`] if the recorded changes are damaged or incomplete.
 pub fn find_or_build_snapshot(
-    path: &Path,
+    location: &Location,
     Selection { at, revision, keep_history }: Selection,
     identities: &Identities,
     progress: &dyn Progress,
@@ -88,7 +88,7 @@ pub fn find_or_build_snapshot(
         build_temp_file(backup, &BackupWithChanges { keep_history, ..*changes }, progress)
     };
     let (ExistingOrBuilt::Existing(snapshot) | ExistingOrBuilt::Built(snapshot), warning) =
-        find_snapshot_or_call_build(path, at, revision, identities, progress, &build)?;
+        find_snapshot_or_call_build(location, at, revision, identities, progress, &build)?;
     Ok(SnapshotFileAtRevision { warnings: Vec::from_iter(warning), ..snapshot })
 }
 
@@ -97,21 +97,20 @@ pub fn find_or_build_snapshot(
 ///
 /// If `build` finds that the changes do not belong to the backup, it is called again with the next best backup.
 pub(super) fn find_snapshot_or_call_build<T>(
-    path: &Path,
+    location: &Location,
     at: Option<u64>,
     revision: Option<i64>,
     identities: &Identities,
     progress: &dyn Progress,
     build: BuildFunction<'_, T>,
 ) -> Result<(ExistingOrBuilt<T>, Option<String>)> {
-    let Some(repository) = Repository::at_path_if_repository(path)? else {
+    let Some(repository) = Repository::detect(location) else {
         if at.is_some_and(|at| at != LATEST) {
-            let path = path.display();
             let message =
-                format!("--at needs a repository, but {path} is a single file: omit --at, or pass the repository");
+                format!("--at needs a repository, but {location} is a single file: omit --at, or pass the repository");
             return Err(Error::invalid_argument(message));
         }
-        return Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_file(path, revision)), None));
+        return Ok((ExistingOrBuilt::Existing(SnapshotFileAtRevision::in_file(location, revision)), None));
     };
     let (at, revision) = match (at, revision) {
         (Some(LATEST), None) => (None, repository.find_latest_revision()?),
@@ -129,7 +128,7 @@ pub(super) fn find_snapshot_or_call_build<T>(
     let backup = repository.find_backup(at, revision)?;
     if let Some(revision) = revision {
         // A compaction may have removed the revision from the backup.
-        let reader = SnapshotReader::open_snapshot(&backup.path, identities, progress)?;
+        let reader = SnapshotReader::open_snapshot(&backup.location, identities, progress)?;
         let resolved = reader.resolve_revision(Some(revision));
         resolved.map_err(|error| repository.explain_missing_revision(error, at, revision))?;
     }
@@ -164,7 +163,7 @@ impl<'a> RecordingSearch<'a> {
         identities: &'a Identities,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        let change_log = ChangeLog::at_path_or_url(&repository.path)?;
+        let change_log = repository.changes().clone();
         let (files, backups) = (change_log.list_files()?, repository.list_unchecked_backups()?);
         Ok(Self { repository, change_log, files, backups, at, identities, progress })
     }
@@ -419,7 +418,7 @@ impl<'a> RecordingSearch<'a> {
     ) -> Result<ExistingOrBuilt<T>> {
         let Self { ref change_log, identities, progress, .. } = *self;
         let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-        let backup = VerifiedSnapshot::open_and_verify(&stored_backup.path, &options, progress)?;
+        let backup = VerifiedSnapshot::open_and_verify(&stored_backup.location, &options, progress)?;
         let contents = backup.contents();
         // A backup can be newer than the revision in its name, or older if its server had lost writes.
         let first_needed = contents.current_revision().min(revision) + 1 - COMPARED_REVISIONS;
@@ -450,7 +449,7 @@ fn can_other_backup_be_used(error: &Error, backup: &StoredBackup) -> bool {
     match error {
         // The backup may be older than a restore of the cluster, and the changes newer, or the other way round.
         Error::Corrupt { path, defects } => {
-            *path == backup.path || defects.iter().any(|defect| defect.code == OTHER_HISTORY)
+            *path == backup.location.to_path() || defects.iter().any(|defect| defect.code == OTHER_HISTORY)
         }
         Error::NotASnapshot { .. } => true,
         _ => false,
@@ -463,12 +462,12 @@ fn build_temp_file(
     changes: &BackupWithChanges<'_>,
     progress: &dyn Progress,
 ) -> Result<SnapshotFileAtRevision> {
-    let file = with_temp_file_elsewhere_if_full(&backup.path, |file, _| {
+    let file = with_temp_file_elsewhere_if_full(&backup.location.to_path(), |file, _| {
         changes.write_database(file, progress)?;
-        file.try_clone().map_err(Error::io("opening", &backup.path))
+        file.try_clone().map_err(Error::io("opening", &backup.location.to_path()))
     })?;
-    let path = proc_fd_path(&file);
-    Ok(SnapshotFileAtRevision { path, _built_file: Some(file), ..SnapshotFileAtRevision::in_backup(backup, None) })
+    let location = Location::local(proc_fd_path(&file));
+    Ok(SnapshotFileAtRevision { location, _built_file: Some(file), ..SnapshotFileAtRevision::in_backup(backup, None) })
 }
 
 #[cfg(test)]

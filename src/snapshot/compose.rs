@@ -111,6 +111,7 @@ mod tests {
     use super::*;
     use crate::base::progress::NoProgress;
     use crate::snapshot::verify::{VerifyOptions, verify};
+    use crate::storage::Location;
 
     fn put(key: &str, value: &str) -> KeyChange {
         KeyChange { key: key.into(), value: Some(value.into()) }
@@ -128,7 +129,7 @@ mod tests {
 
         assert_eq!(6, make_snapshot_and_get_last_revision(&path, &changes).unwrap());
 
-        let report = verify(&path, &VerifyOptions::default(), &NoProgress).unwrap();
+        let report = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
         assert_eq!((6, 2, ""), (report.status.revision, report.status.total_key, report.status.version.as_str()));
         assert_eq!(Vec::<String>::new(), report.warnings);
     }
@@ -154,7 +155,10 @@ mod tests {
 
         assert_eq!(1, make_snapshot_and_get_last_revision(&path, &[]).unwrap());
 
-        assert_eq!(0, verify(&path, &VerifyOptions::default(), &NoProgress).unwrap().status.total_key);
+        assert_eq!(
+            0,
+            verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap().status.total_key
+        );
     }
 
     #[test]

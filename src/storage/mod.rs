@@ -2,5 +2,12 @@
 
 #[cfg(feature = "client")]
 pub mod cloud;
+#[cfg(feature = "client")]
+mod dir;
 pub mod disk;
 pub mod encryption;
+mod location;
+
+#[cfg(feature = "client")]
+pub use dir::Dir;
+pub use location::Location;

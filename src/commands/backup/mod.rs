@@ -29,6 +29,7 @@ use crate::client::{ClusterAccess, EndpointConnector, SnapshotStream};
 use crate::repository::{ClusterIdAndMembers, Repository};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::NO_KEYS_WARNING;
+use crate::storage::Location;
 use crate::storage::encryption::{self, Recipients};
 
 /// Minimum size in bytes of a message to the writer thread. etcd sends only 32 KiB at a time. Larger messages wake the
@@ -117,7 +118,7 @@ pub struct BackupReport {
 /// clusters, and for a repository with backups of another cluster. `Unavailable` and `Denied` if no endpoint can be
 /// used. `Stalled` and `SnapshotTransfer` if the snapshot is incomplete. `Interrupted` if the backup was cancelled. No
 /// archive is left after an error.
-pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
+pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
     if options.stall_timeout.is_zero() {
         return Err(Error::invalid_argument("--stall-timeout must be greater than 0"));
@@ -127,7 +128,7 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
     }
     let connector = EndpointConnector::new(&options.access)?;
     let recipients = Recipients::parse_public_keys(&options.recipients)?;
-    let (format, destination) = BackupDestination::open_repository_or_create_file(path, options)?;
+    let (format, destination) = BackupDestination::open_repository_or_create_file(location, options)?;
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
     let start = start_download_from_best_member(&connector, options.stall_timeout);
@@ -135,8 +136,10 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
         Box::pin(state.run_with_progress_reports(start)).await?;
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => {
-            warnings.extend(format.warn_about_name(&strip_age_extension(path)).filter(|_| options.format.is_none()));
-            (path.to_owned(), new_file, None)
+            warnings.extend(
+                format.warn_about_name(&strip_age_extension(&location.to_path())).filter(|_| options.format.is_none()),
+            );
+            (location.to_path(), new_file, None)
         }
         BackupDestination::Repository(repository) => {
             let cluster = ClusterIdAndMembers::from(&manifest);
@@ -145,9 +148,9 @@ pub async fn backup(path: &Path, options: &BackupOptions, progress: Arc<dyn Prog
             if !options.recipients.is_empty() {
                 extension = format!("{extension}.{}", encryption::EXTENSION);
             }
-            let archive_path = repository.create_dir_and_choose_archive_path(manifest.revision, &extension)?;
-            let new_file = UncommittedBackupFile::create(&archive_path)?;
-            (archive_path, new_file, Some(Arc::new(repository)))
+            let archive = repository.create_dir_and_choose_archive_path(manifest.revision, &extension)?;
+            let new_file = UncommittedBackupFile::create(&archive)?;
+            (archive.to_path(), new_file, Some(Arc::new(repository)))
         }
     };
     state.total_bytes.store(stream.expected_stream_len(), Ordering::Relaxed);
@@ -207,16 +210,19 @@ enum BackupDestination {
 impl BackupDestination {
     /// Chooses the format of the backup and creates the new file, so that an unusable path is reported before the
     /// connection to etcd.
-    fn open_repository_or_create_file(path: &Path, options: &BackupOptions) -> Result<(SnapshotFileFormat, Self)> {
+    fn open_repository_or_create_file(
+        location: &Location,
+        options: &BackupOptions,
+    ) -> Result<(SnapshotFileFormat, Self)> {
         // A repository lists only compressed archives.
         if options.format.is_none_or(SnapshotFileFormat::is_written_with_block_index)
-            && let Some(repository) = Repository::at_path_if_repository(path)?
+            && let Some(repository) = Repository::detect(location)
         {
             let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
             return Ok((format, Self::Repository(repository)));
         }
-        let format = choose_file_format(path, options)?;
-        Ok((format, Self::File(UncommittedBackupFile::create(path)?)))
+        let format = choose_file_format(&location.to_path(), options)?;
+        Ok((format, Self::File(UncommittedBackupFile::create(location)?)))
     }
 }
 

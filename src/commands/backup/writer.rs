@@ -1,7 +1,6 @@
 //! Runs the thread that hashes the snapshot, finds its newest revisions, and writes the archive.
 
 use std::io::{self, Write};
-use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
@@ -18,7 +17,8 @@ use crate::base::threads::{start_named_thread, use_cancel_flag_for_this_thread};
 use crate::repository::{ClusterIdAndMembers, Repository};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, KeyRevisionCollector, Manifest, SnapshotFileFormat};
 use crate::snapshot::schema::{KeyValue, MetaBucketContents, RevisionKey, StoredMember, buckets};
-use crate::storage::cloud::{ObjectUpload, ObjectUrl};
+use crate::storage::Location;
+use crate::storage::cloud::ObjectUpload;
 use crate::storage::disk::{NewFile, WritebackWriter};
 use crate::storage::encryption::{OptionallyEncryptedWriter, Recipients};
 
@@ -40,11 +40,11 @@ impl UncommittedBackupFile {
     ///
     /// # Errors
     /// [`Error::ArchiveExists`]; [`Error::Io`] for a missing directory, bucket or permission;
-    /// [`Error::InvalidArgument`] for an invalid URL.
-    pub(super) fn create(path_or_url: &Path) -> Result<Self> {
-        Ok(match ObjectUrl::parse(path_or_url)? {
-            Some(url) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(&url)?)),
-            None => Self::Local(NewFile::create_uncommitted(path_or_url)?),
+    /// [`Error::InvalidArgument`] for the URL of a bucket.
+    pub(super) fn create(location: &Location) -> Result<Self> {
+        Ok(match location.as_remote() {
+            Some(object) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(object)?)),
+            None => Self::Local(NewFile::create_uncommitted(&location.to_path())?),
         })
     }
 }

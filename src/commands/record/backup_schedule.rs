@@ -4,7 +4,7 @@
 //! repository.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use crate::base::threads::{CancelFlag, cancel_flag_of_this_thread};
 use crate::commands::backup::{BackupOptions, BackupReport, backup};
 use crate::repository::changes::{ChangeFileList, ChangeLog};
 use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, is_from_future};
+use crate::storage::Location;
 
 /// Maximum time between two checks whether a backup is due. A backup can be due early, because another program may have
 /// deleted changes that the newest ones need.
@@ -76,12 +77,17 @@ impl BackupSchedule {
     }
 
     /// Starts the next backup in the background, if it is due.
-    pub(super) fn start_backup_if_due(&mut self, path: &Path, options: &RecordingOptions, progress: Arc<dyn Progress>) {
+    pub(super) fn start_backup_if_due(
+        &mut self,
+        location: &Location,
+        options: &RecordingOptions,
+        progress: Arc<dyn Progress>,
+    ) {
         if self.running.is_some() || Instant::now() < self.next_check {
             return;
         }
         let min_interval = if std::mem::take(&mut self.is_required) { None } else { Some(options.backup_interval) };
-        self.running = Some(Box::pin(back_up_if_due(path.to_owned(), options.backup.clone(), min_interval, progress)));
+        self.running = Some(Box::pin(back_up_if_due(location.clone(), options.backup.clone(), min_interval, progress)));
     }
 
     /// Waits for the result of the running backup. Waits forever if there is none.
@@ -167,15 +173,15 @@ impl Progress for BackupThreadProgress {
 ///
 /// If the returned future is dropped, the backup is cancelled.
 async fn back_up_if_due(
-    path: PathBuf,
+    location: Location,
     options: BackupOptions,
     min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
 ) -> Result<ScheduledBackupOutcome> {
-    let repository_path = path.clone();
+    let path = location.to_path();
     let back_up = move || {
         let progress = Arc::new(BackupThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
-        back_up_on_this_thread(&repository_path, &options, min_interval, progress)
+        back_up_on_this_thread(&location, &options, min_interval, progress)
     };
     run_on_new_thread(&path, back_up).await
 }
@@ -183,20 +189,21 @@ async fn back_up_if_due(
 /// Returns an error if the repository contains backups of another cluster than `cluster`. A repository that can't be
 /// read within a few seconds is accepted, because each backup checks this again.
 pub(super) async fn refuse_repository_of_other_cluster(
-    path: &Path,
+    location: &Location,
     options: &BackupOptions,
     cluster_id: &str,
     list: MemberList,
 ) -> std::result::Result<(), ConnectionEndReason> {
-    let (repository_path, is_proxy) = (path.to_owned(), list.is_from_proxy());
+    let (repository, is_proxy) = (Repository::open(location), list.is_from_proxy());
     let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
-    let check = move || Repository::at_path_or_url(&repository_path)?.check_new_backup(&cluster, false).map(drop);
-    let checked = timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(path, check)).await.unwrap_or(Ok(()));
+    let check = move || repository.check_new_backup(&cluster, false).map(drop);
+    let checked =
+        timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(&location.to_path(), check)).await.unwrap_or(Ok(()));
     if checked.is_ok() || !is_proxy {
         return checked.map_err(ConnectionEndReason::OtherCluster);
     }
     // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the snapshot.
-    match back_up_if_due(path.to_owned(), options.clone(), None, Arc::new(NoProgress)).await {
+    match back_up_if_due(location.clone(), options.clone(), None, Arc::new(NoProgress)).await {
         Ok(_) => Ok(()),
         Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEndReason::OtherCluster(error)),
         Err(error) => Err(ConnectionEndReason::Reconnect(error.to_string())),
@@ -214,21 +221,22 @@ async fn run_on_new_thread<T: Send + 'static>(
 }
 
 fn back_up_on_this_thread(
-    path: &Path,
+    location: &Location,
     options: &BackupOptions,
     min_interval: Option<Duration>,
     progress: Arc<dyn Progress>,
 ) -> Result<ScheduledBackupOutcome> {
     if let Some(interval) = min_interval {
-        let start_of_changes = find_newest_history_start_time(&ChangeLog::at_path_or_url(path)?.list_files()?);
-        let backups = Repository::at_path_or_url(path)?.list_unchecked_backups()?;
+        let start_of_changes = find_newest_history_start_time(&ChangeLog::open(location).list_files()?);
+        let backups = Repository::open(location).list_unchecked_backups()?;
         let remaining = find_time_until_next_backup(interval, start_of_changes, &backups, current_unix_seconds());
         if !remaining.is_zero() {
             return Ok(ScheduledBackupOutcome::NotDue(remaining));
         }
     }
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::io("backing up to", path))?;
-    let result = runtime.block_on(Box::pin(backup(path, options, progress)));
+    let runtime =
+        Builder::new_current_thread().enable_all().build().map_err(Error::io("backing up to", &location.to_path()))?;
+    let result = runtime.block_on(Box::pin(backup(location, options, progress)));
     // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
     runtime.shutdown_background();
     Ok(ScheduledBackupOutcome::Complete(Box::new(result?)))
@@ -265,7 +273,7 @@ mod tests {
         let now = current_unix_seconds();
         let backup = |created_at| StoredBackup {
             name: String::new(),
-            path: PathBuf::new(),
+            location: Location::local(""),
             created_at,
             revision: 1,
             size: 1,

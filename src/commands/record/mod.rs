@@ -18,7 +18,6 @@ mod recorder;
 mod superseded_files;
 mod writer;
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +28,7 @@ use self::recorder::Recorder;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::commands::backup::BackupOptions;
+use crate::storage::Location;
 
 /// Function that receives messages about the work of the recorder, for a log.
 pub type NoticeFunction = Arc<dyn Fn(String) + Send + Sync>;
@@ -73,7 +73,7 @@ pub struct RecordingReport {
 /// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
 /// supervisor can start it with new ones.
 pub async fn record_changes_and_back_up(
-    path: &Path,
+    location: &Location,
     options: &RecordingOptions,
     progress: Arc<dyn Progress>,
     notify: NoticeFunction,
@@ -83,5 +83,5 @@ pub async fn record_changes_and_back_up(
         return Err(Error::invalid_argument("--max-delay and --backup-every must be greater than 0"));
     }
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
-    Box::pin(Recorder::start(path, options, progress, notify)?.record_until_cancelled()).await
+    Box::pin(Recorder::start(location, options, progress, notify)?.record_until_cancelled()).await
 }

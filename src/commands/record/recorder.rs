@@ -3,7 +3,6 @@
 mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +28,7 @@ use crate::repository::changes::{
     ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFile, ChangeFileId, ChangeFileName, ChangeLog, GapReason, LateRevisions,
     RecordedChange, encode_revision,
 };
+use crate::storage::Location;
 use crate::storage::encryption::Recipients;
 
 /// The smallest possible key. It is read to get the revision of the cluster.
@@ -70,7 +70,7 @@ struct RevisionsToCatchUp {
 }
 
 pub(super) struct Recorder {
-    path: PathBuf,
+    location: Location,
     options: RecordingOptions,
     connector: EndpointConnector,
     writer: ChangeFileWriter,
@@ -114,22 +114,22 @@ pub(super) struct Recorder {
 impl Recorder {
     /// Reads the end of the recorded changes, and starts the thread that writes new ones. Connects to no server.
     pub(super) fn start(
-        path: &Path,
+        location: &Location,
         options: &RecordingOptions,
         progress: Arc<DelayedCancellation>,
         notify: NoticeFunction,
     ) -> Result<Self> {
         let recipients = Recipients::parse_public_keys(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
-        let mut position = HistoryPosition::read_from_unencrypted_changes(&ChangeLog::at_path_or_url(path)?)
-            .unwrap_or_else(|error| {
+        let mut position =
+            HistoryPosition::read_from_unencrypted_changes(&ChangeLog::open(location)).unwrap_or_else(|error| {
                 notify(format!("the recorded changes can't be continued: {error}"));
                 None
             });
         let mut backups = BackupSchedule::new();
         if let Some(position) = &mut position {
             // The first backup of an earlier recorder may have failed.
-            let restorable = Repository::at_path_or_url(path)?.find_newest_range_if_restorable(None);
+            let restorable = Repository::open(location).find_newest_range_if_restorable(None);
             position.has_backup = restorable.is_ok_and(|changes| changes.is_some());
             if !position.has_backup {
                 backups.require_backup();
@@ -138,10 +138,10 @@ impl Recorder {
         let continued = position.as_ref().filter(|position| position.has_backup);
         let restorable = continued.map(|position| (0, position.last_revision));
         Ok(Self {
-            path: path.to_owned(),
+            location: location.clone(),
             options: options.clone(),
             connector,
-            writer: ChangeFileWriter::start(path, recipients, Arc::clone(&notify))?,
+            writer: ChangeFileWriter::start(location, recipients, Arc::clone(&notify))?,
             progress,
             notify,
             position,
@@ -279,7 +279,7 @@ impl Recorder {
                     }
                     // A history without a backup can't be restored. So a due backup is started even if the recorder was
                     // just cancelled.
-                    self.backups.start_backup_if_due(&self.path, &self.options, progress.clone());
+                    self.backups.start_backup_if_due(&self.location, &self.options, progress.clone());
                     let written = self.writer.written_size();
                     if !progress.should_continue_after_report(ProgressStage::Receive, written, None)
                         || (progress.is_requested()
@@ -373,7 +373,7 @@ impl Recorder {
             if is_other_cluster && !self.options.backup.allow_other_cluster {
                 // Nothing is written to a repository with backups of another cluster.
                 let list = connection.local_member_list().await?;
-                refuse_repository_of_other_cluster(&self.path, &self.options.backup, &cluster_id, list).await?;
+                refuse_repository_of_other_cluster(&self.location, &self.options.backup, &cluster_id, list).await?;
             }
             (self.notify)(format!("a new backup is needed, because {message}"));
             // Clear `restart_reason` last: if a step above fails, the next connection must still begin a new history.

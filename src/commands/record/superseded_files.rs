@@ -55,6 +55,7 @@ mod tests {
     use std::fs::{self, File};
 
     use super::*;
+    use crate::storage::Location;
 
     #[test]
     fn deletes_files_superseded_in_two_lists() {
@@ -66,7 +67,7 @@ mod tests {
             let name = format!("{time}-{time}.r{first}-r{last}.{previous_id:016}-{last:016}.zst");
             File::create(changes.join(name)).unwrap();
         };
-        let change_log = ChangeLog::at_path_or_url(repository.path()).unwrap();
+        let change_log = ChangeLog::open(&Location::local(repository.path()));
         let start = Instant::now();
         let mut cleaner = SupersededFileCleaner::new(start);
         // Lets the recorder write a file after some minutes, and returns the number of files that are left.

@@ -15,6 +15,7 @@ use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
 use crate::base::threads::is_this_thread_cancelled;
 use crate::repository::changes::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
+use crate::storage::Location;
 use crate::storage::cloud::has_expired_credentials;
 use crate::storage::encryption::Recipients;
 
@@ -186,13 +187,13 @@ pub(super) struct ChangeFileWriter {
 }
 
 impl ChangeFileWriter {
-    pub(super) fn start(path: &Path, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
-        let change_log = ChangeLog::at_path_or_url(path)?;
+    pub(super) fn start(location: &Location, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
+        let change_log = ChangeLog::open(location);
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
         let written = Arc::default();
         let writer = WriterThread { change_log, recipients, notify, written: Arc::clone(&written) };
         let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
-        Ok(Self { thread: Some(thread.map_err(Error::io("writing", path))?), queue, written })
+        Ok(Self { thread: Some(thread.map_err(Error::io("writing", &location.to_path()))?), queue, written })
     }
 
     /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
@@ -281,7 +282,8 @@ mod tests {
     fn writes_all_files_before_it_ends() {
         let repository = tempfile::tempdir().unwrap();
         let notify: NoticeFunction = Arc::new(|_| ());
-        let mut writer = ChangeFileWriter::start(repository.path(), Recipients::default(), notify).unwrap();
+        let mut writer =
+            ChangeFileWriter::start(&Location::local(repository.path()), Recipients::default(), notify).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let [mut first, mut last] = [2, 3].map(|revision| Some(make_file(revision, ChangeFileId::NONE, b"")));
         let report = runtime.block_on(async {

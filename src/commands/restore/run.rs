@@ -1,7 +1,5 @@
 //! Runs the steps of a restore. Most steps need the result of the step before, so that no check can be left out.
 
-use std::path::Path;
-
 use super::free_space::check_free_space;
 use super::inputs::{CheckedRestoreInputs, RestoreDestination};
 use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
@@ -16,15 +14,16 @@ use crate::member::raft::{snap, wal};
 use crate::member::{find_member_lock, verify_raft_files_and_membership};
 use crate::snapshot::file::SnapshotFile;
 use crate::snapshot::verify::VerifiedSnapshot;
+use crate::storage::Location;
 use crate::storage::disk::{OldDirDeletionError, StagedDir};
 
-/// Restores the snapshot at `snapshot_path` as one member of a new cluster.
+/// Restores the snapshot at `location` as one member of a new cluster.
 ///
 /// To restore a cluster, call `restore` once for each member. Pass the same snapshot, `initial_cluster` and token each
 /// time, and the name of the member to restore.
-pub fn restore(snapshot_path: &Path, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
+pub fn restore(location: &Location, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
     let destination = RestoreDestination::check_options_and_dirs(options)?;
-    let snapshot_file = SnapshotFile::open(snapshot_path, &options.identities)?;
+    let snapshot_file = SnapshotFile::open(location, &options.identities)?;
     restore_to_destination(RestoreSource::File(&snapshot_file), &destination, options, progress, &NoMoveHooks)
 }
 
@@ -159,6 +158,8 @@ mod tests {
     use std::fs;
     use std::sync::atomic::{AtomicU32, Ordering};
 
+    use std::path::Path;
+
     use super::*;
     use crate::member::raft::fixture::create_single_member_config;
     use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
@@ -199,7 +200,7 @@ mod tests {
         };
         let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
 
-        let report = restore(&snapshot, &options, &progress).unwrap();
+        let report = restore(&Location::local(&snapshot), &options, &progress).unwrap();
 
         let names = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let mut names: Vec<_> = names.filter(|name| name.contains("data")).collect();

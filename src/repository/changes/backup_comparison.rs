@@ -90,6 +90,7 @@ mod tests {
     use crate::base::progress::NoProgress;
     use crate::snapshot::schema::Revision;
     use crate::snapshot::verify::VerifyOptions;
+    use crate::storage::Location;
 
     fn encode_put(key: &[u8], create_revision: i64, mod_revision: i64, version: i64) -> Vec<u8> {
         let mut stored_value = Vec::new();
@@ -112,7 +113,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), build_database(4096, &contents).unwrap()).unwrap();
         let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
-        VerifiedSnapshot::open_and_verify(file.path(), &options, &NoProgress).unwrap()
+        VerifiedSnapshot::open_and_verify(&Location::local(file.path()), &options, &NoProgress).unwrap()
     }
 
     #[test]

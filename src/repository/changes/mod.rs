@@ -47,8 +47,8 @@ pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReaso
 use crate::base::clock::{current_unix_millis, format_rfc3339};
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
-use crate::storage::cloud::LocalOrRemoteDir;
 use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
+use crate::storage::{Dir, Location};
 
 /// Directory of the change files in a repository.
 const CHANGES_DIR: &str = "changes";
@@ -84,19 +84,16 @@ pub struct RevisionAtTime {
 }
 
 /// The change files of a repository.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ChangeLog {
-    dir: LocalOrRemoteDir,
+    dir: Dir,
 }
 
 impl ChangeLog {
-    /// Returns the change files of the repository at a path or URL. Sends no request, and does not check that there are
-    /// any.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid URL.
-    pub fn at_path_or_url(repository_path: &Path) -> Result<Self> {
-        Ok(Self { dir: LocalOrRemoteDir::at_path_or_url(&repository_path.join(CHANGES_DIR))? })
+    /// Returns the change files of the repository at `repository`. Does not check that there are any.
+    #[must_use]
+    pub fn open(repository: &Location) -> Self {
+        Self { dir: Dir::new(repository.join(CHANGES_DIR)) }
     }
 
     /// Lists all change files. Other files are ignored.
@@ -115,7 +112,7 @@ impl ChangeLog {
     /// Returns the path or URL of a change file.
     #[must_use]
     pub fn path_or_url_of(&self, name: &ChangeFileName) -> PathBuf {
-        self.dir.path_or_url_of(&name.to_string())
+        self.dir.join(&name.to_string()).to_path()
     }
 
     /// Reads and checks a change file.
@@ -162,7 +159,7 @@ impl ChangeLog {
 
     /// Replaces the status of the recorder. All changes before `status.saved_until` must already be written.
     pub fn write_status(&self, status: RecordingStatus) -> Result<()> {
-        let write_error = Error::io("writing", &self.dir.path_or_url_of(STATUS_FILE));
+        let write_error = Error::io("writing", &self.dir.join(STATUS_FILE).to_path());
         let text = serde_json::to_vec(&status).map_err(|error| write_error(error.into()))?;
         self.dir.create_or_replace(STATUS_FILE, &text)
     }

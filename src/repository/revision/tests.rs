@@ -1,6 +1,7 @@
 //! Tests of finding and building snapshots.
 
 use std::fs;
+use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
@@ -49,7 +50,7 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     let snapshots = repository.join("snapshots");
     fs::create_dir_all(&snapshots).unwrap();
     let backup = snapshots.join(generate_backup_name(created_at, revision));
-    let database = fs::read(&compacted.path).unwrap();
+    let database = fs::read(compacted.location.to_path()).unwrap();
     fs::write(backup.with_extension("tar.zst"), [&database, &Sha256::digest(&database)[..]].concat()).unwrap();
     fs::write(backup.with_extension("json"), r#"{"archive_size": 0}"#).unwrap();
 }
@@ -59,7 +60,8 @@ fn make_change_file(first_revision: i64, all_changes: &[KeyChange]) -> ChangeFil
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cluster.db");
     let last_revision = make_snapshot_and_get_last_revision(&path, all_changes).unwrap();
-    let cluster = VerifiedSnapshot::open_and_verify(&path, &VerifyOptions::default(), &NoProgress).unwrap();
+    let cluster =
+        VerifiedSnapshot::open_and_verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
     let bucket = cluster.database().bucket(buckets::KEY).unwrap().unwrap();
     let mut file = ChangeFile::new("a1".to_owned(), first_revision);
     for main in first_revision..=last_revision {
@@ -93,8 +95,7 @@ fn add_change_file(
         id: ChangeFileId::generate(),
         is_encrypted: false,
     };
-    ChangeLog::at_path_or_url(repository)
-        .unwrap()
+    ChangeLog::open(&Location::local(repository))
         .write_file(&name, &file.compress().unwrap(), &Recipients::default())
         .unwrap();
     name.id
@@ -107,7 +108,7 @@ fn record_changes(repository: &Path, received_at: u64, first_revision: i64, all_
 
 fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<SnapshotFileAtRevision> {
     find_or_build_snapshot(
-        repository,
+        &Location::local(repository),
         Selection { at, revision, keep_history: false },
         &Identities::default(),
         &NoProgress,
@@ -116,7 +117,7 @@ fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<Sna
 
 /// Returns the last revision of a snapshot, and the value that was written with this revision.
 fn read_last_value(snapshot: &SnapshotFileAtRevision) -> (i64, String) {
-    let reader = SnapshotReader::open_snapshot(&snapshot.path, &Identities::default(), &NoProgress).unwrap();
+    let reader = SnapshotReader::open_snapshot(&snapshot.location, &Identities::default(), &NoProgress).unwrap();
     let revision = reader.resolve_revision(snapshot.revision).unwrap();
     let found = reader.get_key(revision.to_string().as_bytes(), Some(revision), &NoProgress).unwrap().unwrap();
     (revision, String::from_utf8(found.value).unwrap())
@@ -212,8 +213,8 @@ fn uses_an_older_backup_if_the_newest_is_damaged_or_incomplete() {
     // This server had lost the last revisions, so its backup ends at revision 15.
     add_backup(dir.path(), START + 60, 25, &changes[..14]);
     add_backup(dir.path(), START + 60, 30, &changes);
-    let repository = Repository::at_path_or_url(dir.path()).unwrap();
-    fs::write(&repository.list_unchecked_backups().unwrap().pop().unwrap().path, "damaged").unwrap();
+    let repository = Repository::open(&Location::local(dir.path()));
+    fs::write(repository.list_unchecked_backups().unwrap().pop().unwrap().location.to_path(), "damaged").unwrap();
 
     let found = find(dir.path(), None, Some(85)).unwrap();
 
@@ -240,7 +241,7 @@ fn lists_the_backups_of_each_range() {
     add_backup(dir.path(), START + 3600, 35, &changes[..34]);
     add_file(3600, ChangeFileId::NONE, 15, 50);
     add_file(7200, ChangeFileId::NONE, 15, 45);
-    let repository = Repository::at_path_or_url(dir.path()).unwrap();
+    let repository = Repository::open(&Location::local(dir.path()));
     let backups = repository.list_unchecked_backups().unwrap();
 
     let ranges = repository.list_recorded_revision_ranges(&backups).unwrap();
@@ -377,7 +378,7 @@ fn restores_changes_with_expired_leases() {
     let found = find(dir.path(), None, Some(22)).unwrap();
 
     assert_eq!(read_last_value(&found), (22, "value".to_owned()));
-    let reader = SnapshotReader::open_snapshot(&found.path, &Identities::default(), &NoProgress).unwrap();
+    let reader = SnapshotReader::open_snapshot(&found.location, &Identities::default(), &NoProgress).unwrap();
     let [lease] = &reader.leases(&NoProgress).unwrap()[..] else { panic!() };
     assert_eq!((lease.lease.id, lease.lease.ttl, &lease.keys[..]), (7, 1, &[b"22".to_vec()][..]));
     assert!(reader.get_key(b"20", None, &NoProgress).unwrap().is_none());
@@ -443,7 +444,7 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
         ..RestoreOptions::new(dir.path().join("data"), create_single_member_config())
     };
     let at = seconds.map(|seconds| START + seconds);
-    restore_from_file_or_repository(repository, at, &options, &NoProgress, &NoMoveHooks)
+    restore_from_file_or_repository(&Location::local(repository), at, &options, &NoProgress, &NoMoveHooks)
 }
 
 /// Restores a time (seconds after `START`). Returns the revision, and the time of day in the warning that the data is
@@ -498,7 +499,7 @@ fn warns_about_a_time_before_a_restore_of_the_cluster() {
 #[test]
 fn warns_about_a_time_after_the_end_of_the_recording() {
     let (dir, _, changes) = make_recording_up_to_revision_30();
-    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    let change_log = ChangeLog::open(&Location::local(dir.path()));
     assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
 
     change_log.write_status(RecordingStatus { saved_until: START + 60, last_revision: 30 }).unwrap();
@@ -555,7 +556,8 @@ fn does_not_discard_the_backup_to_which_changes_are_added() {
         ..RestoreOptions::new(data_dir, create_single_member_config())
     };
 
-    let error = restore_from_file_or_repository(repository.path(), None, &options, &NoProgress, &NoMoveHooks);
+    let error =
+        restore_from_file_or_repository(&Location::local(repository.path()), None, &options, &NoProgress, &NoMoveHooks);
 
     assert!(error.unwrap_err().to_string().contains("which --discard-old would delete"));
 }
@@ -567,7 +569,7 @@ fn restores_from_a_merged_file() {
     let mut merged = MergedChangeFile::new(&small_files[0]).unwrap();
     merged.append_file(&small_files[1]).unwrap();
     small_files.into_iter().fold(previous_id, |id, file| add_change_file(dir.path(), START + 60, id, file));
-    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    let change_log = ChangeLog::open(&Location::local(dir.path()));
     let last_small_file = change_log.list_files().unwrap().find_newest_file().unwrap();
     let name = ChangeFileName { first_revision: 31, previous_id, ..last_small_file };
     change_log.write_file(&name, &merged.to_bytes().unwrap(), &Recipients::default()).unwrap();
@@ -592,7 +594,7 @@ fn reads_only_the_needed_change_files() {
         previous_id = add_change_file(dir.path(), START + seconds, previous_id, file);
     }
     add_backup(dir.path(), START + 30, 80, &changes[..79]);
-    let change_log = ChangeLog::at_path_or_url(dir.path()).unwrap();
+    let change_log = ChangeLog::open(&Location::local(dir.path()));
     for file in change_log.list_files().unwrap().iter().filter(|file| [21, 91].contains(&file.first_revision)) {
         fs::write(change_log.path_or_url_of(file), "damaged").unwrap();
     }

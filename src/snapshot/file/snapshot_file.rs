@@ -24,8 +24,9 @@ use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::size::format_size;
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
+use crate::storage::Location;
 #[cfg(feature = "client")]
-use crate::storage::cloud::{ObjectSource, ObjectUrl};
+use crate::storage::cloud::ObjectSource;
 use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
 use crate::storage::encryption::{DecryptedSource, Identities};
 
@@ -94,25 +95,33 @@ impl fmt::Debug for SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Opens the snapshot file at `path`, and detects its format by its content. The path can be a URL such as
-    /// `s3://bucket/name`. An encrypted file is decrypted with one of the `identities` while it is read.
+    /// Opens the snapshot file at `location`, and detects its format by its content. An encrypted file is decrypted
+    /// with one of the `identities` while it is read.
     ///
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the start or the end of the file is damaged; [`Error::Io`];
-    /// [`Error::InvalidArgument`] for an invalid URL, and for an encrypted file that no identity can decrypt.
-    pub fn open(path: &Path, identities: &Identities) -> Result<Self> {
+    /// [`Error::InvalidArgument`] for an encrypted file that no identity can decrypt.
+    pub fn open(location: &Location, identities: &Identities) -> Result<Self> {
+        let path = &location.to_path();
         #[cfg(feature = "client")]
-        if let Some(url) = ObjectUrl::parse(path)? {
-            return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(&url)?), identities);
+        if let Some(object) = location.as_remote() {
+            return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(object)?), identities);
         }
         // The state is read before the file is opened, because a write can change the length of the file.
         let write_detector = WriteDetector::remember_file_state(path);
-        let source = open_regular_file_as_source(path)?;
-        let file = source.file().try_clone().map_err(Error::io("opening", path))?;
-        let opened = Self::open_source(path, Arc::new(source), identities)?;
+        Ok(Self { write_detector, ..Self::from_file(&open_regular_file(path)?, path, identities)? })
+    }
+
+    /// Does the same as [`SnapshotFile::open`] for an open file, but does not detect writes of other processes. If the
+    /// file grows later, the new bytes are ignored. `name` is used in messages.
+    pub fn from_file(file: &File, name: &Path, identities: &Identities) -> Result<Self> {
+        let clone_file = || file.try_clone().map_err(Error::io("opening", name));
+        let len = file.metadata().map_err(Error::io("reading", name))?.len();
+        let opened = Self::open_source(name, Arc::new(FileSource::new(clone_file()?, len)), identities)?;
         let is_encrypted = opened.source.len() != opened.file_len;
-        let database_file = Some(file).filter(|_| opened.format == SnapshotFileFormat::DATABASE && !is_encrypted);
-        Ok(Self { database_file, write_detector, ..opened })
+        let database_file =
+            (opened.format == SnapshotFileFormat::DATABASE && !is_encrypted).then(clone_file).transpose()?;
+        Ok(Self { database_file, ..opened })
     }
 
     pub(super) fn open_source(path: &Path, source: Arc<dyn ReadAt>, identities: &Identities) -> Result<Self> {
@@ -397,9 +406,8 @@ fn fail_if_snapshot_is_too_long(path: &Path, min_snapshot_len: u64, database_len
     Err(Error::Corrupt { path: path.to_owned(), defects: vec![Defect::new("snapshot-size", message).at_offset(0)] })
 }
 
-/// Opens a regular file. If the file grows later, the new bytes are ignored.
-fn open_regular_file_as_source(path: &Path) -> Result<FileSource> {
-    let file = open_regular_file_unless_untrusted_symlink(path).map_err(|error| {
+fn open_regular_file(path: &Path) -> Result<File> {
+    open_regular_file_unless_untrusted_symlink(path).map_err(|error| {
         if error.kind() != io::ErrorKind::InvalidInput {
             return Error::io("opening", path)(error);
         }
@@ -412,7 +420,5 @@ fn open_regular_file_as_source(path: &Path) -> Result<FileSource> {
             "it is not a regular file".to_owned()
         };
         Error::NotASnapshot { path: path.to_owned(), reason }
-    })?;
-    let len = file.metadata().map_err(Error::io("reading", path))?.len();
-    Ok(FileSource::new(file, len))
+    })
 }

@@ -183,6 +183,7 @@ mod tests {
     use crate::snapshot::file::tests::archive_with_key_revisions;
     use crate::snapshot::file::{Codec, KeyRevisionCollector};
     use crate::snapshot::read::{HashKvVariant, KeyRange, SnapshotReader};
+    use crate::storage::Location;
     use crate::storage::encryption::Identities;
 
     const PAGE_SIZE: usize = 4096;
@@ -235,7 +236,9 @@ mod tests {
     fn open(snapshot_file: &[u8]) -> Arc<SnapshotReader> {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, snapshot_file).unwrap();
-        Arc::new(SnapshotReader::open_snapshot(file.path(), &Identities::default(), &NoProgress).unwrap())
+        Arc::new(
+            SnapshotReader::open_snapshot(&Location::local(file.path()), &Identities::default(), &NoProgress).unwrap(),
+        )
     }
 
     const LONG_READS: [fn(&SnapshotReader) -> u64; 3] = [

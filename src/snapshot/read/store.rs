@@ -1,5 +1,6 @@
 //! Opens a snapshot for reading at any stored revision.
 
+use std::fs::File;
 use std::mem;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ use crate::snapshot::schema::{
     open_key_bucket_and_read_meta,
 };
 use crate::snapshot::verify::{self, DatabaseSummary};
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 /// Maximum number of entries, and of bytes, that are read between two progress reports.
@@ -68,7 +70,7 @@ struct PartialKeyIndex {
 pub(super) type VisitResult = Result<ControlFlow<()>>;
 
 impl SnapshotReader {
-    /// Opens the snapshot at `path` for reading. All file formats are supported, and no file lock is taken.
+    /// Opens the snapshot at `location` for reading. All file formats are supported, and no file lock is taken.
     /// `identities` are the private keys for an encrypted file. `extraction_progress` is called only while a file is
     /// extracted.
     ///
@@ -79,10 +81,14 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] for damaged meta pages or a damaged root; [`Error::StorageVersion`];
     /// [`Error::Changed`] if another process keeps writing to the database; [`Error::Io`]; [`Error::Interrupted`].
-    pub fn open_snapshot(path: &Path, identities: &Identities, extraction_progress: &dyn Progress) -> Result<Self> {
+    pub fn open_snapshot(
+        location: &Location,
+        identities: &Identities,
+        extraction_progress: &dyn Progress,
+    ) -> Result<Self> {
         let mut attempts = 1;
         loop {
-            let snapshot_file = SnapshotFile::open(path, identities)?;
+            let snapshot_file = SnapshotFile::open(location, identities)?;
             if snapshot_file.local_uncompressed_database_file().is_none() {
                 return Self::from_snapshot_file(snapshot_file, extraction_progress);
             }
@@ -101,6 +107,11 @@ impl SnapshotReader {
             attempts += 1;
             thread::sleep(OPEN_PAUSE);
         }
+    }
+
+    /// Reads an open, unencrypted file that no other process writes to. `name` is used in messages.
+    pub fn from_file(file: &File, name: &Path, progress: &dyn Progress) -> Result<Self> {
+        Self::from_snapshot_file(SnapshotFile::from_file(file, name, &Identities::default())?, progress)
     }
 
     fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {

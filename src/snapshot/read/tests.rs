@@ -20,6 +20,7 @@ use crate::snapshot::file::{Codec, KeyRevisionCollector};
 use crate::snapshot::schema::proto::{append_bytes_field, append_uint_field};
 use crate::snapshot::schema::{KeyVersion, Revision, buckets};
 use crate::snapshot::verify::{VerifyOptions, verify};
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 type HistoryBuckets = BTreeMap<Vec<u8>, EntryMap>;
@@ -104,7 +105,7 @@ struct OpenTestSnapshot {
 fn write(directory: &TempDir, name: &str, bytes: &[u8]) -> Result<Arc<SnapshotReader>, Error> {
     let path = directory.path().join(name);
     fs::write(&path, bytes).unwrap();
-    SnapshotReader::open_snapshot(&path, &Identities::default(), &NoProgress).map(Arc::new)
+    SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress).map(Arc::new)
 }
 
 fn open(buckets: &HistoryBuckets) -> OpenTestSnapshot {
@@ -264,7 +265,7 @@ proptest! {
             for key in &keys {
                 // Another search could have built the index, so the archive is opened again.
                 let path = archive.store.path();
-                let again = SnapshotReader::open_snapshot(path, &Identities::default(), &NoProgress).unwrap();
+                let again = SnapshotReader::open_snapshot(&Location::local(path), &Identities::default(), &NoProgress).unwrap();
                 let found = again.get_key(key, Some(revision), &NoProgress).unwrap();
                 prop_assert_eq!(found, with_index.get_key(key, Some(revision), &NoProgress).unwrap());
             }
@@ -505,7 +506,9 @@ fn reports_concurrent_writes_instead_of_damage() {
     let file = fs::File::create(&path).unwrap();
     commit(&file, 2, 2);
     commit(&file, 3, 3);
-    let store = SnapshotReader::open_snapshot(&path, &Identities::default(), &NoProgress).map(Arc::new).unwrap();
+    let store = SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress)
+        .map(Arc::new)
+        .unwrap();
     assert_eq!(1, store.count_live_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
     // The page of the last transaction is after the end of the file when it was opened.
     for (txid, page) in [(4, 2), (5, 9)] {
@@ -530,7 +533,7 @@ fn opening_reads_a_single_transaction() {
             later.for_each(|txid| commit(&file, txid, txid % 2 + 2));
         });
         for _ in 0..500 {
-            match SnapshotReader::open_snapshot(&path, &Identities::default(), &NoProgress) {
+            match SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress) {
                 Ok(store) if store.compact_revision() == Some(store.current_revision() - 1) => {}
                 Ok(store) => mixed.push(format!("{:?} and {}", store.compact_revision(), store.current_revision())),
                 Err(Error::Changed { .. }) => {}
@@ -565,7 +568,7 @@ fn rejects_databases_of_other_programs_and_newer_versions() {
         let opened = write(&directory, "db", &build_database(PAGE_SIZE, &later).unwrap());
         assert_eq!(refused, matches!(opened, Err(Error::StorageVersion { .. })), "{version}");
         let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
-        let verified = verify(&directory.path().join("db"), &options, &NoProgress);
+        let verified = verify(&Location::local(directory.path().join("db")), &options, &NoProgress);
         assert_eq!(refused, matches!(verified, Err(Error::StorageVersion { .. })), "{version}");
         assert_eq!(refused, verified.is_err());
     }

@@ -15,6 +15,7 @@ use crate::base::error::Error;
 use crate::base::progress::NoProgress;
 use crate::snapshot::schema::proto::{append_bytes_field, append_uint_field};
 use crate::snapshot::schema::{Revision, buckets};
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 type Buckets = BTreeMap<Vec<u8>, EntryMap>;
@@ -88,7 +89,7 @@ impl TestDirectory {
 fn verify_buckets(buckets: &Buckets) -> std::result::Result<VerifyReport, Vec<&'static str>> {
     let directory = TestDirectory::new();
     let path = directory.file(&with_trailer(build_database(PAGE_SIZE, buckets).unwrap()));
-    match verify(&path, &VerifyOptions::default(), &NoProgress) {
+    match verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress) {
         Ok(report) => Ok(report),
         Err(Error::Corrupt { defects, .. }) => Err(defects.iter().map(|defect| defect.code).collect()),
         Err(other) => panic!("{other}"),
@@ -332,15 +333,19 @@ fn accepts_a_missing_or_wrong_hash_only_with_skip_hash_check() {
     let skip = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
     let path = directory.file(&database);
 
-    assert!(matches!(verify(&path, &VerifyOptions::default(), &NoProgress), Err(Error::MissingHash { .. })));
-    assert!(!verify(&path, &skip, &NoProgress).unwrap().hash_checked);
+    assert!(matches!(
+        verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress),
+        Err(Error::MissingHash { .. })
+    ));
+    assert!(!verify(&Location::local(&path), &skip, &NoProgress).unwrap().hash_checked);
 
     let path = directory.file(&[database.as_slice(), &[0; 32]].concat());
-    let Err(Error::Corrupt { defects, .. }) = verify(&path, &VerifyOptions::default(), &NoProgress) else {
+    let Err(Error::Corrupt { defects, .. }) = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress)
+    else {
         panic!("a wrong hash passed");
     };
     assert_eq!(vec!["hash-mismatch"], defects.iter().map(|defect| defect.code).collect::<Vec<_>>());
-    assert!(verify(&path, &skip, &NoProgress).is_ok());
+    assert!(verify(&Location::local(&path), &skip, &NoProgress).is_ok());
 }
 
 #[test]
@@ -350,7 +355,7 @@ fn reports_truncation_instead_of_a_missing_hash() {
     database.truncate(database.len() - 4096);
 
     let Err(Error::Corrupt { defects, .. }) =
-        verify(&directory.file(&database), &VerifyOptions::default(), &NoProgress)
+        verify(&Location::local(directory.file(&database)), &VerifyOptions::default(), &NoProgress)
     else {
         panic!("a cut database passed");
     };
@@ -366,13 +371,19 @@ fn status_agrees_with_verify_and_needs_no_hash() {
 
     assert_eq!(
         expected,
-        check_database_and_get_status(&directory.file(&database), &Identities::default(), &NoProgress).unwrap().status
+        check_database_and_get_status(&Location::local(directory.file(&database)), &Identities::default(), &NoProgress)
+            .unwrap()
+            .status
     );
     assert_eq!(
         expected,
-        check_database_and_get_status(&directory.file(&with_trailer(database)), &Identities::default(), &NoProgress)
-            .unwrap()
-            .status
+        check_database_and_get_status(
+            &Location::local(directory.file(&with_trailer(database))),
+            &Identities::default(),
+            &NoProgress
+        )
+        .unwrap()
+        .status
     );
 }
 

@@ -15,6 +15,7 @@ use crate::snapshot::file::{
     Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_database_lengths_and_trailer,
 };
 use crate::snapshot::schema::NEWEST_STORAGE_VERSION;
+use crate::storage::Location;
 use crate::storage::disk::{create_unnamed_file, run_while_repeatedly_syncing_file};
 use crate::storage::encryption::Identities;
 
@@ -49,7 +50,7 @@ pub struct VerifiedSnapshot {
 }
 
 impl VerifiedSnapshot {
-    /// Verifies the snapshot at `path`. The file is not changed.
+    /// Verifies the snapshot at `location`. The file is not changed.
     ///
     /// An uncompressed database is read in place. A database in an archive is extracted into an unnamed temporary file,
     /// which exists until the returned value is dropped. The temporary file is created in the directory of the archive.
@@ -58,8 +59,8 @@ impl VerifiedSnapshot {
     /// # Errors
     /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
     /// verified.
-    pub fn open_and_verify(path: &Path, options: &VerifyOptions, progress: &dyn Progress) -> Result<Self> {
-        Self::verify_open_file(&SnapshotFile::open(path, &options.identities)?, options.skip_hash_check, progress)
+    pub fn open_and_verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<Self> {
+        Self::verify_open_file(&SnapshotFile::open(location, &options.identities)?, options.skip_hash_check, progress)
     }
 
     /// Does the same as [`VerifiedSnapshot::open_and_verify`] for a file that is already open.
@@ -244,13 +245,13 @@ impl VerifiedSnapshot {
     }
 }
 
-/// Verifies the snapshot at `path`, and returns a report.
+/// Verifies the snapshot at `location`, and returns a report.
 ///
 /// # Errors
 /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
 /// verified.
-pub fn verify(path: &Path, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
-    VerifiedSnapshot::open_and_verify(path, options, progress).map(|snapshot| snapshot.report())
+pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
+    VerifiedSnapshot::open_and_verify(location, options, progress).map(|snapshot| snapshot.report())
 }
 
 /// The values that `etcdutl snapshot status` prints for a file, and warnings about the file.
@@ -270,11 +271,11 @@ pub struct StatusAndWarnings {
 /// # Errors
 /// [`Error::Corrupt`] if the database has defects.
 pub fn check_database_and_get_status(
-    path: &Path,
+    location: &Location,
     identities: &Identities,
     progress: &dyn Progress,
 ) -> Result<StatusAndWarnings> {
-    let snapshot_file = SnapshotFile::open(path, identities)?;
+    let snapshot_file = SnapshotFile::open(location, identities)?;
     snapshot_file
         .write_detector()
         .result_if_database_unchanged(check_open_file_and_get_status(&snapshot_file, progress))

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::client::{CancelOnDropRequest, ObjectClient};
 use super::failure::{aborted_request_error, convert_to_io_error_with_advice, error_while};
+use super::remote::Remote;
 use super::url::ObjectUrl;
 use crate::base::error::Result;
 
@@ -54,13 +55,13 @@ enum ReadAheadPart {
 }
 
 impl ObjectSource {
-    /// Opens the object at `url` for reading. Sends requests that read the start and the end of the object.
+    /// Opens an object for reading. Sends requests that read the start and the end of the object.
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) with advice, for example for a missing bucket or a wrong key.
-    pub fn open_for_reading(url: &ObjectUrl) -> Result<Self> {
+    pub fn open_for_reading(Remote { url, client }: &Remote) -> Result<Self> {
         url.fail_if_object_name_is_missing()?;
-        let client = Arc::new(ObjectClient::new(url)?);
+        let client = Arc::clone(client);
         // The end is read with a second request, because not every store can read the last bytes of an object whose
         // length is unknown.
         let answer = client.read_range_and_metadata(url, 0..EDGE_LEN);

@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::{MultipartUpload, ObjectMeta};
 
 use super::client::{CancelOnDropRequest, ObjectClient, split_into_frames};
 use super::failure::{convert_to_io_error_with_advice, error_while};
+use super::remote::Remote;
 use super::url::ObjectUrl;
 use crate::base::error::{Error, Result};
 use crate::base::threads::run_despite_cancellation;
@@ -31,7 +33,7 @@ const CLEANUP_TIME: Duration = Duration::from_secs(2);
 ///
 /// If an `ObjectUpload` is dropped before it is finished, it asks the store to delete the uploaded parts.
 pub struct ObjectUpload {
-    client: ObjectClient,
+    client: Arc<ObjectClient>,
     url: ObjectUrl,
     /// The running upload. `None` after the object was completed.
     multipart: Option<Box<dyn MultipartUpload>>,
@@ -55,9 +57,9 @@ impl ObjectUpload {
     /// # Errors
     /// [`Error::ArchiveExists`] if the object exists; [`Error::InvalidArgument`] if `url` names only a bucket;
     /// [`Error::Io`].
-    pub fn start_upload(url: &ObjectUrl) -> Result<Self> {
+    pub fn start_upload(Remote { url, client }: &Remote) -> Result<Self> {
         url.fail_if_object_name_is_missing()?;
-        let client = ObjectClient::new(url)?;
+        let client = Arc::clone(client);
         let multipart = Some(client.start_multipart_upload(url)?);
         let (next_part, running_parts) = (Vec::with_capacity(PART_LEN), VecDeque::new());
         let upload = Self { client, url: url.clone(), multipart, next_part, running_parts, len: 0 };

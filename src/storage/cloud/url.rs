@@ -97,7 +97,7 @@ impl ObjectUrl {
     /// Returns the URL of `name` below this URL.
     #[must_use]
     pub fn join(&self, name: &str) -> Self {
-        let key = if self.key.is_empty() { name.to_owned() } else { format!("{}/{name}", self.key) };
+        let key = [&self.key, name].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
         Self { key, ..self.clone() }
     }
 
@@ -108,7 +108,7 @@ impl ObjectUrl {
         ObjectName::parse(&self.key).unwrap_or_else(|_| ObjectName::from(self.key.as_str()))
     }
 
-    /// Returns the URL as a path, which every function for snapshot files accepts.
+    /// Returns the URL as a path, for messages.
     #[must_use]
     pub fn to_path(&self) -> PathBuf {
         self.to_string().into()

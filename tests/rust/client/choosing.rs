@@ -10,6 +10,7 @@ use dcos_etcd::commands::backup::{BackupOptions, backup};
 use dcos_etcd::commands::diagnose::{DiagnoseOptions, diagnose};
 use dcos_etcd::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
+use dcos_etcd::storage::Location;
 use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -214,7 +215,8 @@ fn manifest_has_no_revision_that_is_newer_than_the_database() {
                 let endpoint = start_fake_server(ServerScript::healthy(stream_with_revision(ends))).await;
                 let dir = tempfile::tempdir().unwrap();
                 let path = dir.path().join("etcd").with_extension(suffix);
-                let report = backup(&path, &backup_options(&[&endpoint]), Arc::new(NoProgress)).await.unwrap();
+                let report =
+                    backup(&Location::local(&path), &backup_options(&[&endpoint]), Arc::new(NoProgress)).await.unwrap();
 
                 assert_eq!((report.manifest.revision, report.manifest.member_id.as_str()), (revision, member_id));
                 let is_expected =
@@ -223,7 +225,7 @@ fn manifest_has_no_revision_that_is_newer_than_the_database() {
                     (report.warnings.iter().any(is_expected), report.warnings.len()),
                     (warned, usize::from(warned))
                 );
-                let verified = verify(&path, &VerifyOptions::default(), &NoProgress).unwrap();
+                let verified = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
                 assert_eq!(verified.manifest, Some(report.manifest));
                 assert_eq!(verified.status.revision, ends);
             });
@@ -244,7 +246,7 @@ fn skips_an_endpoint_that_can_not_start_a_stream() {
 
         let report = retry_with_longer_timeouts(async |stall_timeout| {
             let options = BackupOptions { stall_timeout, ..backup_options(&[&silent, &good]) };
-            backup(&Destination::new().path(), &options, Arc::new(NoProgress)).await
+            backup(&Location::local(Destination::new().path()), &options, Arc::new(NoProgress)).await
         })
         .await;
         assert_eq!(report.endpoint, good);

@@ -21,6 +21,7 @@ use dcos_etcd::commands::backup::backup;
 use dcos_etcd::snapshot::read::{KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::snapshot::schema::KeyVersion;
 use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
+use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
 use etcd_client::PutOptions;
 use sha2::{Digest, Sha256};
@@ -53,7 +54,7 @@ async fn back_up_real_database(program: &Path) -> Vec<u8> {
     client.delete("k/007", None).await.unwrap();
     client.compact(20, None).await.unwrap();
     let destination = Destination::new();
-    backup(&destination.path(), &cluster.backup_options(), Arc::new(NoProgress)).await.unwrap();
+    backup(&Location::local(destination.path()), &cluster.backup_options(), Arc::new(NoProgress)).await.unwrap();
     extract_database(&destination.path()).1
 }
 
@@ -186,12 +187,14 @@ enum ReadOutcome {
 
 fn verify_and_read(path: &Path, database: &[u8]) -> ReadOutcome {
     fs::write(path, [database, &Sha256::digest(database)].concat()).unwrap();
-    let report = match verify(path, &VerifyOptions::default(), &NoProgress) {
+    let report = match verify(&Location::local(path), &VerifyOptions::default(), &NoProgress) {
         Ok(report) => report,
         Err(Error::Corrupt { defects, .. }) => {
             assert!(!defects.is_empty());
             // Reading a rejected file may fail, but it must not panic.
-            if let Ok(store) = SnapshotReader::open_snapshot(path, &Identities::default(), &NoProgress) {
+            if let Ok(store) =
+                SnapshotReader::open_snapshot(&Location::local(path), &Identities::default(), &NoProgress)
+            {
                 let _ = read_all_rows(&Arc::new(store));
             }
             return ReadOutcome::Rejected;
@@ -199,7 +202,8 @@ fn verify_and_read(path: &Path, database: &[u8]) -> ReadOutcome {
         Err(Error::NotASnapshot { .. }) => return ReadOutcome::Rejected,
         Err(other) => panic!("{other}"),
     };
-    let store = Arc::new(SnapshotReader::open_snapshot(path, &Identities::default(), &NoProgress).unwrap());
+    let store =
+        Arc::new(SnapshotReader::open_snapshot(&Location::local(path), &Identities::default(), &NoProgress).unwrap());
     let rows = read_all_rows(&store).unwrap();
     // etcd's key count can include the empty key, which clients can't read.
     assert!((rows.len()..=rows.len() + 1).contains(&usize::try_from(report.status.total_key).unwrap()));

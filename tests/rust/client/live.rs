@@ -8,6 +8,7 @@ use dcos_etcd::client::member_list;
 use dcos_etcd::commands::backup::backup;
 use dcos_etcd::commands::diagnose::Diagnosis;
 use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
+use dcos_etcd::storage::Location;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, UserAddOptions};
 
 use crate::real_etcd::{Cluster, with_each_etcd};
@@ -34,12 +35,15 @@ fn backs_up_a_live_cluster() {
             }
             client.delete("k/7", None).await.unwrap();
             let destination = Destination::new();
-            let report = backup(&destination.path(), &cluster.backup_options(), Arc::new(NoProgress)).await.unwrap();
+            let report = backup(&Location::local(destination.path()), &cluster.backup_options(), Arc::new(NoProgress))
+                .await
+                .unwrap();
 
             assert_eq!(report.endpoint, cluster.endpoints[0]);
             assert_eq!(report.manifest.revision, 202);
             assert_eq!(report.manifest.members.len(), 1);
-            let verified = verify(&destination.path(), &VerifyOptions::default(), &NoProgress).unwrap();
+            let verified =
+                verify(&Location::local(destination.path()), &VerifyOptions::default(), &NoProgress).unwrap();
             assert!(verified.hash_checked);
             assert_eq!((verified.status.revision, verified.status.total_key), (202, 199));
             assert_eq!(verified.sha256, report.manifest.sha256);
@@ -91,12 +95,12 @@ fn diagnosis_finds_all_members_and_dead_ones() {
             let report = retry_with_longer_timeouts(async |command_timeout| {
                 let mut options = cluster.backup_options();
                 options.access.command_timeout = command_timeout;
-                backup(&destination.path(), &options, Arc::new(NoProgress)).await
+                backup(&Location::local(destination.path()), &options, Arc::new(NoProgress)).await
             })
             .await;
             assert_eq!(report.endpoint, cluster.endpoints[0]);
             assert!(report.warnings.iter().any(|warning| warning.contains("no endpoint is healthy")));
-            verify(&destination.path(), &VerifyOptions::default(), &NoProgress).unwrap();
+            verify(&Location::local(destination.path()), &VerifyOptions::default(), &NoProgress).unwrap();
         });
     });
 }
@@ -123,7 +127,7 @@ fn explains_why_access_is_denied() {
                 let destination = Destination::new();
                 let mut options = cluster.backup_options();
                 options.access.user = user.map(|(name, password)| (name.to_owned(), password.to_owned()));
-                let outcome = backup(&destination.path(), &options, Arc::new(NoProgress)).await;
+                let outcome = backup(&Location::local(destination.path()), &options, Arc::new(NoProgress)).await;
                 let Some(message) = message else {
                     outcome.unwrap();
                     continue;

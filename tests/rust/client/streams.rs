@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dcos_etcd::base::progress::{NoProgress, ProgressStage};
 use dcos_etcd::commands::backup::{BackupReport, backup};
+use dcos_etcd::storage::Location;
 use dcos_etcd::{Error, Result};
 use sha2::{Digest, Sha256};
 
@@ -44,7 +45,7 @@ async fn back_up_stream(steps: Vec<StreamStep>, stall_timeout: Option<Duration>)
     let destination = Destination::new();
     let mut options = backup_options(&[&endpoint]);
     options.stall_timeout = stall_timeout.unwrap_or(options.stall_timeout);
-    let result = backup(&destination.path(), &options, Arc::new(NoProgress)).await;
+    let result = backup(&Location::local(destination.path()), &options, Arc::new(NoProgress)).await;
     if result.is_err() {
         destination.wait_until_closed_and_check_empty().await;
     }
@@ -65,7 +66,9 @@ fn archives_a_complete_stream() {
         let endpoint = start_fake_server(ServerScript::healthy(complete_stream(&database))).await;
         let destination = Destination::new();
         let progress = Arc::new(ProgressRecorder::default());
-        let report = backup(&destination.path(), &backup_options(&[&endpoint]), progress.clone()).await.unwrap();
+        let report = backup(&Location::local(destination.path()), &backup_options(&[&endpoint]), progress.clone())
+            .await
+            .unwrap();
 
         assert_eq!(destination.file_names(), ["etcd.tar.gz"]);
         let (extracted, restored) = extract_database(&destination.path());
@@ -250,7 +253,8 @@ fn reports_a_broken_connection() {
     run(async {
         let endpoint = start_fake_server(ServerScript::healthy(steps)).await;
         let destination = Destination::new();
-        let error = backup(&destination.path(), &backup_options(&[&endpoint]), progress).await.unwrap_err();
+        let error =
+            backup(&Location::local(destination.path()), &backup_options(&[&endpoint]), progress).await.unwrap_err();
 
         let Error::SnapshotTransfer { received, reason, .. } = error else { panic!("not a transfer error: {error}") };
         assert_eq!(received, 3 * CHUNK as u64);
@@ -273,7 +277,8 @@ fn a_cancelled_backup_leaves_no_file() {
         let endpoint = start_fake_server(ServerScript::healthy(endless_stream())).await;
         let destination = Destination::new();
         let progress = ProgressRecorder { cancel_at_bytes: Some(3 * CHUNK as u64), ..ProgressRecorder::default() };
-        let outcome = backup(&destination.path(), &backup_options(&[&endpoint]), Arc::new(progress)).await;
+        let outcome =
+            backup(&Location::local(destination.path()), &backup_options(&[&endpoint]), Arc::new(progress)).await;
 
         assert!(matches!(outcome, Err(Error::Interrupted)), "{outcome:?}");
         destination.wait_until_closed_and_check_empty().await;
@@ -285,14 +290,14 @@ fn a_dropped_future_leaves_no_file() {
     run(async {
         let endpoint = start_fake_server(ServerScript::healthy(endless_stream())).await;
         let destination = Destination::new();
-        let (path, options) = (destination.path(), backup_options(&[&endpoint]));
+        let (location, options) = (Location::local(destination.path()), backup_options(&[&endpoint]));
         let progress = Arc::new(ProgressRecorder::default());
         let wait_for_snapshot = async {
             progress.wait_until_received(3 * CHUNK as u64).await;
             assert!(destination.has_open_files());
         };
         tokio::select! {
-            outcome = backup(&path, &options, progress.clone()) => panic!("the backup ended: {outcome:?}"),
+            outcome = backup(&location, &options, progress.clone()) => panic!("the backup ended: {outcome:?}"),
             () = wait_for_snapshot => {}
         }
 

@@ -11,6 +11,7 @@ use dcos_etcd::base::progress::{NoProgress, Progress, ProgressStage};
 use dcos_etcd::client::ClusterAccess;
 use dcos_etcd::commands::backup::{BackupOptions, BackupReport, backup};
 use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileInfo};
+use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
@@ -110,7 +111,7 @@ pub(crate) fn backup_options(endpoints: &[&str]) -> BackupOptions {
 }
 
 pub(crate) async fn back_up(destination: &Destination, endpoints: &[&str]) -> Result<BackupReport> {
-    backup(&destination.path(), &backup_options(endpoints), Arc::new(NoProgress)).await
+    backup(&Location::local(destination.path()), &backup_options(endpoints), Arc::new(NoProgress)).await
 }
 
 /// Records all progress reports.
@@ -139,7 +140,7 @@ impl Progress for ProgressRecorder {
 /// Extracts the database of an archive.
 pub(crate) fn extract_database(path: &Path) -> (SnapshotFileInfo, Vec<u8>) {
     let target = tempfile::tempfile().unwrap();
-    let archive = SnapshotFile::open(path, &Identities::default()).unwrap();
+    let archive = SnapshotFile::open(&Location::local(path), &Identities::default()).unwrap();
     let extracted = archive.extract_database(&target, &channel().0, &NoProgress).unwrap();
     let mut database = vec![0; usize::try_from(extracted.database_len).unwrap()];
     target.read_exact_at(&mut database, 0).unwrap();

@@ -69,7 +69,7 @@ impl Recorder {
             return Ok(written.report);
         }
         let saved_revision = self.restorable.map(|(history, revision)| revision.max(written.last_revision(history)));
-        Err(Error::UnsavedChanges { path: self.path, saved_revision, reason: reasons.join("; ") })
+        Err(Error::UnsavedChanges { path: self.location.to_path(), saved_revision, reason: reasons.join("; ") })
     }
 
     /// Returns why the received changes do not reach up to the stop, or can't be restored.

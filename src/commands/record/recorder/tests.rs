@@ -21,7 +21,8 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
     };
     let options = RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) };
     let progress = Arc::new(DelayedCancellation::new(Arc::new(CancelAtOnce), Box::new(|| ())));
-    let mut recorder = Recorder::start(repository.path(), &options, progress, Arc::new(|_| ())).unwrap();
+    let mut recorder =
+        Recorder::start(&Location::local(repository.path()), &options, progress, Arc::new(|_| ())).unwrap();
     recorder.has_started = true;
     let position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
     recorder.position = Some(position);
@@ -78,7 +79,7 @@ fn fails_if_it_stops_behind_the_cluster() {
 #[test]
 fn fails_if_the_repository_refuses_the_last_file() {
     let refuse_writes = |recorder: &mut Recorder| {
-        std::fs::write(recorder.path.join("changes"), "").unwrap();
+        std::fs::write(recorder.location.to_path().join("changes"), "").unwrap();
         recorder.max_stop_time = TICK;
     };
     assert_unsaved(refuse_writes, 5, "the changes up to revision 6 were received, but not written");

@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use super::super::SnapshotFileFormat;
 use super::super::layout::BLOCK_LEN;
 use super::*;
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 /// Runs a tool. Returns false if it is not installed.
@@ -57,7 +58,7 @@ impl ToolFixture {
     }
 
     fn assert_extracts(&self, name: &str, codec: Codec, is_tar: bool) {
-        let file = SnapshotFile::open(&self.path(name), &Identities::default()).unwrap();
+        let file = SnapshotFile::open(&Location::local(self.path(name)), &Identities::default()).unwrap();
         let (extracted, database) = extract_with_progress(&file, &NoProgress).unwrap();
         assert_eq!((SnapshotFileFormat { codec, is_tar }, None), (extracted.format, extracted.manifest));
         assert_eq!(self.snapshot[self.snapshot.len() - 32..], extracted.trailer.unwrap());

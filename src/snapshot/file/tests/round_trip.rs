@@ -9,6 +9,7 @@ use super::super::SnapshotFileFormat;
 use super::super::layout::BLOCK_LEN;
 use super::*;
 use crate::base::progress::ProgressStage;
+use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 #[test]
@@ -151,7 +152,7 @@ fn root_follows_no_link_of_another_user_to_a_snapshot() {
     std::os::unix::fs::symlink(&file, &link).unwrap();
     std::os::unix::fs::lchown(&link, Some(65534), None).unwrap();
 
-    let error = SnapshotFile::open(&link, &Identities::default()).unwrap_err();
+    let error = SnapshotFile::open(&Location::local(&link), &Identities::default()).unwrap_err();
 
     assert!(error.to_string().contains("use the path it points to"), "{error}");
 }
@@ -165,13 +166,13 @@ fn follows_links_and_rejects_paths_that_are_not_regular_files() {
     std::fs::write(&file, archive(Codec::Gzip, &snapshot(512))).unwrap();
     std::os::unix::fs::symlink(&file, &link).unwrap();
     mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR, 0).unwrap();
-    assert!(SnapshotFile::open(&link, &Identities::default()).is_ok());
+    assert!(SnapshotFile::open(&Location::local(&link), &Identities::default()).is_ok());
     for (path, expected) in [(dir.path(), "it is a directory"), (&pipe, "it is not a regular file")] {
-        let error = SnapshotFile::open(path, &Identities::default()).unwrap_err();
+        let error = SnapshotFile::open(&Location::local(path), &Identities::default()).unwrap_err();
         assert!(matches!(&error, Error::NotASnapshot { reason, .. } if reason == expected), "{error}");
     }
     assert!(matches!(
-        SnapshotFile::open(&dir.path().join("missing"), &Identities::default()).unwrap_err(),
+        SnapshotFile::open(&Location::local(dir.path().join("missing")), &Identities::default()).unwrap_err(),
         Error::Io { .. }
     ));
 }

@@ -3,14 +3,13 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 
-use super::client::{ListedFile, ObjectClient};
-use super::failure::{error_while, wrong_length_error};
-use super::url::ObjectUrl;
+use super::cloud::ListedFile;
+use super::location::{Location, Place};
 use crate::base::error::{Error, Result};
 use crate::storage::disk::{
     NewFile, PinnedDir, create_dir_and_missing_parents, create_or_replace_file,
@@ -25,54 +24,43 @@ const MAX_READ_LEN: u64 = 600 << 20;
 ///
 /// All functions take names relative to the directory. If the process runs as the user root, it follows a symbolic link
 /// in a local directory only if that user owns the link.
-#[derive(Debug)]
-pub struct LocalOrRemoteDir(Location);
+#[derive(Debug, Clone)]
+pub struct Dir(Location);
 
-#[derive(Debug)]
-enum Location {
-    Local(PathBuf),
-    Remote(ObjectUrl, ObjectClient),
-}
-
-impl LocalOrRemoteDir {
-    /// Returns the directory at a path or URL. Sends no request, and does not check that the directory exists.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] for an invalid URL or invalid settings in the environment.
-    pub fn at_path_or_url(path: &Path) -> Result<Self> {
-        Ok(Self(match ObjectUrl::parse(path)? {
-            Some(url) => {
-                let client = ObjectClient::new(&url)?;
-                Location::Remote(url, client)
-            }
-            None => Location::Local(path.to_owned()),
-        }))
+impl Dir {
+    /// Returns the directory at `location`. Does not check that it exists.
+    #[must_use]
+    pub fn new(location: Location) -> Self {
+        Self(location)
     }
 
-    /// Returns the path or URL of a file. Every function that reads snapshot files accepts it.
+    /// Returns the location of the directory.
     #[must_use]
-    pub fn path_or_url_of(&self, name: &str) -> PathBuf {
-        match &self.0 {
-            Location::Local(path) => path.join(name),
-            Location::Remote(url, _) => url.join(name).to_path(),
-        }
+    pub fn location(&self) -> &Location {
+        &self.0
+    }
+
+    /// Returns the location of a file.
+    #[must_use]
+    pub fn join(&self, name: &str) -> Location {
+        self.0.join(name)
     }
 
     /// Creates the local directory and its missing parents, so that only this user can read them. Object stores have no
     /// directories.
     pub fn create_dir_if_missing(&self) -> Result<()> {
-        match &self.0 {
-            Location::Local(path) => create_dir_and_missing_parents(path),
-            Location::Remote(..) => Ok(()),
+        match self.0.place() {
+            Place::Local(path) => create_dir_and_missing_parents(path),
+            Place::Remote(..) => Ok(()),
         }
     }
 
     /// Lists the files in the directory, sorted by name. In an object store, the files in its subdirectories are listed
     /// too. Returns an empty list if the directory does not exist.
     pub fn list(&self) -> Result<Vec<ListedFile>> {
-        let mut files = match &self.0 {
-            Location::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
-            Location::Remote(url, client) => client.list_objects(url)?,
+        let mut files = match self.0.place() {
+            Place::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
+            Place::Remote(dir) => dir.list()?,
         };
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
@@ -80,13 +68,13 @@ impl LocalOrRemoteDir {
 
     /// Reads a file into memory. A file of more than 600 MiB is an error.
     pub fn read(&self, name: &str) -> Result<Vec<u8>> {
-        match &self.0 {
-            Location::Local(path) => {
+        match self.0.place() {
+            Place::Local(path) => {
                 let path = path.join(name);
                 let file = open_regular_file_unless_untrusted_symlink(&path);
                 file.and_then(|file| read_at_most(&file, MAX_READ_LEN)).map_err(Error::io("reading", &path))
             }
-            Location::Remote(url, client) => client.read_object(&url.join(name), MAX_READ_LEN),
+            Place::Remote(dir) => dir.join(name).read(MAX_READ_LEN),
         }
     }
 
@@ -94,10 +82,10 @@ impl LocalOrRemoteDir {
     ///
     /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
     fn read_if_exists(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        match (self.read(name), &self.0) {
-            (Err(Error::Io { source, .. }), location) if source.kind() == io::ErrorKind::NotFound => match location {
+        match self.read(name) {
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => match self.0.place() {
                 // The object may have been created since the first read.
-                Location::Remote(url, client) if client.is_listed(url, name)? => match self.read(name) {
+                Place::Remote(dir) if dir.is_listed(name)? => match self.read(name) {
                     Err(Error::Io { action, path, source }) if source.kind() == io::ErrorKind::NotFound => {
                         let message = "the store lists the object, but does not find it; try again";
                         Err(Error::Io { action, path, source: io::Error::new(source.kind(), message) })
@@ -106,19 +94,14 @@ impl LocalOrRemoteDir {
                 },
                 _ => Ok(None),
             },
-            (content, _) => content.map(Some),
+            content => content.map(Some),
         }
     }
 
     /// Checks that the `read_len` bytes from [`read`](Self::read) were the whole file. Call this before the content
     /// counts as damaged: a proxy can cut an answer, and then announce the shorter length.
     pub fn confirm_len(&self, name: &str, read_len: usize) -> Result<()> {
-        let Location::Remote(url, client) = &self.0 else { return Ok(()) };
-        let url = url.join(name);
-        if client.find_object(&url)?.is_some_and(|object| object.size == read_len as u64) {
-            return Ok(());
-        }
-        Err(error_while("reading", &url)(wrong_length_error()))
+        self.join(name).as_remote().map_or(Ok(()), |object| object.confirm_len(read_len as u64))
     }
 
     /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
@@ -133,17 +116,13 @@ impl LocalOrRemoteDir {
 
     /// Checks that a file, which must not be empty, can be read. Reads only its first byte.
     pub fn check_readable(&self, name: &str) -> Result<()> {
-        match &self.0 {
-            Location::Local(path) => {
+        match self.0.place() {
+            Place::Local(path) => {
                 let path = path.join(name);
                 let file = open_regular_file_unless_untrusted_symlink(&path);
                 file.and_then(|mut file| file.read(&mut [0])).map(drop).map_err(Error::io("reading", &path))
             }
-            Location::Remote(url, client) => {
-                let url = url.join(name);
-                let read = client.start_reading_range(&url, 0..1, None).wait_for_result();
-                read.map(drop).map_err(error_while("reading", &url))
-            }
+            Place::Remote(dir) => dir.join(name).check_readable(),
         }
     }
 
@@ -153,34 +132,34 @@ impl LocalOrRemoteDir {
     /// [`Error::ArchiveExists`] if a local file exists. An object store replaces an existing file, so names must be
     /// unique.
     pub fn create(&self, unique_name: &str, content: &[u8]) -> Result<()> {
-        match &self.0 {
-            Location::Local(path) => {
+        match self.0.place() {
+            Place::Local(path) => {
                 self.create_dir_if_missing()?;
                 let path = path.join(unique_name);
                 let file = NewFile::create_uncommitted(&path)?;
                 file.file().write_all(content).map_err(Error::io("writing", &path))?;
                 file.commit_without_overwriting()
             }
-            Location::Remote(url, client) => client.create_or_replace_object(&url.join(unique_name), content),
+            Place::Remote(dir) => dir.join(unique_name).write(content),
         }
     }
 
     /// Creates or replaces a small file, which never has incomplete content. In Google Cloud Storage, replacing a file
     /// needs the permission to delete.
     pub fn create_or_replace(&self, name: &str, content: &[u8]) -> Result<()> {
-        match &self.0 {
-            Location::Local(path) => {
+        match self.0.place() {
+            Place::Local(path) => {
                 self.create_dir_if_missing()?;
                 create_or_replace_file(&path.join(name), content, 0o600, None)
             }
-            Location::Remote(url, client) => client.create_or_replace_object(&url.join(name), content),
+            Place::Remote(dir) => dir.join(name).write(content),
         }
     }
 
     /// Deletes a file. Does nothing if it does not exist.
     pub fn delete_if_exists(&self, name: &str) -> Result<()> {
-        match &self.0 {
-            Location::Local(path) => {
+        match self.0.place() {
+            Place::Local(path) => {
                 let delete = |dir: PinnedDir| fs::remove_file(dir.proc_fd_path().join(name)).map(|()| dir);
                 match PinnedDir::open(path).and_then(delete) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -188,13 +167,7 @@ impl LocalOrRemoteDir {
                     Ok(dir) => sync_dir(&dir.proc_fd_path()),
                 }
             }
-            Location::Remote(dir, client) => {
-                let url = dir.join(name);
-                match client.start_deleting_object(&url).wait_for_result() {
-                    Err(object_store::Error::NotFound { .. }) if !client.is_listed(dir, name)? => Ok(()),
-                    deleted => deleted.map_err(error_while("deleting", &url)),
-                }
-            }
+            Place::Remote(dir) => dir.delete(name),
         }
     }
 }
@@ -235,7 +208,7 @@ mod tests {
     #[test]
     fn creates_lists_reads_and_deletes_local_files() {
         let parent = tempfile::tempdir().unwrap();
-        let dir = LocalOrRemoteDir::at_path_or_url(&parent.path().join("new/../repository/snapshots")).unwrap();
+        let dir = Dir::new(Location::local(parent.path().join("new/../repository/snapshots")));
 
         assert_eq!(dir.list().unwrap(), []);
         dir.create("b", b"2").unwrap();
@@ -246,7 +219,7 @@ mod tests {
             |files: Vec<ListedFile>| -> Vec<_> { files.into_iter().map(|file| (file.name, file.size)).collect() };
         assert_eq!(names_and_sizes(dir.list().unwrap()), [("b".to_owned(), 1), ("x.json".to_owned(), 3)]);
         assert_eq!(dir.read("x.json").unwrap(), b"123");
-        assert_eq!(dir.path_or_url_of("b"), parent.path().join("new/../repository/snapshots/b"));
+        assert_eq!(dir.join("b").to_path(), parent.path().join("new/../repository/snapshots/b"));
 
         dir.delete_if_exists("b").unwrap();
         dir.delete_if_exists("b").unwrap();
@@ -259,7 +232,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         fs::File::create(parent.path().join("huge")).unwrap().set_len(MAX_READ_LEN + 1).unwrap();
 
-        let error = LocalOrRemoteDir::at_path_or_url(parent.path()).unwrap().read("huge").map(drop).unwrap_err();
+        let error = Dir::new(Location::local(parent.path())).read("huge").map(drop).unwrap_err();
 
         assert!(error.to_string().contains("larger than 600 MiB"), "{error}");
     }
@@ -274,7 +247,7 @@ mod tests {
         fs::create_dir(&target).unwrap();
         fs::write(target.join("file"), b"kept").unwrap();
         symlink(&target, &link).unwrap();
-        let dir = LocalOrRemoteDir::at_path_or_url(&link).unwrap();
+        let dir = Dir::new(Location::local(&link));
         assert_eq!(dir.list().unwrap().len(), 1);
 
         lchown(&link, Some(65534), None).unwrap();

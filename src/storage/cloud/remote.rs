@@ -1,0 +1,89 @@
+//! A place in an object store, and the requests for small objects.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::client::{ListedFile, ObjectClient};
+use super::failure::{error_while, wrong_length_error};
+use super::url::ObjectUrl;
+use crate::base::error::Result;
+
+/// The URL of an object or a prefix, with the client of its bucket.
+#[derive(Debug, Clone)]
+pub struct Remote {
+    pub(super) url: ObjectUrl,
+    pub(super) client: Arc<ObjectClient>,
+}
+
+impl Remote {
+    /// Creates a client with the settings in the environment. Sends no request.
+    pub(in crate::storage) fn new(url: ObjectUrl) -> Result<Self> {
+        Ok(Self { client: Arc::new(ObjectClient::new(&url)?), url })
+    }
+
+    pub(in crate::storage) fn join(&self, name: &str) -> Self {
+        Self { url: self.url.join(name), client: Arc::clone(&self.client) }
+    }
+
+    pub(in crate::storage) fn parent(&self) -> Option<Self> {
+        self.file_name()?;
+        let key = self.url.key.rsplit_once('/').map_or("", |(parent, _)| parent).to_owned();
+        Some(Self { url: ObjectUrl { key, ..self.url.clone() }, client: Arc::clone(&self.client) })
+    }
+
+    pub(in crate::storage) fn file_name(&self) -> Option<&str> {
+        self.url.key.rsplit('/').next().filter(|name| !name.is_empty())
+    }
+
+    pub(in crate::storage) fn to_path(&self) -> PathBuf {
+        self.url.to_path()
+    }
+
+    /// Lists all objects below this prefix.
+    pub(in crate::storage) fn list(&self) -> Result<Vec<ListedFile>> {
+        self.client.list_objects(&self.url)
+    }
+
+    /// Returns whether the listing of this prefix contains `name`.
+    pub(in crate::storage) fn is_listed(&self, name: &str) -> Result<bool> {
+        self.client.is_listed(&self.url, name)
+    }
+
+    pub(in crate::storage) fn read(&self, max_len: u64) -> Result<Vec<u8>> {
+        self.client.read_object(&self.url, max_len)
+    }
+
+    /// Fails unless the object has `len` bytes.
+    pub(in crate::storage) fn confirm_len(&self, len: u64) -> Result<()> {
+        if self.client.find_object(&self.url)?.is_some_and(|object| object.size == len) {
+            return Ok(());
+        }
+        Err(error_while("reading", &self.url)(wrong_length_error()))
+    }
+
+    /// Reads the first byte of the object.
+    pub(in crate::storage) fn check_readable(&self) -> Result<()> {
+        let read = self.client.start_reading_range(&self.url, 0..1, None).wait_for_result();
+        read.map(drop).map_err(error_while("reading", &self.url))
+    }
+
+    /// Creates or replaces the object.
+    pub(in crate::storage) fn write(&self, content: &[u8]) -> Result<()> {
+        self.client.create_or_replace_object(&self.url, content)
+    }
+
+    /// Deletes `name` below this prefix. A missing object is no error.
+    pub(in crate::storage) fn delete(&self, name: &str) -> Result<()> {
+        let url = self.url.join(name);
+        match self.client.start_deleting_object(&url).wait_for_result() {
+            Err(object_store::Error::NotFound { .. }) if !self.is_listed(name)? => Ok(()),
+            deleted => deleted.map_err(error_while("deleting", &url)),
+        }
+    }
+}
+
+impl PartialEq for Remote {
+    fn eq(&self, other: &Self) -> bool {
+        self.url == other.url
+    }
+}

@@ -1,0 +1,143 @@
+//! Where a file or a directory is: on this machine, or in an object store.
+
+use std::ffi::OsStr;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+#[cfg(feature = "client")]
+use super::cloud::{ObjectUrl, Remote};
+use crate::base::error::Result;
+
+/// A local path, or a URL with the client of its object store. The file does not have to exist.
+///
+/// Clones and all locations that are derived from one location share its client, and so its connections.
+#[derive(Debug, Clone)]
+pub struct Location {
+    /// The path or URL as it was written.
+    text: PathBuf,
+    #[cfg(feature = "client")]
+    remote: Option<Remote>,
+}
+
+impl Location {
+    /// Parses a path, or a URL such as `s3://bucket/name`. For a URL, creates the client. Sends no request.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`](crate::Error::InvalidArgument) for an invalid URL, and for invalid settings of the
+    /// store in the environment.
+    pub fn parse(text: &Path) -> Result<Self> {
+        #[cfg(feature = "client")]
+        if let Some(url) = ObjectUrl::parse(text)? {
+            return Ok(Self { text: text.to_owned(), remote: Some(Remote::new(url)?) });
+        }
+        Ok(Self::local(text))
+    }
+
+    /// Returns the location of a path on this machine, even if it looks like a URL.
+    pub fn local(path: impl Into<PathBuf>) -> Self {
+        Self {
+            text: path.into(),
+            #[cfg(feature = "client")]
+            remote: None,
+        }
+    }
+
+    /// Returns the location of `name` in this directory.
+    #[must_use]
+    pub fn join(&self, name: &str) -> Self {
+        #[cfg(feature = "client")]
+        if let Some(remote) = &self.remote {
+            let joined = Self::from(remote.join(name));
+            // An empty name adds a slash, as it does to a local path.
+            return if name.is_empty() { Self { text: joined.text.join(""), ..joined } } else { joined };
+        }
+        Self::local(self.text.join(name))
+    }
+
+    /// Returns the directory that contains this location. Returns `None` for `/` and for a bucket.
+    #[must_use]
+    pub fn parent(&self) -> Option<Self> {
+        #[cfg(feature = "client")]
+        if let Some(remote) = &self.remote {
+            return remote.parent().map(Self::from);
+        }
+        let parent = self.text.parent()?;
+        Some(Self::local(if parent.as_os_str().is_empty() { Path::new(".") } else { parent }))
+    }
+
+    /// Returns the last part of the path. Returns `None` for a bucket, and for a name that is not UTF-8.
+    #[must_use]
+    pub fn file_name(&self) -> Option<&str> {
+        #[cfg(feature = "client")]
+        if let Some(remote) = &self.remote {
+            return remote.file_name();
+        }
+        self.text.file_name().and_then(OsStr::to_str)
+    }
+
+    /// Returns whether the location was written with a slash at its end.
+    #[must_use]
+    pub fn ends_with_slash(&self) -> bool {
+        self.text.as_os_str().as_encoded_bytes().ends_with(b"/")
+    }
+
+    /// Returns the path or URL for messages and reports.
+    #[must_use]
+    pub fn to_path(&self) -> PathBuf {
+        self.text.clone()
+    }
+
+    /// Returns the path on this machine, or `None` for a URL.
+    #[must_use]
+    pub fn as_local(&self) -> Option<&Path> {
+        #[cfg(feature = "client")]
+        if self.remote.is_some() {
+            return None;
+        }
+        Some(&self.text)
+    }
+
+    /// Returns the place in an object store, or `None` for a local path.
+    #[cfg(feature = "client")]
+    #[must_use]
+    pub fn as_remote(&self) -> Option<&Remote> {
+        self.remote.as_ref()
+    }
+
+    #[cfg(feature = "client")]
+    pub(super) fn place(&self) -> Place<'_> {
+        self.remote.as_ref().map_or(Place::Local(&self.text), Place::Remote)
+    }
+}
+
+/// The two kinds of a [`Location`].
+#[cfg(feature = "client")]
+pub(super) enum Place<'a> {
+    Local(&'a Path),
+    Remote(&'a Remote),
+}
+
+#[cfg(feature = "client")]
+impl From<Remote> for Location {
+    fn from(remote: Remote) -> Self {
+        Self { text: remote.to_path(), remote: Some(remote) }
+    }
+}
+
+impl PartialEq for Location {
+    fn eq(&self, other: &Self) -> bool {
+        #[cfg(feature = "client")]
+        if self.remote.is_some() || other.remote.is_some() {
+            return self.remote == other.remote;
+        }
+        self.text == other.text
+    }
+}
+
+impl Eq for Location {}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.display().fmt(f)
+    }
+}
