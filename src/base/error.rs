@@ -126,7 +126,7 @@ pub enum Error {
     },
 
     /// The file is a damaged snapshot.
-    #[error("{} is damaged: {}", path.display(), summarize_defects(defects))]
+    #[error("{} {}: {}", path.display(), verdict(defects), summarize_defects(defects))]
     Corrupt {
         /// The damaged file.
         path: PathBuf,
@@ -357,6 +357,21 @@ fn describe_saved(repository: &Path, saved_revision: Option<i64>) -> String {
     match saved_revision {
         Some(revision) => format!("the data up to revision {revision} is saved in {}", repository.display()),
         None => format!("this run has saved nothing in {} that can be restored", repository.display()),
+    }
+}
+
+/// Defect code for recorded changes that do not belong to a backup. Either they come from another cluster, or the
+/// cluster was restored in the meantime.
+pub const OTHER_HISTORY: &str = "other-history";
+
+/// Defect code for a gap in the recorded changes after a backup.
+pub const CHANGES_MISSING: &str = "changes-missing";
+
+/// Says what defects mean for their file. A backup and a change file that do not fit together can both be intact.
+fn verdict(defects: &[Defect]) -> &'static str {
+    match defects {
+        [only] if [OTHER_HISTORY, CHANGES_MISSING].contains(&only.code) => "can't be used for this revision",
+        _ => "is damaged",
     }
 }
 

@@ -136,3 +136,13 @@ pub struct HashKv {
     /// that this compaction removes.
     pub compact_revision: i64,
 }
+
+/// The state of authentication in a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuthStatus {
+    /// True if authentication is enabled.
+    pub enabled: bool,
+    /// Number that grows with each change of a user or role, and when authentication is disabled. `None` if the server
+    /// does not report it.
+    pub revision: Option<u64>,
+}

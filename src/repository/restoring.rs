@@ -172,9 +172,7 @@ impl Repository {
         let mut report = restore(RestoreSource::BackupWithChanges(&database), &options)?;
         let facts = facts.into_inner();
         report.warnings.extend(warn_about_bad_backup(backup, problem));
-        report
-            .warnings
-            .extend(facts.warn_if_lease_ttls_are_unknown().filter(|_| !options.rewrite.removals.drop_leases));
+        report.warnings.extend(facts.warnings(options.rewrite.removals.drop_leases));
         // The first step is the verification of the backup.
         report.steps.insert(1, facts.describe_hash_comparison());
         let source = format!("add the recorded changes after {} up to revision {}", backup.name, report.revision);

@@ -507,6 +507,7 @@ impl Recorder {
             header.compactions.push(position.compaction);
             self.hashes.require_hash();
         }
+        header.has_all_compactions = last_compaction.is_some();
         header.hashes = self.hashes.take_new_hashes();
         let first_arrival = header.arrivals.first().map_or(last_arrival, |(_, arrival)| *arrival);
         let name = ChangeFileName {

@@ -16,13 +16,11 @@ pub(super) struct BackupComparison<'a> {
     /// again before the compaction. So if this set is not empty after the last change, the backup belongs to another
     /// history.
     keys_with_removed_change: BTreeSet<Vec<u8>>,
-    /// True if at least one change is in the backup and in the change files.
-    has_common_change: bool,
 }
 
 impl<'a> BackupComparison<'a> {
     pub(super) fn new(backup: &'a VerifiedSnapshot) -> Self {
-        Self { backup, keys_with_removed_change: BTreeSet::new(), has_common_change: false }
+        Self { backup, keys_with_removed_change: BTreeSet::new() }
     }
 
     /// Compares the next recorded revision with the backup. Each revision must be passed once, in ascending order.
@@ -38,7 +36,6 @@ impl<'a> BackupComparison<'a> {
                 None if is_compacted => false,
                 _ => return Ok(false),
             };
-            self.has_common_change |= is_in_backup;
             if !is_compacted {
                 continue;
             }
@@ -70,12 +67,17 @@ impl<'a> BackupComparison<'a> {
 
     /// Returns whether the backup belongs to the recorded history, after all changes up to its end were compared.
     ///
-    /// If no change could be compared, the cluster ids must be equal. Otherwise the ids are ignored, because a restored
-    /// cluster has a new id, although its changes before the restore are the same.
+    /// Equal changes are not enough. A cluster that was restored without some of its keys has the same last changes as
+    /// the old one, and differs only in its id.
     pub(super) fn has_same_history(&self, recorded_cluster_id: &str) -> bool {
-        let has_equal_id = || self.backup.manifest().is_none_or(|manifest| manifest.cluster_id == recorded_cluster_id);
-        self.keys_with_removed_change.is_empty() && (self.has_common_change || has_equal_id())
+        let backup_id = self.backup.manifest().map_or("", |manifest| &manifest.cluster_id);
+        self.keys_with_removed_change.is_empty() && !are_different_clusters(backup_id, recorded_cluster_id)
     }
+}
+
+/// Returns whether both ids are known, and differ. An id is 0 if the server did not return it.
+fn are_different_clusters(a: &str, b: &str) -> bool {
+    a != b && [a, b].iter().all(|id| !matches!(*id, "" | "0"))
 }
 
 #[cfg(test)]
@@ -114,6 +116,14 @@ mod tests {
         fs::write(file.path(), build_database(4096, &contents).unwrap()).unwrap();
         let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
         VerifiedSnapshot::open_and_verify(&Location::local(file.path()), &options, &NoProgress).unwrap()
+    }
+
+    #[test]
+    fn only_known_ids_show_another_cluster() {
+        assert!(are_different_clusters("a1", "b2"));
+        for (a, b) in [("a1", "a1"), ("0", "a1"), ("a1", "0"), ("", "a1")] {
+            assert!(!are_different_clusters(a, b), "{a} {b}");
+        }
     }
 
     #[test]

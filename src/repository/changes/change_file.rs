@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::facts::AuthStatus;
 use crate::snapshot::schema::proto::{append_varint, split_first_varint};
 use crate::snapshot::schema::{Revision, RevisionKey};
 
@@ -47,12 +48,24 @@ pub struct ChangeFileHeader {
     /// Ranges of revisions that may have been written long before they were received. A range can span several files.
     pub late: Vec<LateRevisions>,
     /// Leases of the keys in the file: the id, and the granted time to live in seconds. The time is 0 if the lease had
-    /// already expired.
+    /// already expired. A lease is left out if it is in an earlier file, and has had a key since then. A backup from the
+    /// time in between has the lease too.
     pub leases: BTreeMap<i64, i64>,
     /// Compactions: the newest one before the first revision, and those that were found while the file was recorded.
     pub compactions: Vec<RecordedCompaction>,
     /// Hashes of the key space that a member of the cluster has computed.
     pub hashes: Vec<MemberHash>,
+    /// True if the cluster was asked for its last compaction after the last revision. Otherwise, `compactions` can lack
+    /// the newest ones.
+    #[serde(default)]
+    pub has_all_compactions: bool,
+    /// In a merged file: the new items of `leases` that each small file has added, with the first revision of that file.
+    /// A client can use the id of a lease again with another time to live.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lease_steps: Vec<(i64, BTreeMap<i64, i64>)>,
+    /// States of authentication, each with the first revision for which it may have applied. Empty if it is unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub auth: Vec<(i64, AuthStatus)>,
 }
 
 impl ChangeFileHeader {
@@ -84,13 +97,35 @@ impl ChangeFileHeader {
         }
     }
 
+    /// Adds the TTLs that apply up to `revision` to those of earlier files.
+    pub(super) fn collect_ttls(&self, revision: i64, ttls: &mut BTreeMap<i64, i64>) {
+        if self.lease_steps.is_empty() {
+            add_lease_ttls(ttls, &self.leases);
+        }
+        for (_, step) in self.lease_steps.iter().filter(|(first, _)| *first <= revision) {
+            add_lease_ttls(ttls, step);
+        }
+    }
+
+    /// Returns the last state of authentication that the file has for `revision` or an earlier one.
+    #[must_use]
+    pub fn auth_at(&self, revision: i64) -> Option<AuthStatus> {
+        self.auth.iter().rfind(|(first, _)| *first <= revision).map(|(_, status)| *status)
+    }
+
     /// Adds the header of the file that follows this one.
     pub(super) fn append_header(&mut self, next: &Self) {
         self.last_revision = next.last_revision;
         self.arrivals.extend(&next.arrivals);
         self.late.extend(&next.late);
         self.late.dedup();
-        add_lease_ttls(&mut self.leases, &next.leases);
+        let mut step = next.leases.clone();
+        step.retain(|id, ttl| self.leases.get(id) != Some(ttl));
+        add_lease_ttls(&mut self.leases, &step);
+        self.lease_steps.extend((!step.is_empty()).then_some((next.first_revision, step)));
+        self.auth.extend(&next.auth);
+        self.auth.dedup_by_key(|(_, status)| *status);
+        self.has_all_compactions = next.has_all_compactions;
         self.compactions.extend(&next.compactions);
         self.compactions.dedup();
         self.hashes.extend_from_slice(&next.hashes);
@@ -99,7 +134,7 @@ impl ChangeFileHeader {
 
 /// Copies the TTLs of leases from `new_ttls` to `known_ttls`. A new TTL of 0 means that the lease has expired, and does
 /// not replace a known TTL.
-pub(super) fn add_lease_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTreeMap<i64, i64>) {
+fn add_lease_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTreeMap<i64, i64>) {
     for (id, ttl) in new_ttls {
         let known = known_ttls.entry(*id).or_default();
         if *ttl > 0 {
@@ -254,6 +289,21 @@ mod tests {
             [999, 1000, 1099, 1100, 1200, 1300, 2999, 3050, 9000].map(|time| header.find_last_revision_at(time));
 
         assert_eq!(found, [4, 5, 5, 7, 8, 8, 8, 9, 11]);
+    }
+
+    #[test]
+    fn a_merged_header_has_the_ttl_of_a_reused_lease_id_at_each_revision() {
+        let mut merged = ChangeFileHeader::default();
+        for (first_revision, leases) in [(5, vec![(1, 600)]), (7, vec![(1, 30), (2, 90)]), (9, vec![(1, 0)])] {
+            let leases = leases.into_iter().collect();
+            merged.append_header(&ChangeFileHeader { first_revision, leases, ..ChangeFileHeader::default() });
+        }
+
+        for (revision, expected) in [(6, [(1, 600), (2, 10)]), (7, [(1, 30), (2, 90)]), (9, [(1, 30), (2, 90)])] {
+            let mut ttls = BTreeMap::from([(2, 10)]);
+            merged.collect_ttls(revision, &mut ttls);
+            assert_eq!(ttls, expected.into(), "{revision}");
+        }
     }
 
     #[test]

@@ -290,6 +290,7 @@ mod tests {
         (first.header.arrivals, second.header.arrivals) = (vec![(5, 1000)], vec![(6, 2000)]);
 
         let mut merged = MergedChangeFile::new(&first).unwrap();
+        first.header.lease_steps = vec![(5, first.header.leases.clone())];
         assert_eq!(read(merged.to_bytes().unwrap()).unwrap(), (first.header, revisions[..1].to_vec()));
         merged.append_file(&second).unwrap();
 

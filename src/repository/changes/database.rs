@@ -1,5 +1,6 @@
 //! Writes the database of a cluster at any recorded revision, from a backup and the changes after it.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Seek, Write};
@@ -12,11 +13,12 @@ use zstd::zstd_safe::DCtx;
 
 use super::background_writer::BackgroundWriter;
 use super::backup_comparison::BackupComparison;
-use super::change_file::{MemberHash, add_lease_ttls};
+use super::change_file::MemberHash;
 use super::file_list::ChangeFileName;
 use super::key_states::LiveKeyTracker;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{CHANGES_MISSING, Error, Result, convert_read_error};
+use crate::base::facts::AuthStatus;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
 use crate::snapshot::read::{HashKvVariant, SnapshotReader};
@@ -58,6 +60,43 @@ pub struct BuiltDatabaseFacts {
     pub hashed_revision: Option<i64>,
     /// Ids of the leases whose time to live was not recorded. They got a short one.
     pub leases_without_ttl: Vec<i64>,
+    /// How authentication has changed after the backup. The database has the users and roles of the backup.
+    pub auth_change: Option<AuthChange>,
+}
+
+/// A change of authentication between a backup and a later revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthChange {
+    /// Authentication was enabled.
+    Enabled,
+    /// Users or roles were changed, or authentication was disabled.
+    Other,
+}
+
+impl AuthChange {
+    /// Compares the state in a backup with a recorded one, which can also be older than the backup.
+    fn between(backup: AuthStatus, recorded: AuthStatus) -> Option<Self> {
+        let order = recorded.revision.map(|revision| revision.cmp(&backup.revision.unwrap_or(1)));
+        match (backup.enabled, recorded.enabled, order) {
+            (false, true, None | Some(Ordering::Equal | Ordering::Greater)) => Some(Self::Enabled),
+            (_, _, Some(Ordering::Greater)) | (true, false, None) => Some(Self::Other),
+            _ => None,
+        }
+    }
+
+    fn warning(self) -> &'static str {
+        match self {
+            Self::Enabled => {
+                "authentication was enabled after the backup, but is disabled in the restored data, so everyone can read \
+                 and write it: before clients can reach the cluster, check its users and roles, and run 'etcdctl auth \
+                 enable'"
+            }
+            Self::Other => {
+                "users, roles or authentication were changed after the backup, and these changes are not restored: \
+                 deleted users and old passwords work again. Repeat the changes after the start"
+            }
+        }
+    }
 }
 
 impl BuiltDatabaseFacts {
@@ -70,9 +109,15 @@ impl BuiltDatabaseFacts {
         }
     }
 
-    /// Returns a warning if keys may expire earlier than in the old cluster.
+    /// Returns all warnings for a restore of the database. `drop_leases` is true if the restore removes the leases.
     #[must_use]
-    pub fn warn_if_lease_ttls_are_unknown(&self) -> Option<String> {
+    pub fn warnings(&self, drop_leases: bool) -> Vec<String> {
+        let auth = self.auth_change.map(|change| change.warning().to_owned());
+        auth.into_iter().chain(self.lease_warning().filter(|_| !drop_leases)).collect()
+    }
+
+    /// Returns a warning if keys may expire earlier than in the old cluster.
+    fn lease_warning(&self) -> Option<String> {
         let (first_id, count) = (self.leases_without_ttl.first()?, self.leases_without_ttl.len());
         Some(format!(
             "the time to live is unknown for {count} of the leases, for example for {first_id:016x}: their keys expire \
@@ -101,6 +146,8 @@ struct ChangeHeaderSummary {
     lease_ttls: BTreeMap<i64, i64>,
     /// Hashes that members of the cluster have computed, oldest first.
     hashes: Vec<MemberHash>,
+    /// The last recorded state of authentication in a file that ends after the backup.
+    auth: Option<AuthStatus>,
 }
 
 impl BackupWithChanges<'_> {
@@ -128,7 +175,15 @@ impl BackupWithChanges<'_> {
         if let Some(expected) = hash {
             self.compare_hash(expected, empty_file, progress)?;
         }
-        Ok(BuiltDatabaseFacts { hashed_revision: hash.map(|hash| hash.revision), leases_without_ttl })
+        let backup_auth = self.backup_auth()?;
+        let auth_change = headers.auth.and_then(|recorded| AuthChange::between(backup_auth, recorded));
+        Ok(BuiltDatabaseFacts { hashed_revision: hash.map(|hash| hash.revision), leases_without_ttl, auth_change })
+    }
+
+    fn backup_auth(&self) -> Result<AuthStatus> {
+        let entries = self.read_backup_entries(buckets::AUTH)?;
+        let revision = entries.get(buckets::AUTH_REVISION).and_then(|value| value.as_slice().try_into().ok());
+        Ok(AuthStatus { enabled: self.backup.contents().auth_enabled, revision: revision.map(u64::from_be_bytes) })
     }
 
     /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
@@ -147,11 +202,10 @@ impl BackupWithChanges<'_> {
         let in_backup = meta.compact_revision().unwrap_or_default();
         let Some(last_file) = self.change_files.last() else { return Ok(in_backup) };
         let header = self.change_log.read_file(last_file, self.identities)?.header;
-        // The last change file was completed after the backup. So its header names the backup's compaction or a newer
-        // one, unless the compaction was at revision 1. This check detects a backup of another history early, before
-        // the whole backup is read.
+        // The last change file was completed after the backup. If the cluster still answered then, the header names the
+        // backup's compaction or a newer one, unless the compaction was at revision 1.
         let newest_found = header.compactions.iter().map(|found| found.revision).fold(1, i64::max);
-        if in_backup > newest_found {
+        if header.has_all_compactions && in_backup > newest_found {
             let message = format!("it was compacted at revision {in_backup}, but the cluster with the changes was not");
             return Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)));
         }
@@ -232,7 +286,7 @@ impl BackupWithChanges<'_> {
             let (first, last) = (backup_revision + 1, next_revision - 1);
             let message =
                 format!("it ends at revision {backup_revision}, and the changes {first} to {last} are missing");
-            return Err(self.corrupt_backup_error(Defect::new("revision-missing", message)));
+            return Err(self.corrupt_backup_error(Defect::new(CHANGES_MISSING, message)));
         }
         let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
         let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
@@ -241,13 +295,16 @@ impl BackupWithChanges<'_> {
         self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
             read_bytes += file.compressed_len();
             progress.report_progress(ProgressStage::Read, read_bytes, None)?;
-            add_lease_ttls(&mut headers.lease_ttls, &file.header.leases);
+            file.header.collect_ttls(last_revision, &mut headers.lease_ttls);
+            if name.last_revision > backup_revision {
+                headers.auth = file.header.auth_at(last_revision).or(headers.auth);
+            }
             headers.hashes.extend_from_slice(&file.header.hashes);
             file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
                 let revision = recorded.revision;
                 if revision != next_revision {
                     let message = format!("the changes of revision {next_revision} are missing before it");
-                    return Err(self.corrupt_error(Some(name), Defect::new("revision-missing", message)));
+                    return Err(self.corrupt_error(Some(name), Defect::new(CHANGES_MISSING, message)));
                 }
                 next_revision += 1;
                 if revision < first_compared {
@@ -272,7 +329,7 @@ impl BackupWithChanges<'_> {
         })?;
         if next_revision <= last_revision {
             let message = format!("the changes of revision {next_revision} and later ones are missing");
-            return Err(self.corrupt_backup_error(Defect::new("revision-missing", message)));
+            return Err(self.corrupt_backup_error(Defect::new(CHANGES_MISSING, message)));
         }
         Ok(headers)
     }
@@ -433,6 +490,30 @@ fn set_compact_revision(meta: &mut EntryMap, compact_revision: i64) {
         let value = Revision { main: compact_revision, sub: 0 }.to_bytes().to_vec();
         for key in [buckets::META_SCHEDULED_COMPACT, buckets::META_FINISHED_COMPACT] {
             meta.insert(key.to_vec(), value.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_changes_of_authentication_after_the_backup() {
+        for (in_backup, enabled, revision, expected) in [
+            (false, false, Some(5), None),
+            (false, true, Some(5), Some(AuthChange::Enabled)),
+            (false, true, None, Some(AuthChange::Enabled)),
+            (true, true, Some(6), Some(AuthChange::Other)),
+            (true, false, None, Some(AuthChange::Other)),
+            (true, true, None, None),
+            // These states are older than the backup.
+            (true, false, Some(5), None),
+            (false, true, Some(4), None),
+        ] {
+            let backup = AuthStatus { enabled: in_backup, revision: Some(5) };
+            let recorded = AuthStatus { enabled, revision };
+            assert_eq!(AuthChange::between(backup, recorded), expected, "{backup:?} {recorded:?}");
         }
     }
 }

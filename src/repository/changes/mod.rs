@@ -45,6 +45,7 @@ pub use self::compression::{CompressedChangeFile, MergedChangeFile};
 pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
 use crate::base::clock::{current_unix_millis, format_rfc3339};
+pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
 use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
@@ -55,10 +56,6 @@ const CHANGES_DIR: &str = "changes";
 
 /// File in this directory with the [`RecordingStatus`].
 const STATUS_FILE: &str = "recording-status.json";
-
-/// Defect code for recorded changes that do not belong to a backup. Either they come from another cluster, or the
-/// cluster was restored in the meantime.
-pub const OTHER_HISTORY: &str = "other-history";
 
 /// Number of revisions that are compared to find out if two histories are the same. With a single revision, a restored
 /// cluster could have the same change by chance.
