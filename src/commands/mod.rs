@@ -7,9 +7,13 @@ pub mod compare;
 #[cfg(feature = "client")]
 pub mod diagnose;
 #[cfg(feature = "client")]
+pub mod open;
+#[cfg(feature = "client")]
 pub mod ping;
 #[cfg(feature = "client")]
 pub mod put_back;
 #[cfg(feature = "client")]
 pub mod record;
 pub mod restore;
+#[cfg(feature = "client")]
+pub mod verify;

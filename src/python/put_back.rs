@@ -9,7 +9,7 @@ use pyo3::types::PyDict;
 
 use super::access::ClusterAccessFromPython;
 use super::results::dict;
-use super::snapshot::{OpenSnapshotAtRevision, SnapshotInputFromPython};
+use super::snapshot::SnapshotInputFromPython;
 use super::work::{PyStartableTask, TaskReporter};
 use crate::commands::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 
@@ -26,8 +26,6 @@ pub(super) struct PyPutBackPlan {
     /// Report of the last task that writes the changes, or `None` if there was no such task. The report is updated
     /// while the task runs.
     last_report: Mutex<Option<Arc<Mutex<PutBackReport>>>>,
-    /// Warnings about the snapshot file. The list is empty if the caller passed an open snapshot.
-    warnings: Vec<String>,
 }
 
 /// Creates a task that plans the changes to the keys of a cluster. With `apply_plan`, the task also writes the
@@ -45,20 +43,17 @@ pub(super) fn plan_and_optionally_put_back(
     skip_hash_check: bool,
     apply_plan: bool,
 ) -> PyResult<PyStartableTask> {
-    let mut snapshot = snapshot.into_lazy_reader(py)?;
+    let snapshot = snapshot.into_argument(py)?;
     let access = access.into_cluster_access()?;
-    let mut options = PutBackOptions { access, prefixes, revision, delete_extra, skip_hash_check };
+    let options = PutBackOptions { access, prefixes, revision, delete_extra, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
-        let opened = snapshot.get_or_open_snapshot(options.revision, "--revision", &*reporter)?;
-        let OpenSnapshotAtRevision { reader, revision, new_warnings: warnings } = opened;
-        options.revision = revision;
-        let plan = PutBackPlan::new(reader, &options, &*reporter).await?;
+        let plan = PutBackPlan::new(snapshot.parse()?, &options, &*reporter).await?;
         let report = Arc::default();
         if apply_plan {
             plan.apply_planned_changes(&report, &*reporter).await?;
         }
         let last_report = Mutex::new(apply_plan.then_some(report));
-        Ok(PyPutBackPlan { plan: Arc::new(plan), last_report, warnings })
+        Ok(PyPutBackPlan { plan: Arc::new(plan), last_report })
     };
     Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
 }
@@ -66,14 +61,14 @@ pub(super) fn plan_and_optionally_put_back(
 #[pymethods]
 impl PyPutBackPlan {
     fn plan_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let PutBackPlan { counts, snapshot_revision, cluster_revision, endpoint, .. } = &*self.plan;
+        let PutBackPlan { counts, snapshot_revision, cluster_revision, endpoint, warnings, .. } = &*self.plan;
         Ok(dict!(
             py,
             planned: *counts,
             revision: snapshot_revision,
             cluster_revision: cluster_revision,
             endpoint: endpoint,
-            warnings: &self.warnings,
+            warnings: warnings,
         ))
     }
 

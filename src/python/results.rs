@@ -4,15 +4,15 @@
 //! with the fields of a class in `dcos_etcd.models`.
 
 use pyo3::IntoPyObjectExt;
-use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use pythonize::pythonize;
 use serde::Serialize;
 
 use crate::base::facts::{Alarm, HashKv, Member, MemberList};
 use crate::client::ClusterMetadata;
 use crate::commands::backup::BackupReport;
-use crate::commands::compare::{KeyDiffCounts, KeyDifference};
+use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
 use crate::commands::diagnose::Diagnosis;
 use crate::commands::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
 use crate::commands::record::RecordingReport;
@@ -56,15 +56,12 @@ macro_rules! into_python {
 
 /// Adds the serialized fields of `report` to `other_fields`, and returns this `dict`.
 ///
-/// The fields are converted through JSON. So paths and keys must be in `other_fields`, because they may not be valid
-/// UTF-8.
+/// Paths must be in `other_fields`, because serde refuses those that are not valid UTF-8.
 pub(super) fn serialize_to_dict<'py>(
     report: &impl Serialize,
     other_fields: Bound<'py, PyDict>,
 ) -> PyResult<Bound<'py, PyDict>> {
-    let text = serde_json::to_string(report).map_err(|error| PyRuntimeError::new_err(error.to_string()))?;
-    let fields = other_fields.py().import("json")?.call_method1("loads", (text,))?;
-    other_fields.update(fields.cast()?)?;
+    other_fields.update(pythonize(other_fields.py(), report)?.cast()?)?;
     Ok(other_fields)
 }
 
@@ -150,6 +147,10 @@ into_python!(KeySpaceStats, |py, stats| {
 // Results of comparisons and put-backs.
 
 into_python!(KeyDiffCounts, PutBackPlanCounts);
+into_python!(Comparison, |py, comparison| {
+    let Comparison { revision_a, revision_b, counts, metadata, warnings } = comparison;
+    dict!(py, revision_a: revision_a, revision_b: revision_b, counts: counts, metadata: metadata, warnings: warnings)
+});
 into_python!(KeyDifference, |py, difference| {
     let to_entry = |found: KeyMetadataAndValueHash, value: Option<Vec<u8>>| {
         let KeyMetadataAndValueHash { create_revision, mod_revision, version, lease, .. } = found;

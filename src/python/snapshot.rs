@@ -14,26 +14,22 @@ use super::error::snapshot_closed_error;
 use super::results::dict;
 use super::work::{PyStartableTask, ValueForPython};
 use crate::base::error::{Error, Result};
-use crate::base::facts::{Alarm, Member};
 use crate::base::progress::{NoProgress, Progress};
 use crate::base::version::EtcdVersion;
 use crate::client::ClusterMetadata;
-use crate::repository::{LATEST, Repository, Selection, find_or_build_snapshot, warn_about_newer_changes};
+use crate::commands::open::{Input, Opened, read_metadata};
+use crate::commands::verify::{status, verify};
 use crate::snapshot::compose::KeyChange;
 use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, SnapshotReader};
-use crate::snapshot::schema::{KeyVersion, StoredAlarm};
+use crate::snapshot::schema::KeyVersion;
 use crate::snapshot::verify::VerifyOptions;
 use crate::storage::Location;
-use crate::storage::encryption::Identities;
 
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
 #[pyo3(signature = (path, *, identities))]
 pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot = find_or_build_snapshot(&Location::parse(&path)?, Selection::default(), &identities.0, reporter)?;
-        crate::snapshot::verify::check_database_and_get_status(&snapshot.location, &identities.0, reporter)
-    })
+    PyStartableTask::from_blocking_function(move |reporter| status(&Location::parse(&path)?, &identities.0, reporter))
 }
 
 /// Creates a task that checks whether a snapshot file is damaged.
@@ -41,11 +37,7 @@ pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentit
 #[pyo3(signature = (path, *, identities, skip_hash_check))]
 pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
-    PyStartableTask::from_blocking_function(move |reporter| {
-        let snapshot =
-            find_or_build_snapshot(&Location::parse(&path)?, Selection::default(), &options.identities, reporter)?;
-        crate::snapshot::verify::verify(&snapshot.location, &options, reporter)
-    })
+    PyStartableTask::from_blocking_function(move |reporter| verify(&Location::parse(&path)?, &options, reporter))
 }
 
 /// Creates a snapshot for tests from changes of keys, and returns the revision of the snapshot. Each change is a key
@@ -107,74 +99,30 @@ pub(super) enum SnapshotInputFromPython<'py> {
     Path(PathBuf, Option<u64>, PyIdentities),
 }
 
-/// A snapshot that is either open already, or is opened from its path on first use.
-pub(super) enum LazySnapshotReader {
+/// A [`SnapshotInputFromPython`] that a task can own.
+pub(super) enum SnapshotArgument {
     Reader(Arc<SnapshotReader>),
-    Path {
-        /// Path or URL of a snapshot file or a repository.
-        path: PathBuf,
-        /// Point in time at which a repository is read, as Unix time in seconds. `None` for the newest backup.
-        at: Option<u64>,
-        /// See [`Selection::keep_history`].
-        keep_history: bool,
-        identities: Identities,
-    },
-}
-
-/// An open snapshot, and the revision at which its keys are read.
-pub(super) struct OpenSnapshotAtRevision {
-    pub(super) reader: Arc<SnapshotReader>,
-    /// `None` for the newest revision.
-    pub(super) revision: Option<i64>,
-    /// Warnings about a file that was just opened.
-    pub(super) new_warnings: Vec<String>,
+    Path(PathBuf, Option<u64>, PyIdentities),
 }
 
 impl SnapshotInputFromPython<'_> {
-    pub(super) fn into_lazy_reader(self, py: Python<'_>) -> PyResult<LazySnapshotReader> {
+    pub(super) fn into_argument(self, py: Python<'_>) -> PyResult<SnapshotArgument> {
         match self {
-            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(LazySnapshotReader::Reader),
-            Self::Path(path, at, PyIdentities(identities)) => {
-                Ok(LazySnapshotReader::Path { path, at, keep_history: false, identities })
-            }
+            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(SnapshotArgument::Reader),
+            Self::Path(path, at, identities) => Ok(SnapshotArgument::Path(path, at, identities)),
         }
     }
 }
 
-impl LazySnapshotReader {
-    /// Returns the open snapshot, or opens it if it is a path. In a repository, `revision` can be any recorded
-    /// revision. `flag` is its name in warnings.
-    ///
-    /// # Errors
-    /// The errors of [`find_or_build_snapshot`], [`SnapshotReader::open_snapshot`] and
-    /// [`SnapshotReader::resolve_revision`].
-    pub(super) fn get_or_open_snapshot(
-        &mut self,
-        revision: Option<i64>,
-        flag: &str,
-        progress: &dyn Progress,
-    ) -> Result<OpenSnapshotAtRevision> {
-        let (path, selection, identities) = match self {
-            Self::Reader(reader) => {
-                return Ok(OpenSnapshotAtRevision { reader: Arc::clone(reader), revision, new_warnings: Vec::new() });
+impl SnapshotArgument {
+    /// Parses the path. The task does this, because creating the client of a store would block an event loop.
+    pub(super) fn parse(self) -> Result<Input> {
+        Ok(match self {
+            Self::Reader(reader) => Input::Open(reader),
+            Self::Path(path, at, PyIdentities(identities)) => {
+                Input::Stored { location: Location::parse(&path)?, at, keep_history: false, identities }
             }
-            Self::Path { path, at, keep_history, identities } => {
-                (path, Selection { at: *at, revision, keep_history: *keep_history }, identities)
-            }
-        };
-        let location = &Location::parse(path)?;
-        let snapshot = find_or_build_snapshot(location, selection, identities, progress)?;
-        let reader = SnapshotReader::open_snapshot(&snapshot.location, identities, progress)?;
-        let mut warnings = snapshot.warnings;
-        if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
-            let changes = Repository::open(location).find_newer_changes(None);
-            warnings.extend(warn_about_newer_changes(changes, reader.current_revision(), &format!("pass {flag}")));
-        }
-        let reader = Arc::new(reader.with_warnings(warnings));
-        reader.resolve_revision(snapshot.revision)?;
-        *self = Self::Reader(Arc::clone(&reader));
-        let new_warnings = reader.warnings().to_vec();
-        Ok(OpenSnapshotAtRevision { reader, revision: snapshot.revision, new_warnings })
+        })
     }
 }
 
@@ -215,10 +163,10 @@ pub(super) fn open_snapshot(
     keep_history: bool,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    let mut snapshot = LazySnapshotReader::Path { path, at: at_unix_seconds, keep_history, identities: identities.0 };
     PyStartableTask::from_blocking_function(move |reporter| {
-        let OpenSnapshotAtRevision { reader, revision, .. } =
-            snapshot.get_or_open_snapshot(revision, "--revision", reporter)?;
+        let location = Location::parse(&path)?;
+        let input = Input::Stored { location, at: at_unix_seconds, keep_history, identities: identities.0 };
+        let Opened { reader, revision, .. } = input.open(revision, "--revision", reporter)?;
         let path = reader.path().to_owned();
         Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
     })
@@ -252,7 +200,7 @@ impl PySnapshotReader {
     /// Returns the members, alarms, users, roles and versions in the snapshot. The list of leases is empty, see
     /// `read_leases`.
     fn cluster_metadata_without_leases(&self, py: Python<'_>) -> PyResult<ClusterMetadata> {
-        self.read_without_gil(py, |store| read_metadata_without_leases(store))
+        self.read_without_gil(py, |store| read_metadata(store))
     }
 
     fn compute_size_in_use(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
@@ -384,20 +332,4 @@ impl PyKeyCursor {
     fn next_keys(&mut self, py: Python<'_>) -> Vec<Vec<u8>> {
         py.detach(|| self.0.next_keys())
     }
-}
-
-/// Reads the members, alarms, users, roles and versions from a snapshot. The leases are missing, because finding their
-/// keys takes long.
-pub(super) fn read_metadata_without_leases(store: &SnapshotReader) -> Result<ClusterMetadata> {
-    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
-    Ok(ClusterMetadata {
-        members: store.members()?.into_iter().map(Member::from).collect(),
-        alarms: store.alarms()?.into_iter().map(to_alarm).collect(),
-        leases: Vec::new(),
-        users: store.users()?,
-        roles: store.roles()?,
-        storage_version: store.meta().storage_version.clone(),
-        cluster_version: store.cluster_version()?,
-        auth_enabled: Some(store.is_auth_enabled()?),
-    })
 }

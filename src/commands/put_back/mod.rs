@@ -23,6 +23,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::client::{ClusterAccess, ClusterKeyReader};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
+use crate::commands::open::{Input, Opened};
 use crate::snapshot::read::{KeyRange, SnapshotReader};
 
 /// Options for writing keys of a snapshot back into a live cluster (put-back).
@@ -121,18 +122,21 @@ pub struct PutBackPlan {
     pub changes: Vec<PlannedChange>,
     /// Numbers of the keys that will be created, updated and deleted, and of the keys that stay as they are.
     pub counts: PutBackPlanCounts,
+    /// Warnings about the snapshot file.
+    pub warnings: Vec<String>,
 }
 
 impl PutBackPlan {
     /// Compares the snapshot with the cluster, and returns the needed changes. Nothing is written.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::check_hash_trailer_if_uncompressed`], [`KeySource::from_snapshot`],
-    /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
-    pub async fn new(store: Arc<SnapshotReader>, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
+    /// The errors of [`Input::open`], [`SnapshotReader::check_hash_trailer_if_uncompressed`],
+    /// [`KeySource::from_snapshot`], [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
+    pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
+        let Opened { reader: store, revision, warnings } = snapshot.open(options.revision, "--revision", progress)?;
         let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
         let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
-        let revision = store.resolve_revision(options.revision)?;
+        let revision = store.resolve_revision(revision)?;
         let open = || ClusterKeyReader::open(&options.access, first.start(), first.end_key(), None);
         // The cluster is opened before the snapshot is read. Reading can take minutes, and an unreachable endpoint
         // should be reported immediately.
@@ -154,6 +158,7 @@ impl PutBackPlan {
             endpoint: live.endpoint().to_string(),
             changes: Vec::new(),
             counts: PutBackPlanCounts::default(),
+            warnings,
         };
         let mut comparer =
             KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));

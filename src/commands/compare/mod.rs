@@ -1,0 +1,168 @@
+//! Finds the differences between two snapshots or live clusters.
+
+mod keys;
+
+use std::sync::Arc;
+
+pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
+
+use super::open::{Input, Opened, read_metadata};
+use crate::base::error::Result;
+use crate::base::progress::Progress;
+use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
+use crate::snapshot::read::{KeyRange, SnapshotReader};
+
+/// One side of a comparison.
+#[derive(Debug)]
+pub enum Side {
+    /// A snapshot, or a moment of a repository.
+    Snapshot(Input),
+    /// A running cluster.
+    Cluster(ClusterAccess),
+}
+
+/// Options of [`compare`].
+#[derive(Debug, Clone)]
+pub struct CompareOptions {
+    /// Prefixes of the compared keys, sorted. None begins with another one. An empty prefix selects all keys.
+    pub prefixes: Vec<Vec<u8>>,
+    /// Revision at which A is read. `None` is the newest one.
+    pub revision_a: Option<i64>,
+    /// Revision at which B is read. `None` is the newest one.
+    pub revision_b: Option<i64>,
+    /// True if the differences contain the values.
+    pub with_values: bool,
+    /// True if members, leases, users, roles, alarms and versions are read too. This happens only without a prefix, and
+    /// if both sides are read at their newest revision.
+    pub with_metadata: bool,
+    /// True if a key that was written again with the same value and lease counts as the same.
+    pub ignore_rewritten: bool,
+    /// Maximum number of differences that are passed on. The others are only counted.
+    pub max_differences: usize,
+}
+
+/// Summary of a comparison.
+#[derive(Debug)]
+pub struct Comparison {
+    /// Revision at which A was read.
+    pub revision_a: i64,
+    /// Revision at which B was read.
+    pub revision_b: i64,
+    /// Numbers of keys for each kind of difference.
+    pub counts: KeyDiffCounts,
+    /// Metadata of A and B, see [`CompareOptions::with_metadata`].
+    pub metadata: Option<(ClusterMetadata, ClusterMetadata)>,
+    /// Warnings about the opened files.
+    pub warnings: Vec<String>,
+}
+
+/// Compares the keys of `a` and `b`, and passes the differences to `found` in batches, in key order.
+pub async fn compare(
+    a: Side,
+    b: Side,
+    options: &CompareOptions,
+    progress: &dyn Progress,
+    mut found: impl FnMut(Vec<KeyDifference>) -> Result<()>,
+) -> Result<Comparison> {
+    let mut ranges = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix));
+    let range = &ranges.next().unwrap_or_else(|| KeyRange::with_prefix(b""));
+    // Clusters are contacted first, because opening a file can take minutes.
+    let newest_a = a.probe(range, options.revision_a).await?;
+    let newest_b = b.probe(range, options.revision_b).await?;
+    let mut warnings = Vec::new();
+    let a = a.open(options.revision_a, "--revision-a", &mut warnings, progress)?;
+    let b = b.open(options.revision_b, "--revision-b", &mut warnings, progress)?;
+    let with_metadata = options.with_metadata
+        && options.prefixes.iter().all(Vec::is_empty)
+        && a.is_newest(newest_a)
+        && b.is_newest(newest_b);
+    // A cluster is read last. Its revision could be compacted while the index of a snapshot is built.
+    let ((a, metadata_a), (b, metadata_b)) = if matches!(a, OpenSide::Cluster(..)) {
+        let b = b.read(range, with_metadata, progress).await?;
+        (a.read(range, with_metadata, progress).await?, b)
+    } else {
+        (a.read(range, with_metadata, progress).await?, b.read(range, with_metadata, progress).await?)
+    };
+    let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(ranges);
+    let mut remaining = options.max_differences;
+    while let Some(mut batch) = comparer.next_differences(progress).await? {
+        batch.retain(|difference| !options.ignore_rewritten || difference.change != KeyChangeKind::Rewritten);
+        batch.truncate(remaining);
+        remaining -= batch.len();
+        if !batch.is_empty() {
+            found(batch)?;
+        }
+    }
+    let mut counts = comparer.counts_so_far();
+    if options.ignore_rewritten {
+        counts.same += counts.rewritten;
+        counts.rewritten = 0;
+    }
+    let (revision_a, revision_b) = comparer.revisions_of_a_and_b();
+    Ok(Comparison { revision_a, revision_b, counts, metadata: metadata_a.zip(metadata_b), warnings })
+}
+
+impl Side {
+    /// Checks that the keys of a cluster can be read, and returns its newest revision. Returns `None` for a snapshot.
+    async fn probe(&self, range: &KeyRange, revision: Option<i64>) -> Result<Option<i64>> {
+        let Self::Cluster(access) = self else { return Ok(None) };
+        let keys = ClusterKeyReader::open(access, range.start(), range.end_key(), revision).await?;
+        Ok(Some(keys.newest_revision_at_open()))
+    }
+
+    fn open(
+        self,
+        revision: Option<i64>,
+        flag: &str,
+        warnings: &mut Vec<String>,
+        progress: &dyn Progress,
+    ) -> Result<OpenSide> {
+        match self {
+            Self::Snapshot(input) => {
+                let Opened { reader, revision, warnings: found } = input.open(revision, flag, progress)?;
+                warnings.extend(found);
+                Ok(OpenSide::Snapshot(reader, revision))
+            }
+            Self::Cluster(access) => Ok(OpenSide::Cluster(access, revision)),
+        }
+    }
+}
+
+/// A side whose file is open, with the revision at which it is read.
+enum OpenSide {
+    Snapshot(Arc<SnapshotReader>, Option<i64>),
+    Cluster(ClusterAccess, Option<i64>),
+}
+
+impl OpenSide {
+    /// Returns whether the side is read at its newest revision. `probed` is the result of [`Side::probe`].
+    fn is_newest(&self, probed: Option<i64>) -> bool {
+        match self {
+            Self::Snapshot(reader, revision) => revision.is_none_or(|revision| revision == reader.current_revision()),
+            Self::Cluster(_, revision) => revision.is_none() || *revision == probed,
+        }
+    }
+
+    async fn read(
+        self,
+        range: &KeyRange,
+        with_metadata: bool,
+        progress: &dyn Progress,
+    ) -> Result<(KeySource, Option<ClusterMetadata>)> {
+        match self {
+            Self::Snapshot(reader, revision) => {
+                let mut metadata = with_metadata.then(|| read_metadata(&reader)).transpose()?;
+                if let Some(metadata) = &mut metadata {
+                    metadata.leases =
+                        reader.leases(progress)?.iter().map(|held| (held.lease.id, held.lease.ttl)).collect();
+                }
+                Ok((KeySource::from_snapshot(reader, range, revision, progress)?, metadata))
+            }
+            Self::Cluster(access, revision) => {
+                let keys = ClusterKeyReader::open(&access, range.start(), range.end_key(), revision).await?;
+                let metadata = if with_metadata { Some(keys.read_cluster_metadata().await?) } else { None };
+                Ok((KeySource::from_cluster(keys), metadata))
+            }
+        }
+    }
+}

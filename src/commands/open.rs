@@ -1,0 +1,95 @@
+//! Opens the data that a reading command is given: a snapshot file, or a moment of a repository.
+
+use std::sync::Arc;
+
+use crate::base::error::Result;
+use crate::base::facts::{Alarm, Member};
+use crate::base::progress::Progress;
+use crate::client::ClusterMetadata;
+use crate::repository::{
+    LATEST, Repository, Selection, SnapshotFileAtRevision, find_or_build_snapshot, warn_about_newer_changes,
+};
+use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::schema::StoredAlarm;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// The snapshot that a command reads.
+#[derive(Debug)]
+pub enum Input {
+    /// A snapshot that the caller has opened.
+    Open(Arc<SnapshotReader>),
+    /// A snapshot file or a repository.
+    Stored {
+        /// The file or the repository.
+        location: Location,
+        /// See [`Selection::at`].
+        at: Option<u64>,
+        /// See [`Selection::keep_history`].
+        keep_history: bool,
+        /// Private keys for encrypted files.
+        identities: Identities,
+    },
+}
+
+/// An open snapshot, and the revision at which its keys are read.
+#[derive(Debug)]
+pub struct Opened {
+    /// The snapshot.
+    pub reader: Arc<SnapshotReader>,
+    /// `None` for the newest revision.
+    pub revision: Option<i64>,
+    /// Warnings about the file. Empty for [`Input::Open`], whose caller has already got them.
+    pub warnings: Vec<String>,
+}
+
+impl Input {
+    /// Opens the snapshot. In a repository, `revision` can be any recorded revision. `flag` is its name in warnings.
+    ///
+    /// # Errors
+    /// The errors of the search in a repository, of [`SnapshotReader::open_snapshot`] and of
+    /// [`SnapshotReader::resolve_revision`].
+    pub fn open(self, revision: Option<i64>, flag: &str, progress: &dyn Progress) -> Result<Opened> {
+        let (location, selection, identities) = match self {
+            Self::Open(reader) => return Ok(Opened { reader, revision, warnings: Vec::new() }),
+            Self::Stored { location, at, keep_history, identities } => {
+                (location, Selection { at, revision, keep_history }, identities)
+            }
+        };
+        let snapshot = find_or_build_snapshot(&location, selection, &identities, progress)?;
+        let reader = SnapshotReader::open_snapshot(&snapshot.location, &identities, progress)?;
+        let mut warnings = snapshot.warnings;
+        if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
+            let changes = Repository::open(&location).find_newer_changes(None);
+            warnings.extend(warn_about_newer_changes(changes, reader.current_revision(), &format!("pass {flag}")));
+        }
+        let reader = Arc::new(reader.with_warnings(warnings));
+        reader.resolve_revision(snapshot.revision)?;
+        Ok(Opened { warnings: reader.warnings().to_vec(), reader, revision: snapshot.revision })
+    }
+}
+
+/// Returns the newest backup of a repository, or the file at `location` itself.
+pub(super) fn find_newest(
+    location: &Location,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<SnapshotFileAtRevision> {
+    find_or_build_snapshot(location, Selection::default(), identities, progress)
+}
+
+/// Reads the members, alarms, users, roles and versions of a snapshot. The leases are left out, because finding their
+/// keys takes long.
+pub fn read_metadata(reader: &SnapshotReader) -> Result<ClusterMetadata> {
+    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
+    Ok(ClusterMetadata {
+        members: reader.members()?.into_iter().map(Member::from).collect(),
+        alarms: reader.alarms()?.into_iter().map(to_alarm).collect(),
+        leases: Vec::new(),
+        users: reader.users()?,
+        roles: reader.roles()?,
+        storage_version: reader.meta().storage_version.clone(),
+        cluster_version: reader.cluster_version()?,
+        auth_enabled: Some(reader.is_auth_enabled()?),
+    })
+}
