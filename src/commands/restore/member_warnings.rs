@@ -3,6 +3,8 @@
 use std::env;
 use std::path::Path;
 
+use bbolt::{Database, ReadAt};
+
 use super::inputs::resolve_possibly_missing_path;
 use super::plan::RestorePlan;
 use crate::base::hex::hex_id;
@@ -11,10 +13,9 @@ use crate::snapshot::schema::{StoredMember, buckets};
 
 /// Returns all warnings about the members of the new cluster.
 pub(super) fn warn_about_members(plan: &RestorePlan<'_>) -> Vec<String> {
-    // The snapshot is verified, and so are its members.
-    let entries = buckets::read_entries_if_exists(plan.snapshot.database(), buckets::MEMBERS).unwrap_or_default();
-    let old_members: Vec<_> = entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect();
+    let (old_members, read_warning) = read_old_members(plan.snapshot.database());
     let warnings = [
+        read_warning,
         warn_about_other_member(plan),
         warn_about_default_member(plan, &old_members),
         warn_about_client_urls(plan, &old_members),
@@ -22,6 +23,20 @@ pub(super) fn warn_about_members(plan: &RestorePlan<'_>) -> Vec<String> {
         warn_about_same_cluster_id(plan),
     ];
     warnings.into_iter().flatten().chain(warn_about_etcd_variables(plan)).collect()
+}
+
+/// Returns the members in a verified snapshot, or a warning if they can't be read. The restore does not need them.
+fn read_old_members(database: &Database<impl ReadAt>) -> (Vec<StoredMember>, Option<String>) {
+    match buckets::read_entries_if_exists(database, buckets::MEMBERS) {
+        Ok(entries) => (entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect(), None),
+        Err(error) => {
+            let warning = format!(
+                "--name and --initial-cluster were not compared with the members in the snapshot ({error}). Check them \
+                 before you start etcd"
+            );
+            (Vec::new(), Some(warning))
+        }
+    }
 }
 
 /// Returns a warning if the replaced directory belongs to a member with another name or other peer URLs.
@@ -141,4 +156,28 @@ fn warn_about_etcd_variables(plan: &RestorePlan<'_>) -> Vec<String> {
         );
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+
+    use bbolt::FileSource;
+
+    use super::*;
+    use crate::snapshot::compose::make_snapshot_and_get_last_revision;
+
+    #[test]
+    fn warns_if_the_old_members_cannot_be_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("etcd.db");
+        make_snapshot_and_get_last_revision(&path, &[]).unwrap();
+        let source = FileSource::new(File::open(&path).unwrap(), path.metadata().unwrap().len());
+        let database = Database::open(source).unwrap();
+        assert_eq!(read_old_members(&database).1, None);
+
+        fs::write(&path, "").unwrap();
+
+        assert!(read_old_members(&database).1.unwrap().contains("were not compared"));
+    }
 }

@@ -109,7 +109,9 @@ impl SnapshotFile {
         }
         // The state is read before the file is opened, because a write can change the length of the file.
         let write_detector = WriteDetector::remember_file_state(path);
-        Ok(Self { write_detector, ..Self::from_file(&open_regular_file(path)?, path, identities)? })
+        // The error of this call comes first, because it says what the path is instead of a file.
+        let file = open_regular_file(path)?;
+        Ok(Self { write_detector: write_detector?, ..Self::from_file(&file, path, identities)? })
     }
 
     /// Does the same as [`SnapshotFile::open`] for an open file, but does not detect writes of other processes. If the

@@ -1,9 +1,12 @@
 //! Detects that another process writes to a database file while it is read.
 
+use std::fs::File;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use bbolt::{FileSource, read_newest_valid_meta};
+use bbolt::{FileSource, ReadError, read_newest_valid_meta};
 
 use crate::base::error::{Error, Result};
 use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
@@ -13,28 +16,43 @@ use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WriteDetector {
     path: PathBuf,
-    /// `None` if the file is not a local database, for example an archive.
-    before: Option<InodeAndTxid>,
+    /// The open file and its state. `None` if the file is not a local database, for example an archive.
+    before: Option<(Arc<File>, InodeAndTxid)>,
 }
 
 impl WriteDetector {
     /// Remembers the current state of the file at `path`.
-    pub(super) fn remember_file_state(path: &Path) -> Self {
-        Self { path: path.to_owned(), before: InodeAndTxid::read_if_database(path) }
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(super) fn remember_file_state(path: &Path) -> Result<Self> {
+        let file = open_regular_file_unless_untrusted_symlink(path).map_err(Error::io("opening", path))?;
+        let state = InodeAndTxid::read_if_database(&file).map_err(Error::io("reading", path))?;
+        Ok(Self { path: path.to_owned(), before: state.map(|state| (Arc::new(file), state)) })
     }
 
     /// Returns `result`, or [`Error::Changed`] if another process wrote to the database since its state was remembered.
+    /// Returns [`Error::Io`] if this can't be checked.
     ///
     /// bbolt reuses the pages that older transactions freed. So if another process wrote to the database while it was
     /// read, neither a success nor a defect is reliable.
     pub(crate) fn result_if_database_unchanged<T>(&self, result: Result<T>) -> Result<T> {
-        let Some(before) = self.before else { return result };
-        match (result, InodeAndTxid::read_if_database(&self.path)) {
-            (Ok(_) | Err(Error::Corrupt { .. }), Some(now)) if now != before => {
-                Err(Error::Changed { path: self.path.clone(), before: before.txid, now: now.txid })
-            }
-            (result, _) => result,
+        let (Some((file, before)), Ok(_) | Err(Error::Corrupt { .. })) = (&self.before, &result) else { return result };
+        let now = self.read_state(file).map_err(Error::io("checking for changes of", &self.path))?;
+        if now != *before {
+            return Err(Error::Changed { path: self.path.clone(), before: before.txid, now: now.txid });
         }
+        result
+    }
+
+    fn read_state(&self, opened: &File) -> io::Result<InodeAndTxid> {
+        let state = match open_regular_file_unless_untrusted_symlink(&self.path) {
+            Ok(file) => InodeAndTxid::read_if_database(&file),
+            // etcd continues to write to a file that was renamed or deleted.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => InodeAndTxid::read_if_database(opened),
+            Err(error) => Err(error),
+        };
+        state?.ok_or_else(|| io::Error::other("another program has overwritten the database while it was read"))
     }
 }
 
@@ -47,10 +65,49 @@ struct InodeAndTxid {
 }
 
 impl InodeAndTxid {
-    fn read_if_database(path: &Path) -> Option<Self> {
-        let file = open_regular_file_unless_untrusted_symlink(path).ok()?;
-        let metadata = file.metadata().ok()?;
-        let meta = read_newest_valid_meta(&FileSource::new(file, metadata.len())).ok()?;
-        Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })
+    fn read_if_database(file: &File) -> io::Result<Option<Self>> {
+        let metadata = file.metadata()?;
+        match read_newest_valid_meta(&FileSource::new(file.try_clone()?, metadata.len())) {
+            Ok(meta) => Ok(Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })),
+            Err(ReadError::Damaged(_)) => Ok(None),
+            Err(ReadError::Io(error)) => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::snapshot::compose::make_snapshot_and_get_last_revision;
+
+    /// Returns the result of the check after a change of a database.
+    fn check_after(change: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("etcd.db");
+        make_snapshot_and_get_last_revision(&path, &[]).unwrap();
+        let detector = WriteDetector::remember_file_state(&path).unwrap();
+        change(&path).unwrap();
+        detector.result_if_database_unchanged(Ok(()))
+    }
+
+    #[test]
+    fn accepts_a_file_that_was_only_deleted() {
+        check_after(|path| fs::remove_file(path)).unwrap();
+    }
+
+    #[test]
+    fn reports_a_state_that_cannot_be_read() {
+        let overwritten = check_after(|path| fs::write(path, "text"));
+        let moved = check_after(|path| {
+            fs::rename(path, path.with_extension("moved"))?;
+            fs::write(path.with_extension("moved"), "text")
+        });
+        let unreadable = check_after(|path| fs::remove_file(path).and_then(|()| fs::create_dir(path)));
+
+        for result in [overwritten, moved, unreadable] {
+            assert!(matches!(result, Err(Error::Io { .. })), "{result:?}");
+        }
     }
 }
