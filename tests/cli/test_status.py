@@ -1,9 +1,13 @@
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+import dcos_etcd
 from cli.conftest import replace_api_function
 from dcos_etcd import cli
+from dcos_etcd.testing import make_snapshot
 from support.sample_models import REPORTS
 
 
@@ -21,3 +25,18 @@ def test_status_output_matches_etcdutl(
 
     assert cli.main(["status", "x", "-w", form]) == 0
     assert capsys.readouterr().out == text
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("command", [["status"], ["status", "-w", "simple"], ["status", "-w", "json"], ["keys"]])
+def test_warnings_of_a_snapshot_are_printed_once(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], command: list[str]
+) -> None:
+    make_snapshot(tmp_path / "etcd.db", {"key": "value"})
+    dcos_etcd.restore(tmp_path / "etcd.db", data_dir=tmp_path / "m1")
+    database = tmp_path / "m1/member/snap/db"
+    with pytest.warns(dcos_etcd.SnapshotWarning) as issued:
+        assert dcos_etcd.status(database).warnings == (str(issued[0].message),)
+
+    assert cli.main([*command, str(database)]) == 0
+    assert capsys.readouterr().err.count("dcos-etcdctl: warning: ") == 1

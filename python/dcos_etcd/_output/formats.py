@@ -119,10 +119,11 @@ def dump_json(document: Any) -> str:  # noqa: ANN401 - any JSON value or model
 def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
     """Convert a model, or a dict or list with models, to dicts, lists, numbers and strings.
 
-    A field `key` with bytes is written as text, or as `key_base64` if the bytes are not valid UTF-8.
+    A field `key` with bytes is written as text, or as `key_base64` if the bytes are not valid UTF-8. A field with the
+    metadata `{"json": False}` is left out.
     """
     if dataclasses.is_dataclass(value):
-        fields = dataclasses.fields(value)
+        fields = [field for field in dataclasses.fields(value) if field.metadata.get("json", True)]
         value = {_ETCD_JSON_KEYS.get(field.name, field.name): getattr(value, field.name) for field in fields}
     elif hasattr(value, "_asdict"):
         value = value._asdict()

@@ -54,12 +54,3 @@ def hide_snapshot_warnings() -> Generator[None]:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)
         yield
-
-
-@contextmanager
-def catch_and_print_python_warnings() -> Generator[None]:
-    """Print the Python warnings that are issued in the `with` block to stderr, as messages of the program."""
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        yield
-    print_warnings_unless_quiet(str(one.message) for one in caught)

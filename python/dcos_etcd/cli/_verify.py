@@ -7,8 +7,14 @@ from dcos_etcd._calls.arguments import read_identities
 from dcos_etcd._compat import add_old_keys
 from dcos_etcd._output.formats import dump_json, escape_control_characters, format_count, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, FAILED, print_error_and_get_exit_status, print_to_stderr
-from dcos_etcd.cli._report import catch_and_print_python_warnings, print_report_or_json
+from dcos_etcd.cli._output import (
+    DONE,
+    FAILED,
+    print_error_and_get_exit_status,
+    print_to_stderr,
+    print_warnings_unless_quiet,
+)
+from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_or_json
 from dcos_etcd.display import format_status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
 
@@ -73,8 +79,9 @@ def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
 
 
 def run_status(flags: argparse.Namespace) -> int:
-    with catch_and_print_python_warnings():
+    with hide_snapshot_warnings():
         status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
+    print_warnings_unless_quiet(status.warnings)
     if flags.write_out == "simple":
         print(", ".join(format_status_cells(status)))
     else:

@@ -1,6 +1,6 @@
 """The results of `backup`, `verify` and `status`, and the manifest of an archive."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Literal
@@ -19,6 +19,7 @@ class SnapshotStatus(ReportDisplay):
         total_key: The number of live keys, as etcd 3.6 and later count them.
         total_size: The size of the database in bytes, without unused space at the end of the file.
         version: The storage version. Empty before etcd 3.6.
+        warnings: The warnings that `status` issued. They are not part of JSON output and of comparisons.
     """
 
     hash: int
@@ -26,6 +27,7 @@ class SnapshotStatus(ReportDisplay):
     total_key: int
     total_size: int
     version: str
+    warnings: tuple[str, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
