@@ -8,7 +8,9 @@ from typing import Any, TypeAlias, final
 from dcos_etcd._calls.arguments import ClusterAccess
 
 __all__ = [
+    "ENCRYPTED_EXTENSION",
     "LATEST",
+    "USUAL_BUMP",
     "Identities",
     "KeyCursor",
     "PutBackPlan",
@@ -21,16 +23,20 @@ __all__ = [
     "check_database_and_get_status",
     "compare_key_spaces",
     "diagnose_cluster",
+    "file_name_timestamp",
     "find_approximate_revision_at",
     "find_lock_holder",
+    "format_size",
     "inspect_member_dir",
     "is_object_url",
+    "kind_of_extension",
     "list_backups_drills_and_changes",
     "make_snapshot",
     "open_snapshot",
     "plan_and_optionally_put_back",
     "prune_backups",
     "read_identities",
+    "read_recipients",
     "read_small_file",
     "record_changes_and_back_up",
     "replace_file",
@@ -42,7 +48,9 @@ __all__ = [
 ]
 
 __version__: str
+ENCRYPTED_EXTENSION: str
 LATEST: int
+USUAL_BUMP: int
 
 _EntryFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 _KeyRange: TypeAlias = dict[str, bytes | None]
@@ -154,12 +162,15 @@ def plan_and_optionally_put_back(
     apply_plan: bool,
 ) -> StartableTask: ...
 def diagnose_cluster(
-    *, access: ClusterAccess, expected_members: list[str], refuse_unknown_members: bool
+    *, access: ClusterAccess, expected_members: list[str], expect_flag: str, refuse_unknown_members: bool
 ) -> StartableTask: ...
+def file_name_timestamp() -> str: ...
 def find_approximate_revision_at(path: str, *, unix_seconds: int, identities: Identities) -> StartableTask: ...
 def find_lock_holder(data_dir: str, *, wal_dir: str | None) -> str | None: ...
+def format_size(byte_count: int) -> str: ...
 def inspect_member_dir(data_dir: str, *, wal_dir: str | None, check_pages: bool) -> StartableTask: ...
 def is_object_url(text: str) -> bool: ...
+def kind_of_extension(extension: str) -> str | None: ...
 def list_backups_drills_and_changes(path: str) -> StartableTask: ...
 def make_snapshot(path: str, changes: list[tuple[bytes, bytes | None]]) -> int: ...
 def report_result(url: str, *, failure: str | None) -> StartableTask: ...
@@ -170,6 +181,7 @@ def open_snapshot(
 ) -> StartableTask: ...
 def prune_backups(path: str, rules: dict[str, int], *, dry_run: bool) -> StartableTask: ...
 def read_identities(paths: list[str]) -> Identities: ...
+def read_recipients(path: str) -> list[str]: ...
 def read_small_file(path: str) -> tuple[bytes, int, tuple[int, int]]: ...
 def record_changes_and_back_up(
     path: str,

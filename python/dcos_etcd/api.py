@@ -267,9 +267,8 @@ def restore(
         OSError: The snapshot could not be read, or the directory could not be written.
     """
     cluster = _format_initial_cluster(initial_cluster)
-    if initial_advertise_peer_urls is None:
-        advertised = _find_peer_urls_or_default(name, cluster)
-    else:
+    advertised = None
+    if initial_advertise_peer_urls is not None:
         advertised = ",".join(convert_to_string_list(initial_advertise_peer_urls))
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
     options: dict[str, object] = {
@@ -330,6 +329,7 @@ def diagnose(
     core_task = _core.diagnose_cluster(
         access=access,
         expected_members=convert_to_string_list(expected_members),
+        expect_flag="--expect",
         refuse_unknown_members=not isinstance(expected_members, _compat.LenientMembers),
     )
     return make_model_task(Diagnosis, core_task)
@@ -371,14 +371,3 @@ def _format_initial_cluster(initial_cluster: InitialCluster) -> str:
                 raise InvalidArgumentError(f'initial_cluster: the peer URL "{url}" contains a comma')
             parts.append(f"{name}={url}")
     return ",".join(parts)
-
-
-def _find_peer_urls_or_default(member_name: str, initial_cluster: str) -> str:
-    """Return the peer URLs of a member from the value of `--initial-cluster`.
-
-    For an unknown name, return etcd's default URL. The Rust core then raises an error that contains the name.
-    """
-    members = (part.partition("=") for part in initial_cluster.split(","))
-    return (
-        ",".join(url.strip() for member, _, url in members if member.strip() == member_name) or "http://localhost:2380"
-    )

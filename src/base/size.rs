@@ -10,8 +10,7 @@ const UNITS: [(u64, &str); 6] = [
     (1_000_000_000_000_000_000, "EB"),
 ];
 
-/// Formats a size like etcdutl, for example `20 kB` or `1.5 MB`. The function `format_size` of the Python package
-/// returns the same texts. Negative sizes are formatted as `0 B`.
+/// Formats a size like etcdutl, for example `20 kB` or `1.5 MB`. Negative sizes are formatted as `0 B`.
 pub(crate) fn format_size(byte_count: impl TryInto<u64>) -> String {
     let byte_count: u64 = byte_count.try_into().unwrap_or_default();
     let Some((unit_size, unit)) = UNITS.into_iter().rfind(|(unit_size, _)| *unit_size <= byte_count) else {
@@ -28,8 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_sizes_like_the_python_package() {
-        // `tests/api/test_models.py` has the same sizes and texts.
+    fn formats_sizes_like_etcdutl() {
         for (size, text) in [
             (0, "0 B"),
             (9, "9 B"),

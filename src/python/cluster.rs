@@ -84,14 +84,19 @@ pub(super) fn record_changes_and_back_up(
 }
 
 #[pyfunction]
-#[pyo3(signature = (*, access, expected_members, refuse_unknown_members))]
+#[pyo3(signature = (*, access, expected_members, expect_flag, refuse_unknown_members))]
 pub(super) fn diagnose_cluster(
     access: ClusterAccessFromPython,
     expected_members: Vec<String>,
+    expect_flag: String,
     refuse_unknown_members: bool,
 ) -> Result<PyStartableTask> {
-    let options =
-        DiagnoseOptions { access: access.into_cluster_access()?, expect: expected_members, refuse_unknown_members };
+    let options = DiagnoseOptions {
+        access: access.into_cluster_access()?,
+        expect: expected_members,
+        expect_flag,
+        refuse_unknown_members,
+    };
     let work = |_| async move { crate::commands::diagnose::diagnose(&options).await };
     Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }

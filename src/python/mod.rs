@@ -19,6 +19,7 @@ mod put_back;
 mod repository;
 mod restore;
 mod results;
+mod rules;
 mod snapshot;
 mod work;
 
@@ -47,6 +48,8 @@ mod _core {
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
+    use super::rules::{file_name_timestamp, format_size, kind_of_extension, read_recipients};
+    #[pymodule_export]
     use super::snapshot::{
         PyKeyCursor, PySnapshotReader, check_database_and_get_status, make_snapshot_and_get_last_revision,
         open_snapshot, verify_snapshot,
@@ -56,6 +59,10 @@ mod _core {
 
     #[pymodule_export]
     const LATEST: u64 = crate::repository::LATEST;
+    #[pymodule_export]
+    const USUAL_BUMP: i64 = crate::snapshot::schema::USUAL_BUMP;
+    #[pymodule_export]
+    const ENCRYPTED_EXTENSION: &str = crate::storage::encryption::EXTENSION;
     #[pymodule_export]
     #[expect(non_upper_case_globals, reason = "Python's name for it")]
     const __version__: &str = env!("CARGO_PKG_VERSION");

@@ -27,7 +27,7 @@ pub(super) struct RestoreOptionsFromPython {
     owner: Option<(u32, u32)>,
     name: String,
     initial_cluster: String,
-    initial_advertise_peer_urls: String,
+    initial_advertise_peer_urls: Option<String>,
     initial_cluster_token: String,
     derive_token: bool,
     bump_revision: Option<u64>,
@@ -46,6 +46,10 @@ pub(super) struct RestoreOptionsFromPython {
 impl RestoreOptionsFromPython {
     /// Converts the Python options to the type that the `restore` module uses.
     fn into_restore_options(self) -> Result<RestoreOptions> {
+        let initial_advertise_peer_urls = match self.initial_advertise_peer_urls {
+            Some(urls) => urls,
+            None => BootstrapConfig::listed_urls(&self.name, &self.initial_cluster)?,
+        };
         Ok(RestoreOptions {
             data_dir: self.data_dir,
             existing: parse_non_empty_data_dir_policy(&self.existing)?,
@@ -55,7 +59,7 @@ impl RestoreOptionsFromPython {
             bootstrap: BootstrapConfig {
                 name: self.name,
                 initial_cluster: self.initial_cluster,
-                initial_advertise_peer_urls: self.initial_advertise_peer_urls,
+                initial_advertise_peer_urls,
                 initial_cluster_token: self.initial_cluster_token,
             },
             derive_token: self.derive_token,

@@ -161,13 +161,14 @@ def test_rejects_backups_that_would_not_be_encrypted(
     assert not (tmp_path / name).exists()
 
 
-def test_an_empty_recipients_file_is_an_error(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("content", "reason"), [(b"# nobody\n", "contains no public key"), (b"\xff", "is not a text")])
+def test_a_recipients_file_without_keys_is_an_error(tmp_path: Path, content: bytes, reason: str) -> None:
     recipients = tmp_path / "recipients.txt"
-    recipients.write_text("# nobody\n")
+    recipients.write_bytes(content)
 
     failed = call_main("backup", tmp_path / "backup.tar.zst", "--recipients-file", recipients)
 
-    assert (failed.returncode, "contains no public key" in failed.stderr) == (2, True)
+    assert (failed.returncode, reason in failed.stderr) == (2, True)
 
 
 def test_an_endless_recipients_file_is_an_error(tmp_path: Path) -> None:

@@ -22,7 +22,6 @@ DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
 DIAL_TIMEOUT = 2.0
 COMMAND_TIMEOUT = 5.0
 STALL_TIMEOUT = 30.0
-MAX_KEY_FILE_LEN = 16 << 20
 
 Key: TypeAlias = bytes | bytearray | memoryview | str
 _KEY_TYPES = (bytes, bytearray, memoryview, str)

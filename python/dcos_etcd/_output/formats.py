@@ -8,8 +8,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, cast
 
-_KILO = 1000
-_SMALLEST_WITHOUT_DECIMAL = 10
+from dcos_etcd import _core
+
+format_size = _core.format_size
 
 # Code points of the Unicode line and paragraph separators, and of the characters that change the text direction.
 _INVISIBLE = (0x061C, 0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))
@@ -78,18 +79,6 @@ def add_connection_variables(advice: str, endpoints_variable: str, credential_va
 def format_count(count: int, noun: str) -> str:
     """Format a number of things, for example `1 member` or `3 members`."""
     return f"{count} {noun}{'s' if count != 1 else ''}"
-
-
-def format_size(byte_count: int) -> str:
-    """Format a size like etcdutl, for example `20 kB` or `1.5 MB`. 1 kB is 1000 bytes."""
-    if byte_count < _SMALLEST_WITHOUT_DECIMAL:
-        return f"{byte_count} B"
-    units = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
-    exponent = 0
-    while exponent + 1 < len(units) and byte_count >= _KILO ** (exponent + 1):
-        exponent += 1
-    tenths = int(byte_count / _KILO**exponent * 10 + 0.5)
-    return f"{tenths / 10:.{int(tenths < _SMALLEST_WITHOUT_DECIMAL * 10)}f} {units[exponent]}"
 
 
 def format_age(age: timedelta) -> str:

@@ -10,8 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from dcos_etcd import api
-from dcos_etcd._calls.arguments import MAX_KEY_FILE_LEN, STALL_TIMEOUT, get_local_path, is_directory_path
+from dcos_etcd import _core, api
+from dcos_etcd._calls.arguments import STALL_TIMEOUT, get_local_path, is_directory_path
 from dcos_etcd._output.formats import dump_json
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
@@ -20,8 +20,6 @@ from dcos_etcd.cli._output import PROGRAM, UsageError, add_note_on_failure, prin
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_unless_quiet
 from dcos_etcd.models import BackupReport
-
-_ARCHIVE_EXTENSIONS = (".tar.gz", ".tgz", ".tar.zst", ".tzst", ".tar")
 
 
 def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
@@ -74,26 +72,13 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
 
 def read_backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     """Convert the flags of `add_backup_flags` to keyword arguments."""
-    in_file = [key for path in flags.recipients_file for key in read_recipients_file(path)]
+    in_file = [key for path in flags.recipients_file for key in _core.read_recipients(path)]
     return {
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,
         "recipients": [*flags.recipients, *in_file],
         "allow_other_cluster": flags.allow_other_cluster,
     }
-
-
-def read_recipients_file(path: str) -> list[str]:
-    """Return the public keys in a file with one key in each line. Empty lines and comments (`#`) are skipped."""
-    with Path(path).open(encoding="utf-8") as file:
-        text = file.read(MAX_KEY_FILE_LEN + 1)
-    if len(text) > MAX_KEY_FILE_LEN:
-        raise UsageError(f"argument --recipients-file: {path} is larger than 16 MiB")
-    lines = [line.strip() for line in text.splitlines()]
-    recipients = [line for line in lines if line and not line.startswith("#")]
-    if not recipients:
-        raise UsageError(f"argument --recipients-file: {path} contains no public key")
-    return recipients
 
 
 @report_result_to_ping_url
@@ -132,7 +117,7 @@ def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> B
 def _print_backup_report(report: BackupReport, flags: argparse.Namespace) -> None:
     with add_note_on_failure(f"the archive {report.path} is complete"):
         print_warnings_unless_quiet(report.warnings)
-        if flags.is_etcdctl_command and str(report.path).endswith(_ARCHIVE_EXTENSIONS):
+        if flags.is_etcdctl_command and _core.kind_of_extension(report.path.suffix[1:]) not in (None, "db"):
             print_to_stderr(
                 "warning",
                 f"{report.path} is a plain database, because 'snapshot save' writes the same file as etcdctl; use "

@@ -68,9 +68,6 @@ def _reject_unsupported_variable_values(environment: Mapping[str, str]) -> None:
 
 def _build_tls(flag_values: Mapping[str, Any]) -> Tls | None:
     files = {name: flag_values[name] for name in ("cacert", "cert", "key", "server_name") if flag_values.get(name)}
-    if ("cert" in files) != ("key" in files):
-        given, missing = ("--cert", "--key") if "cert" in files else ("--key", "--cert")
-        raise UsageError(f"{given} needs {missing}")
     if "key" in files:
         warn_if_world_readable(files["key"])
     return Tls(**files) if files else None

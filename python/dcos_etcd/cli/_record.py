@@ -5,6 +5,7 @@ import os
 from contextlib import suppress
 from functools import partial
 
+from dcos_etcd import _core
 from dcos_etcd._notes import add_note, get_notes
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._backup import add_backup_flags, read_backup_options
@@ -46,7 +47,8 @@ def _return_large_buffers_to_system() -> None:
 
 
 def run_record(flags: argparse.Namespace) -> int:
-    if flags.path.endswith((".age", ".db", ".gz", ".tar", ".tgz", ".tzst", ".zst")):
+    _, dot, extension = flags.path.rpartition(".")
+    if dot and (extension == _core.ENCRYPTED_EXTENSION or _core.kind_of_extension(extension)):
         raise UsageError(
             f"argument REPO: {flags.path} is the name of a file, but 'record' needs a directory",
             f"run '{PROGRAM} backup {flags.path}' for a single backup",

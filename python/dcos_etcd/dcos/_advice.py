@@ -7,19 +7,18 @@ If the data directory of a master is missing, DC/OS removes its member and adds 
 (`join_cluster` in `packages/etcd/extra/etcd_discovery` of DC/OS). This only works if the other masters have a quorum.
 """
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import datetime, timezone
+from typing import Literal, NamedTuple
 
+from dcos_etcd import _core
 from dcos_etcd._output.formats import add_connection_variables
 from dcos_etcd.dcos._local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
 START_COMMAND = f"systemctl start {UNIT}"
 
-_BUMP = 1_000_000_000
-_BUMP_FLAGS = f"--bump-revision {_BUMP} --mark-compacted"
+_BUMP_FLAGS = f"--bump-revision {_core.USUAL_BUMP} --mark-compacted"
 
 DIAGNOSE_AS_ROOT_STEPS = """\
 Run this diagnosis as root:
@@ -31,38 +30,42 @@ If etcd stops again, its log says why (journalctl -u {UNIT}):
   {START_COMMAND}"""
 
 
-def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Finding) -> Finding:
+class Repair(NamedTuple):
+    """The repair that the core advises in a finding. It changes members only if the cluster keeps its quorum."""
+
+    action: Literal["add", "remove", "replace", "restore"] | None = None
+    member_id: str | None = None
+
+
+def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> Finding:
     """Replace the advice of a finding of the Rust core by steps for DC/OS.
 
     Commands for etcdctl are kept, and get the endpoints and certificates of the masters.
     """
-    # The Rust core advises to add or remove a member only if the cluster has a quorum without this member.
-    can_add_member = "etcdctl member add " in finding.advice
-    removal = re.search(r"  (?:ETCDCTL_ENDPOINTS=\S+ )?etcdctl member remove (\w+)", finding.advice)
-    advice = finding.advice.replace("--expect", "--masters")
+    advice = finding.advice
     if finding.id == "quorum-lost":
         advice = _build_steps_to_regain_quorum(master, diagnosis)
     elif finding.id in ("member-unreachable", "expected-member-missing"):
         advice = f"{_START_STEPS}\nDC/OS adds a master to the cluster if its etcd starts without data."
-        if can_add_member:
+        if repair.action in ("add", "replace"):
             advice += (
                 " Only if the log says that the data is damaged, or that the member was removed, replace the data:\n"
                 + build_commands_to_replace_data_dir(master)
             )
     elif finding.id == "member-unstarted":
         advice = _START_STEPS
-        if removal:
+        if repair.action == "remove":
             advice += (
                 f"\nOnly if {master.data_dir} is missing there, and etcd does not start, remove the member. DC/OS "
-                f"then adds it again:\n{removal[0]}"
+                f"then adds it again:\n  etcdctl member remove {repair.member_id}"
             )
-    elif finding.id == "key-space-mismatch" and removal:
-        wrong = next((facts.endpoint for facts in diagnosis.endpoints if facts.member_id == removal[1]), removal[1])
+    elif finding.id == "key-space-mismatch" and repair.action == "replace":
+        wrong = next(facts.endpoint for facts in diagnosis.endpoints if facts.member_id == repair.member_id)
         advice = (
             f"Most masters agree, so {wrong} is wrong. Run on this master, to replace its data by the data of the "
             f"others:\n{build_commands_to_replace_data_dir(master)}"
         )
-    elif finding.id == "key-space-mismatch" and "  dcos-etcdctl restore " in finding.advice:
+    elif finding.id == "key-space-mismatch" and repair.action == "restore":
         advice = f"The correct data is unknown. {build_steps_to_restore_chosen_data(master, diagnosis.endpoints)}"
     elif finding.id == "duplicate-member-id":
         advice = (
@@ -82,13 +85,15 @@ def build_command_to_diagnose_masters(masters: Iterable[str]) -> str:
 
 def build_commands_to_replace_data_dir(master: LocalMaster) -> str:
     """Return commands that give a master the data of the other masters. The old data directory is kept."""
-    old_data_dir = f"{master.data_dir}.old-{_get_timestamp_for_file_name()}"
+    old_data_dir = f"{master.data_dir}.old-{_core.file_name_timestamp()}"
     return f"  systemctl stop {UNIT} && mv {master.data_dir} {old_data_dir} && {START_COMMAND}"
 
 
 def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> str:
     """Return steps that let a skipped master join the restored cluster with this id, which needs the same flags."""
-    is_bumped = any(facts.cluster_id == cluster_id and (facts.revision or 0) > _BUMP for facts in diagnosis.endpoints)
+    is_bumped = any(
+        facts.cluster_id == cluster_id and (facts.revision or 0) > _core.USUAL_BUMP for facts in diagnosis.endpoints
+    )
     restore = f"dcos-etcdctl restore ARCHIVE {_BUMP_FLAGS}" if is_bumped else "dcos-etcdctl restore ARCHIVE"
     return (
         "If a backup was restored, this master was skipped or got another one. Run on it, with the ARCHIVE of the "
@@ -99,7 +104,7 @@ def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> 
 
 def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
     """Return steps that save the keys of each master, and restore the correct ones on all masters."""
-    name = f"/root/etcd-repair-{_get_timestamp_for_file_name()}"
+    name = f"/root/etcd-repair-{_core.file_name_timestamp()}"
     certificates = _format_certificate_variables(master)
     backups = " && ".join(
         f"{certificates}dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {facts.endpoint}"
@@ -113,7 +118,7 @@ def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[
 
 
 def _build_steps_to_regain_quorum(master: LocalMaster, diagnosis: Diagnosis) -> str:
-    archive = f"/root/etcd-rescue-{_get_timestamp_for_file_name()}.tar.gz"
+    archive = f"/root/etcd-rescue-{_core.file_name_timestamp()}.tar.gz"
     # The advised command `dcos-etcdctl backup` gets all endpoints that answer. Without a quorum, it uses the one with
     # the newest data.
     endpoints = _join_answering_endpoints(diagnosis)
@@ -144,8 +149,3 @@ def _join_answering_endpoints(diagnosis: Diagnosis) -> str:
 def _format_certificate_variables(master: LocalMaster) -> str:
     tls = master.tls
     return f"ETCDCTL_CACERT={tls.cacert} ETCDCTL_CERT={tls.cert} ETCDCTL_KEY={tls.key} " if tls else ""
-
-
-def _get_timestamp_for_file_name() -> str:
-    """Return the current time, for example `20261122T230000Z`."""
-    return datetime.now(timezone.utc).strftime("%Y%m%dT%H%M%SZ")

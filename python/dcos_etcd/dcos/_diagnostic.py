@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
-from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
-from dcos_etcd import api, display
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, convert_timeout_to_seconds
+from dcos_etcd import _core, display
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
+from dcos_etcd._calls.tasks import StartableTask, run_task
 from dcos_etcd._output.printable import FieldList
 from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
+from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
 
 if TYPE_CHECKING:
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 
 _SEVERITIES = ("critical", "warning", "info")
 _UNREACHABLE = ("member-unreachable", "endpoint-unreachable")
+
+_Repairs = dict[Finding, _advice.Repair]
 
 
 class ClusterIdAndSource(NamedTuple):
@@ -110,9 +113,10 @@ def diagnostic(
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
     urls = [master.build_client_url(host) for host in hosts]
-    diagnose = partial(api.diagnose, urls, tls=master.tls, dial_timeout=dial_timeout, command_timeout=command_timeout)
+    access = ClusterAccess(urls, master.tls, None, dial_timeout, command_timeout)
+    repairs: _Repairs = {}
     try:
-        diagnosis, members_findings = _diagnose_masters(diagnose, master_list.addresses)
+        diagnosis, repairs, members_findings = _diagnose_masters(access, master_list.addresses)
         findings += members_findings
         if masters is not None and set(_list_member_addresses(diagnosis)) == set(master_list.addresses):
             # The given masters are the members of the cluster. So it does not matter that another list is outdated.
@@ -131,15 +135,13 @@ def diagnostic(
         local, local_findings = _diagnose_silent_local_etcd(
             master,
             master_list.addresses,
-            other_masters_have_quorum=any("etcdctl member add" in one.advice for one in unreachable),
+            other_masters_have_quorum=any(repairs[one].action == "replace" for one in unreachable),
         )
         findings += local_findings
-    clusters = _find_clusters_by_host(
-        master, diagnosis.endpoints, hosts, local, convert_timeout_to_seconds("dial_timeout", dial_timeout)
-    )
+    clusters = _find_clusters_by_host(master, diagnosis.endpoints, hosts, local, access.dial_timeout)
     findings += _find_masters_outside_main_cluster(master, diagnosis, clusters)
     findings += [
-        _advice.adapt_advice_to_dcos(master, diagnosis, finding)
+        _advice.adapt_advice_to_dcos(master, diagnosis, finding, repairs[finding])
         for finding in remote_findings
         # The finding `cluster-id-mismatch` is left out, because `masters-split` and `master-not-restored` say more.
         # DC/OS adds a member for each master, so `even-voter-count` is only a consequence of a missing master.
@@ -157,26 +159,37 @@ def diagnostic(
     )
 
 
-def _diagnose_masters(
-    diagnose: partial[Diagnosis], expected_masters: tuple[str, ...]
-) -> tuple[Diagnosis, list[Finding]]:
+def _diagnose(access: ClusterAccess, masters: Iterable[str]) -> tuple[Diagnosis, _Repairs]:
+    """Diagnose the cluster like `dcos_etcd.diagnose`, and also return the repair of each finding."""
+
+    def build(result: dict[str, Any]) -> tuple[Diagnosis, _Repairs]:
+        repairs = {build_model(Finding, one): _advice.Repair(**one["repair"] or {}) for one in result["findings"]}
+        return build_model(Diagnosis, result), repairs
+
+    core_task = _core.diagnose_cluster(
+        access=access, expected_members=list(masters), expect_flag="--masters", refuse_unknown_members=True
+    )
+    return run_task(StartableTask(core_task, build))
+
+
+def _diagnose_masters(access: ClusterAccess, masters: tuple[str, ...]) -> tuple[Diagnosis, _Repairs, list[Finding]]:
     """Return the diagnosis of the cluster, and an extra finding if none of the expected masters is a member."""
     try:
-        return diagnose(expected_members=expected_masters), []
+        return *_diagnose(access, masters), []
     except InvalidArgumentError as error:
         # This error probably means that none of the expected masters is a member of the cluster. So the diagnosis is
         # repeated without expected masters. If another argument is invalid, the second diagnosis raises the error
         # again.
-        diagnosis = diagnose()
+        diagnosis, repairs = _diagnose(access, ())
         finding = Finding(
             id="masters-not-members",
             severity="critical",
             message="none of the listed masters is a member of this cluster",
-            evidence=error.message.replace("--expect", "--masters"),
+            evidence=error.message,
             advice="Do not remove any member before the list is right. If the members of this cluster are the "
             "masters, run:\n" + _advice.build_command_to_diagnose_masters(_list_member_addresses(diagnosis)),
         )
-        return diagnosis, [finding]
+        return diagnosis, repairs, [finding]
 
 
 def _list_member_addresses(diagnosis: Diagnosis) -> list[str]:

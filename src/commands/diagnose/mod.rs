@@ -23,6 +23,8 @@ pub struct DiagnoseOptions {
     /// Members that the cluster should have. Each entry is a member name, a URL, or a host with or without a port. If
     /// the list is empty, all members are accepted.
     pub expect: Vec<String>,
+    /// The flag from which `expect` came, for messages: `--expect`, or `--masters` on DC/OS.
+    pub expect_flag: String,
     /// True if it is an error, and not a finding, that no member matches `expect`.
     pub refuse_unknown_members: bool,
 }
@@ -212,6 +214,33 @@ pub struct Finding {
     pub evidence: String,
     /// Steps with which the operator can solve the problem.
     pub advice: String,
+    /// The repair in `advice`, for callers that write their own steps, such as those for DC/OS.
+    pub repair: Option<Repair>,
+}
+
+/// A repair that changes the members or their data. Members are changed only if the cluster keeps its quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(tag = "action", content = "member_id", rename_all = "kebab-case")]
+pub enum Repair {
+    /// Add a member.
+    Add,
+    /// Remove the member with this id.
+    Remove(#[serde(serialize_with = "serialize_id")] u64),
+    /// Remove the member with this id, and add it again without its data.
+    Replace(#[serde(serialize_with = "serialize_id")] u64),
+    /// Choose the data of one server, and restore it on all machines.
+    Restore,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn serialize_id<S: Serializer>(id: &u64, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    hex_id(*id).serialize(serializer)
+}
+
+impl Finding {
+    fn with_repair(self, repair: Option<Repair>) -> Self {
+        Self { repair, ..self }
+    }
 }
 
 impl Severity {
@@ -224,7 +253,7 @@ impl Severity {
         advice: impl Into<String>,
     ) -> Finding {
         let (message, evidence, advice) = (message.into(), evidence.into(), advice.into());
-        Finding { id, severity: self, endpoint: None, message, evidence, advice }
+        Finding { id, severity: self, endpoint: None, message, evidence, advice, repair: None }
     }
 
     /// Creates a finding with this severity about the endpoint of `facts`.
@@ -268,10 +297,11 @@ pub struct Diagnosis {
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
     let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
+    let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
     if options.refuse_unknown_members {
-        rules::fail_if_no_expected_member_exists(&endpoints, &options.expect)?;
+        rules::fail_if_no_expected_member_exists(&endpoints, expected)?;
     }
-    let findings = rules::check_endpoint_facts(&endpoints, &options.expect);
+    let findings = rules::check_endpoint_facts(&endpoints, expected);
     let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));
     let healthy = findings.iter().all(|finding| finding.severity != Severity::Critical);

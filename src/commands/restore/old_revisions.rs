@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use super::plan::RestorePlan;
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, inspect_member_dir};
+use crate::snapshot::schema::USUAL_BUMP;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::disk::is_old_dir_name;
-
-/// The value of `--bump-revision` in the guides. Every advised value is a multiple of it.
-pub(super) const USUAL_BUMP: i64 = 1_000_000_000;
 
 /// The highest revision in a data directory or a repository.
 #[derive(Debug, Clone, PartialEq, Eq)]

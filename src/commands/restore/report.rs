@@ -7,10 +7,10 @@ use serde::Serialize;
 use crate::base::hex::hex_id;
 use crate::base::size::format_size;
 use crate::member::raft::snap;
-use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember};
+use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember, USUAL_BUMP};
 
 use super::member_warnings::warn_about_members;
-use super::old_revisions::{USUAL_BUMP, warn_about_bump, warn_about_missing_bump};
+use super::old_revisions::{warn_about_bump, warn_about_missing_bump};
 use super::options::{
     NonEmptyDataDirPolicy, RestoreSource, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
 };

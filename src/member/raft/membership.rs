@@ -22,6 +22,19 @@ pub struct BootstrapConfig {
     pub initial_cluster_token: String,
 }
 
+impl BootstrapConfig {
+    /// Returns the peer URLs of the member `name` in `initial_cluster`, which are the default of
+    /// `initial_advertise_peer_urls`.
+    ///
+    /// # Errors
+    /// [`Error::Bootstrap`] if `initial_cluster` is invalid, or has no such member.
+    pub fn listed_urls(name: &str, initial_cluster: &str) -> Result<String> {
+        let urls =
+            parse_initial_cluster(initial_cluster).and_then(|cluster| Ok(find_member(&cluster, name)?.join(",")));
+        urls.map_err(|message| Error::Bootstrap { message })
+    }
+}
+
 /// All members of the new cluster, with the cluster id and the id of the restored member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InitialMembership {
@@ -57,10 +70,7 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
     let advertised_urls =
         normalize_peer_urls(config.initial_advertise_peer_urls.split(',').collect()).map_err(invalid)?;
     let cluster = parse_initial_cluster(&config.initial_cluster).map_err(invalid)?;
-    let Some(urls) = cluster.get(config.name.as_str()) else {
-        let names = cluster.keys().copied().collect::<Vec<_>>().join(", ");
-        return Err(invalid(format!("--name {} is not in --initial-cluster: use {names}", config.name)));
-    };
+    let urls = find_member(&cluster, &config.name).map_err(invalid)?;
     let is_equal = urls.len() == advertised_urls.len()
         && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| can_be_same_peer_url(listed, advertised));
     if !is_equal {
@@ -77,6 +87,14 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
         return Err(invalid(format!("initial cluster {} has duplicate url", config.initial_cluster)));
     }
     Ok(compute_member_and_cluster_ids(cluster, config))
+}
+
+/// Returns the peer URLs of the member `name`.
+fn find_member<'a>(cluster: &'a BTreeMap<&str, Vec<String>>, name: &str) -> std::result::Result<&'a [String], String> {
+    cluster.get(name).map(Vec::as_slice).ok_or_else(|| {
+        let names = cluster.keys().copied().collect::<Vec<_>>().join(", ");
+        format!("--name {name} is not in --initial-cluster: use {names}")
+    })
 }
 
 /// Computes the member ids and the cluster id like etcd's `NewClusterFromURLsMap`.

@@ -67,11 +67,19 @@ impl SnapshotFileFormat {
     #[must_use]
     pub fn from_path(path: &Path) -> Self {
         let name = lowercase_name(path);
-        match name.rsplit_once('.').unwrap_or_default().1 {
-            "zst" | "tzst" => Self { codec: Codec::Zstd, is_tar: true },
-            "tar" => Self { codec: Codec::None, is_tar: true },
-            "db" => Self::DATABASE,
-            _ => Self { codec: Codec::Gzip, is_tar: true },
+        let extension = name.rsplit_once('.').unwrap_or_default().1;
+        Self::from_extension(extension).unwrap_or(Self { codec: Codec::Gzip, is_tar: true })
+    }
+
+    /// Returns the format of a backup whose last extension is, for example, `zst`.
+    #[must_use]
+    pub fn from_extension(extension: &str) -> Option<Self> {
+        match extension {
+            "gz" | "tgz" => Some(Self { codec: Codec::Gzip, is_tar: true }),
+            "zst" | "tzst" => Some(Self { codec: Codec::Zstd, is_tar: true }),
+            "tar" => Some(Self { codec: Codec::None, is_tar: true }),
+            "db" => Some(Self::DATABASE),
+            _ => None,
         }
     }
 

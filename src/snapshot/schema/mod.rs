@@ -27,6 +27,9 @@ pub use meta::{
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
 pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;
 
+/// The value of `--bump-revision` in the guides. Every advised value is a multiple of it.
+pub const USUAL_BUMP: i64 = 1_000_000_000;
+
 /// Reason why a database entry is malformed, as text for an error message. The text starts in lower case, because other
 /// text of the message precedes it.
 pub type MalformedEntryMessage = String;

@@ -11,7 +11,7 @@ use crate::base::error::{DefectCodeAndMessage, Error, Result};
 use crate::base::progress::{Progress, check_pages_with_progress};
 use crate::snapshot::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
-    buckets, parse_big_endian_u64, parse_member_id,
+    USUAL_BUMP, buckets, parse_big_endian_u64, parse_member_id,
 };
 
 use super::crc::combine_crcs;
@@ -100,11 +100,11 @@ impl DatabaseSummary {
         for alarm in &self.alarms {
             let (alarm_type, id) = (alarm.alarm_type_name(), alarm.member_id);
             let advice = match alarm_type {
-                "NOSPACE" => {
-                    ". To get space, restore with --compact --bump-revision 1000000000 --mark-compacted, which drops \
+                "NOSPACE" => &format!(
+                    ". To get space, restore with --compact --bump-revision {USUAL_BUMP} --mark-compacted, which drops \
                      free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
                      --quota-backend-bytes"
-                }
+                ),
                 "CORRUPT" => {
                     ". The members had different data, and this snapshot may contain the wrong data: compare it with \
                      an older one ('dcos-etcdctl diff OLD NEW') before you restore it"

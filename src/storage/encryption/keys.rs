@@ -1,6 +1,7 @@
 //! Public and private keys, and the header of an encrypted file, which contains the file key for each recipient.
 
 use std::fmt;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,6 +49,22 @@ impl Recipients {
         self.0.is_empty()
     }
 
+    /// Returns the texts of the public keys in a file that has one in each line.
+    ///
+    /// # Errors
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, is no text, or has no key.
+    pub fn read_file(path: &Path) -> Result<Vec<String>> {
+        let invalid = |reason: &str| Error::invalid_argument(format!("--recipients-file: {} {reason}", path.display()));
+        let content = read_key_file(path).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidInput => invalid(&format!("is {error}")),
+            _ => Error::io("reading --recipients-file", path)(error),
+        })?;
+        let text =
+            str::from_utf8(&content).map_err(|_| invalid("is not a text file with one public key in each line"))?;
+        let keys: Vec<_> = key_lines(text).map(str::to_owned).collect();
+        if keys.is_empty() { Err(invalid("contains no public key")) } else { Ok(keys) }
+    }
+
     /// Parses public keys such as `age1...`.
     ///
     /// # Errors
@@ -68,6 +85,11 @@ impl Recipients {
         };
         public_keys.iter().map(parse).collect::<Result<_>>().map(Self)
     }
+}
+
+/// Returns the lines of a file with keys, without empty lines and comments.
+fn key_lines(content: &str) -> impl Iterator<Item = &str> {
+    content.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// Private keys that decrypt files. The default is no key.
@@ -107,8 +129,7 @@ impl Identities {
     }
 
     fn parse_lines(content: &str) -> Option<Self> {
-        let lines = content.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let keys: Vec<_> = lines.map(|line| parse_key(line, PRIVATE_KEY_PREFIX)).collect::<Option<_>>()?;
+        let keys: Vec<_> = key_lines(content).map(|line| parse_key(line, PRIVATE_KEY_PREFIX)).collect::<Option<_>>()?;
         (!keys.is_empty()).then(|| Self(keys.into()))
     }
 

@@ -311,8 +311,14 @@ fn sends_the_first_requests_at_the_same_time() {
         let second = ServerScript { status, ..first.clone() };
         let endpoints = [start_fake_server(first).await, start_fake_server(second).await];
         let access = backup_options(&[&endpoints[0], &endpoints[1]]).access;
-        let diagnosis =
-            diagnose(&DiagnoseOptions { access, expect: Vec::new(), refuse_unknown_members: true }).await.unwrap();
+        let diagnosis = diagnose(&DiagnoseOptions {
+            access,
+            expect: Vec::new(),
+            expect_flag: String::new(),
+            refuse_unknown_members: true,
+        })
+        .await
+        .unwrap();
         assert_eq!(diagnosis.endpoints.iter().filter(|endpoint| endpoint.reachable).count(), 2);
 
         let mut access = backup_options(&[&start_fake_server(answer_after(LOGIN_REQUESTS)).await]).access;
@@ -329,10 +335,14 @@ fn sends_no_more_requests_to_an_endpoint_after_a_timeout() {
         let tls = format!("https://{}", silent_server().await);
         let mut access = ClusterAccess::new(vec![start_fake_server(first).await, silent_server().await, tls]);
         (access.dial_timeout, access.command_timeout) = (Duration::from_millis(300), Duration::from_millis(300));
-        let diagnosis =
-            diagnose(&DiagnoseOptions { access: access.clone(), expect: Vec::new(), refuse_unknown_members: true })
-                .await
-                .unwrap();
+        let diagnosis = diagnose(&DiagnoseOptions {
+            access: access.clone(),
+            expect: Vec::new(),
+            expect_flag: String::new(),
+            refuse_unknown_members: true,
+        })
+        .await
+        .unwrap();
         assert!(*received[0].borrow() <= FIRST_DIAGNOSIS_REQUESTS);
         assert!(!diagnosis.healthy);
         assert_eq!(diagnosis.header, None);

@@ -146,16 +146,16 @@ fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFac
         Some(id) if !is_member_reachable(endpoints, id) => {
             let members = known_members(endpoints);
             let name = members.get(&id).map_or_else(|| entry.name_and_endpoint(), |member| member.name_and_id());
-            return Severity::Critical.create_endpoint_finding(
+            let (steps, repair) =
+                steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,");
+            let finding = Severity::Critical.create_endpoint_finding(
                 "member-unreachable",
                 entry,
                 format!("member {name} can't be reached"),
                 format!("{}: {error}", entry.endpoint),
-                format!(
-                    "Start etcd there again if it has its data; if it does not start, its log says why. {}",
-                    steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,")
-                ),
+                format!("Start etcd there again if it has its data; if it does not start, its log says why. {steps}"),
             );
+            return finding.with_repair(repair);
         }
         Some(_) => (Severity::Warning, "The member answers at another URL. Remove this endpoint or repair it."),
         None => (

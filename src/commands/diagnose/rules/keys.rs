@@ -6,7 +6,7 @@ use super::{join_names_and_endpoints, known_members, reachable_endpoints_by_clus
 use crate::base::facts::HashKv;
 use crate::base::hex::hex_id;
 use crate::base::version::EtcdVersion;
-use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Severity};
+use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Repair, Severity};
 use crate::snapshot::read::HashKvVariant;
 
 /// Members that have equal results, by the description of the result.
@@ -17,12 +17,14 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     let clusters = members_by_cluster(endpoints);
     let mismatches: Vec<_> = clusters.iter().filter_map(|members| find_mismatch(members)).collect();
     for (subject, groups) in &mismatches {
-        findings.push(Severity::Critical.create_cluster_finding(
+        let (advice, repair) = advice_for_different_keys(endpoints, groups);
+        let finding = Severity::Critical.create_cluster_finding(
             "key-space-mismatch",
             "the members have different keys",
             format!("{subject}: {}", describe_groups(groups)),
-            advice_for_different_keys(endpoints, groups),
-        ));
+            advice,
+        );
+        findings.push(finding.with_repair(repair));
     }
     if !mismatches.is_empty() || are_all_keys_compared(endpoints) {
         return;
@@ -164,7 +166,7 @@ fn explain_missing_comparison(endpoints: &[EndpointFacts]) -> (String, &'static 
 ///
 /// The steps replace a member only if a majority of all members agrees, and no other member has a higher revision. Such
 /// a member may have the only copy of newer data, so the operator must choose.
-fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> String {
+fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (String, Option<Repair>) {
     let members = known_members(endpoints);
     let member_count = members.len().max(groups.values().map(Vec::len).sum());
     let (right, wrong): (Vec<_>, Vec<_>) = groups.values().partition(|members| members.len() * 2 > member_count);
@@ -176,16 +178,17 @@ fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -
     let reason = match wrong.first().and_then(|entry| entry.member_id) {
         _ if wrong.iter().any(is_ahead) => "Most members agree, but another one has more revisions",
         Some(id) if !right.is_empty() => {
-            return format!(
+            let (steps, repair) = steps::advice_for_replacing_member(endpoints, id, "To repair it,");
+            let advice = format!(
                 "Most members agree, so {} is wrong. Keep its data directory until you are sure that it has no keys \
-                 that you need. {}",
-                join_names_and_endpoints(&wrong),
-                steps::advice_for_replacing_member(endpoints, id, "To repair it,")
+                 that you need. {steps}",
+                join_names_and_endpoints(&wrong)
             );
+            return (advice, repair);
         }
         _ => "No majority agrees",
     };
     let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable && !entry.is_proxy).collect();
     let steps = steps::steps_to_choose_and_restore_data(&servers, &steps::initial_cluster_value_of_voters(&members));
-    format!("{reason}, so the correct data is unknown. {steps}")
+    (format!("{reason}, so the correct data is unknown. {steps}"), Some(Repair::Restore))
 }

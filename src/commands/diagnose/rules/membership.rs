@@ -12,7 +12,7 @@ use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, MemberList};
 use crate::base::hex::hex_id;
 use crate::base::size::format_size;
-use crate::commands::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Severity};
+use crate::commands::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Repair, Severity};
 
 /// Two endpoints count as two servers if the raft term, raft index or revision decreases this many times while their
 /// status is read alternately. A single server can cause one decrease if it restarts between two requests.
@@ -59,7 +59,7 @@ pub(super) fn check_duplicate_member_ids(endpoints: &[EndpointFacts], findings: 
             .map(|pair| pair.iter().map(describe_status_sample).collect::<Vec<_>>().join(", and then "))
             .collect();
         let names: Vec<String> = (1..=servers.len()).map(|number| format!("NAME{number}=URL{number}")).collect();
-        findings.push(Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.create_cluster_finding(
             "duplicate-member-id",
             format!("{} servers run as the same member {id:x}", servers.len()),
             format!("{}. These values never decrease within one server: {}", described.join("; "), proofs.join("; ")),
@@ -68,7 +68,8 @@ pub(super) fn check_duplicate_member_ids(endpoints: &[EndpointFacts], findings: 
                  servers were started with the same peer URL and token. {}",
                 steps::steps_to_choose_and_restore_data(&servers, &names.join(","))
             ),
-        ));
+        );
+        findings.push(finding.with_repair(Some(Repair::Restore)));
     }
 }
 
@@ -164,13 +165,14 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
                      it has the only data: stop all members, and restore them from its data or from a backup.\n",
                 )
             };
-            let remove = if can_remove_member(endpoints, member.id) {
+            let can_remove = can_remove_member(endpoints, member.id);
+            let remove = if can_remove {
                 let command = steps::command_to_remove_member(endpoints, member.id);
                 format!(" If it was added by mistake, remove it:\n  {command}")
             } else {
                 String::new()
             };
-            findings.push(severity.create_cluster_finding(
+            let finding = severity.create_cluster_finding(
                 "member-unstarted",
                 format!("member {name} is in the member list but has never started"),
                 format!("it has no client URL, which a member publishes when it starts; peer URLs {peer_urls}"),
@@ -178,7 +180,8 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
                     "{warning}If it was added, start etcd there with --initial-cluster-state existing. If the cluster was \
                      restored, restore the same backup with the same flags there too, and start it.{remove}"
                 ),
-            ));
+            );
+            findings.push(finding.with_repair(can_remove.then_some(Repair::Remove(member.id))));
         }
         if member.is_learner {
             findings.push(Severity::Info.create_cluster_finding(
@@ -200,7 +203,7 @@ pub(super) fn check_even_voter_count(endpoints: &[EndpointFacts], findings: &mut
         return;
     }
     let (needed, spare) = (voters / 2 + 1, voters / 2 - 1);
-    findings.push(Severity::Info.create_cluster_finding(
+    let finding = Severity::Info.create_cluster_finding(
         "even-voter-count",
         format!("the cluster has {voters} voting members"),
         format!("{needed} are needed for a majority, so {spare} can fail, as with {} members", voters - 1),
@@ -208,17 +211,25 @@ pub(super) fn check_even_voter_count(endpoints: &[EndpointFacts], findings: &mut
             "Add a member, so that one more can fail:\n  {}",
             steps::steps_to_add_member_as_learner("", "NAME", "URL")
         ),
-    ));
+    );
+    findings.push(finding.with_repair(Some(Repair::Add)));
 }
 
-/// Returns an error if the cluster has none of the members in the `--expect` option. In this case the option is
-/// probably wrong, and not the cluster.
+/// The members that a cluster should have, and the flag with which the user has named them.
+#[derive(Clone, Copy)]
+pub(in crate::commands::diagnose) struct Expected<'a> {
+    pub members: &'a [String],
+    pub flag: &'a str,
+}
+
+/// Returns an error if the cluster has none of the expected members. In this case the list is probably wrong, and not
+/// the cluster.
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] if the cluster has none of the expected members.
 pub(in crate::commands::diagnose) fn fail_if_no_expected_member_exists(
     endpoints: &[EndpointFacts],
-    expected_members: &[String],
+    Expected { members: expected_members, flag }: Expected<'_>,
 ) -> Result<()> {
     let (expected, members) = (trim_and_skip_empty_items(expected_members), known_members(endpoints));
     let is_member = |item: &&str| members.values().any(|member| matches_expected_member(member, item));
@@ -226,13 +237,13 @@ pub(in crate::commands::diagnose) fn fail_if_no_expected_member_exists(
         return Ok(());
     }
     let (expected, members) = (expected.join(","), join_names_and_peer_urls(members.values()));
-    Err(Error::invalid_argument(format!("--expect {expected} matches no member; the members are {members}")))
+    Err(Error::invalid_argument(format!("{flag} {expected} matches no member; the members are {members}")))
 }
 
 /// Reports expected members that are missing, and members that are not expected.
 pub(super) fn compare_members_with_expected(
     endpoints: &[EndpointFacts],
-    expected_members: &[String],
+    Expected { members: expected_members, flag }: Expected<'_>,
     findings: &mut Vec<Finding>,
 ) {
     let (expected, members) = (trim_and_skip_empty_items(expected_members), known_members(endpoints));
@@ -243,7 +254,7 @@ pub(super) fn compare_members_with_expected(
         if !findings.iter().any(|finding| finding.severity == Severity::Critical) {
             findings.push(Severity::Critical.create_cluster_finding(
                 "members-unknown",
-                "the members can't be compared with --expect",
+                format!("the members can't be compared with {flag}"),
                 "no endpoint returned the member list; a proxy and a learner never do",
                 "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
             ));
@@ -252,26 +263,29 @@ pub(super) fn compare_members_with_expected(
     }
     let is_missing = |item: &&str| !members.values().any(|member| matches_expected_member(member, item));
     let missing: Vec<&str> = expected.iter().copied().filter(is_missing).collect();
-    let add_steps = if can_change_members(endpoints) {
+    let can_add = can_change_members(endpoints);
+    let add_steps = if can_add {
         let steps = steps::steps_to_add_member_as_learner("", "NAME", "URL");
         format!("If the member is really missing, add it with its NAME and peer URL:\n  {steps}")
     } else {
         "A member can be added when the cluster has a quorum again.".to_owned()
     };
     for item in &missing {
-        findings.push(Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.create_cluster_finding(
             "expected-member-missing",
             format!("{item} is expected, but it is not a member"),
             format!("members: {}", join_names_and_peer_urls(members.values())),
-            format!("First check --expect: it takes names, IPs and peer URLs. {add_steps}"),
-        ));
+            format!("First check {flag}: it takes names, IPs and peer URLs. {add_steps}"),
+        );
+        findings.push(finding.with_repair(can_add.then_some(Repair::Add)));
     }
     let is_unexpected = |member: &&&Member| !expected.iter().any(|item| matches_expected_member(member, item));
     // The advice removes only one member at a time, because the cluster could lose its quorum if two members are
     // removed.
     let mut can_remove = missing.is_empty();
     for member in members.values().filter(is_unexpected) {
-        let mut advice = "First check --expect: if this member belongs to the cluster, add it there.".to_owned();
+        let mut advice = format!("First check {flag}: if this member belongs to the cluster, add it there.");
+        let mut repair = None;
         let is_voting_now = !member.is_learner && is_member_reachable(endpoints, member.id);
         if can_remove && can_remove_member(endpoints, member.id) {
             can_remove = false;
@@ -282,14 +296,16 @@ pub(super) fn compare_members_with_expected(
             } else {
                 advice += "remove it, and run this diagnosis again:\n  ";
                 advice += &steps::command_to_remove_member(endpoints, member.id);
+                repair = Some(Repair::Remove(member.id));
             }
         }
-        findings.push(Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.create_cluster_finding(
             "unexpected-member",
             format!("member {} is not expected", member.name_and_id()),
             format!("peer URLs {}; expected: {}", member.peer_urls.join(", "), expected.join(", ")),
             advice,
-        ));
+        );
+        findings.push(finding.with_repair(repair));
     }
 }
 

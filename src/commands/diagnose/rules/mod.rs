@@ -16,14 +16,14 @@ use crate::base::facts::Member;
 pub(super) use data::MIN_INDEX_LAG;
 pub(super) use keys::{are_all_keys_compared, can_compare_hashes};
 pub(super) use membership::{
-    count_samples_lower_than_previous, fail_if_no_expected_member_exists, is_from_different_servers,
+    Expected, count_samples_lower_than_previous, fail_if_no_expected_member_exists, is_from_different_servers,
 };
 
 /// Findings that only repeat that the cluster has no quorum. They are left out if `quorum-lost` is reported.
 const CONSEQUENCES_OF_LOST_QUORUM: [&str; 3] = ["member-unreachable", "no-leader", "linearizable-read-failed"];
 
 /// Checks the answers of all endpoints, and returns the findings. Critical findings come first.
-pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected_members: &[String]) -> Vec<Finding> {
+pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected: Expected<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Rules that find causes come before rules that find consequences. For example, a lost quorum explains most other
     // findings.
@@ -36,7 +36,7 @@ pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected_members
     membership::check_member_lists(endpoints, &mut findings);
     membership::check_unstarted_members_and_learners(endpoints, &mut findings);
     membership::check_even_voter_count(endpoints, &mut findings);
-    membership::compare_members_with_expected(endpoints, expected_members, &mut findings);
+    membership::compare_members_with_expected(endpoints, expected, &mut findings);
     access::check_for_unproven_quorum(endpoints, &mut findings);
     keys::compare_keys(endpoints, &mut findings);
     data::check_alarms(endpoints, &mut findings);

@@ -14,7 +14,8 @@ use super::{join_names_and_peer_urls, known_members, reachable_endpoints_by_clus
 use crate::base::clock::{current_unix_seconds, format_file_name_timestamp};
 use crate::base::facts::Member;
 use crate::base::hex::hex_id;
-use crate::commands::diagnose::EndpointFacts;
+use crate::commands::diagnose::{EndpointFacts, Repair};
+use crate::snapshot::schema::USUAL_BUMP;
 
 /// Warning for each advice that starts members of a cluster without a quorum.
 pub(super) const NEVER_START_WITHOUT_DATA: &str = "Never start a member whose data directory is empty or missing: such \
@@ -72,7 +73,7 @@ fn steps_to_restore_on_all_machines(backup_name: &str, initial_cluster: &str) ->
     format!(
         "Stop etcd on all machines, and copy {backup_name}.tar.gz to each. Restore it there with the NAME and data \
          directory DIR of the member:\n  dcos-etcdctl restore {backup_name}.tar.gz --data-dir DIR --replace \
-         --name NAME --initial-cluster {initial_cluster} --bump-revision 1000000000 --mark-compacted\nIf etcd does not \
+         --name NAME --initial-cluster {initial_cluster} --bump-revision {USUAL_BUMP} --mark-compacted\nIf etcd does not \
          run as the user who restores, add --owner with etcd's user. If a restore names a higher --bump-revision, \
          repeat it with that value on all members. When all members are restored, start etcd on all of them."
     )
@@ -96,9 +97,13 @@ pub(super) fn steps_to_choose_and_restore_data(servers: &[&EndpointFacts], initi
 
 /// Returns steps that replace a member with lost or wrong data. `sentence_start` is the start of the first sentence,
 /// for example "To repair it,". If the cluster would lose its quorum, the text advises not to remove the member.
-pub(super) fn advice_for_replacing_member(endpoints: &[EndpointFacts], member_id: u64, sentence_start: &str) -> String {
+pub(super) fn advice_for_replacing_member(
+    endpoints: &[EndpointFacts],
+    member_id: u64,
+    sentence_start: &str,
+) -> (String, Option<Repair>) {
     if !can_remove_member(endpoints, member_id) {
-        return "Do not remove it now: without it, the other members that answer have no quorum.".to_owned();
+        return ("Do not remove it now: without it, the other members that answer have no quorum.".to_owned(), None);
     }
     let members = known_members(endpoints);
     let member = members.get(&member_id);
@@ -108,7 +113,8 @@ pub(super) fn advice_for_replacing_member(endpoints: &[EndpointFacts], member_id
         shell_safe_or_placeholder(member.map_or("", |member| &member.name), "NAME"),
         shell_safe_or_placeholder(peer_url, "URL"),
     );
-    format!("{sentence_start} replace the member:\n  {} && {add_steps}", command_to_remove_member(endpoints, member_id))
+    let remove = command_to_remove_member(endpoints, member_id);
+    (format!("{sentence_start} replace the member:\n  {remove} && {add_steps}"), Some(Repair::Replace(member_id)))
 }
 
 /// Returns the command that removes a member.

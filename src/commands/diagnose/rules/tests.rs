@@ -2,10 +2,11 @@
 
 use super::membership::{fail_if_no_expected_member_exists, is_from_different_servers};
 use super::steps::{self, can_change_members, can_remove_member};
-use super::{are_all_keys_compared, check_endpoint_facts};
+use super::{Expected, are_all_keys_compared, check_endpoint_facts};
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
+use crate::base::hex::hex_id;
 use crate::commands::diagnose::{
-    EndpointFacts, EndpointStatusSample, Finding, MemberPosition, Severity, TestReadResult,
+    EndpointFacts, EndpointStatusSample, Finding, MemberPosition, Repair, Severity, TestReadResult,
 };
 
 const MIB: i64 = 1024 * 1024;
@@ -106,22 +107,40 @@ fn ids(findings: &[Finding]) -> Vec<&'static str> {
     findings.iter().map(|finding| finding.id).collect()
 }
 
+/// Returns the findings, after it has checked that the `repair` of each one is what its commands do.
+fn check(endpoints: &[EndpointFacts], members: &[String]) -> Vec<Finding> {
+    let findings = check_endpoint_facts(endpoints, Expected { members, flag: "--expect" });
+    for Finding { id, advice, repair, .. } in &findings {
+        let removed = advice.split_once("etcdctl member remove ").and_then(|(_, rest)| rest.split_whitespace().next());
+        let found = (removed.map(str::to_owned), advice.contains("etcdctl member add "), advice.contains("ctl diff "));
+        let expected = match *repair {
+            None => (None, false, false),
+            Some(Repair::Add) => (None, true, false),
+            Some(Repair::Remove(member_id)) => (Some(hex_id(member_id)), false, false),
+            Some(Repair::Replace(member_id)) => (Some(hex_id(member_id)), true, false),
+            Some(Repair::Restore) => (None, false, true),
+        };
+        assert_eq!(found, expected, "{id}");
+    }
+    findings
+}
+
 /// Returns the findings for a cluster with `member_count` members after a change of the facts.
 fn findings_after(member_count: u64, change: impl FnOnce(&mut Vec<EndpointFacts>)) -> Vec<Finding> {
     let mut endpoints = healthy_cluster(member_count);
     change(&mut endpoints);
-    check_endpoint_facts(&endpoints, &[])
+    check(&endpoints, &[])
 }
 
 #[test]
 fn finds_nothing_in_a_healthy_cluster() {
-    assert_eq!(check_endpoint_facts(&healthy_cluster(3), &[]), vec![]);
-    assert_eq!(check_endpoint_facts(&healthy_cluster(1), &[]), vec![]);
+    assert_eq!(check(&healthy_cluster(3), &[]), vec![]);
+    assert_eq!(check(&healthy_cluster(1), &[]), vec![]);
 }
 
 #[test]
 fn reports_a_cluster_without_answers() {
-    assert_eq!(ids(&check_endpoint_facts(&[], &[])), ["cluster-unreachable"]);
+    assert_eq!(ids(&check(&[], &[])), ["cluster-unreachable"]);
 }
 
 /// A change of the facts about a cluster with three members, and the ids of the expected findings.
@@ -286,7 +305,7 @@ fn equal_hashes_at_a_compacted_revision_prove_nothing() {
     }
 
     assert!(!are_all_keys_compared(&endpoints));
-    assert_eq!(ids(&check_endpoint_facts(&endpoints, &[])), ["key-space-not-compared"]);
+    assert_eq!(ids(&check(&endpoints, &[])), ["key-space-not-compared"]);
 }
 
 #[test]
@@ -335,7 +354,7 @@ fn advises_no_member_change_without_a_quorum() {
     endpoints[4] = other;
     endpoints[0].serializable = Some(failed_read());
     endpoints[0].cluster_alarms = vec![Alarm { member_id: 1, name: "CORRUPT".to_owned() }];
-    let found = check_endpoint_facts(&endpoints, &["m1", "m2", "m9"].map(str::to_owned));
+    let found = check(&endpoints, &["m1", "m2", "m9"].map(str::to_owned));
 
     assert_eq!(found[0].id, "quorum-lost");
     for id in [
@@ -426,7 +445,7 @@ fn compares_the_members_with_the_expected_ones() {
         ("10.0.0.1", vec!["unexpected-member"; 2]),
     ] {
         let items: Vec<String> = expected_members.split(',').map(str::to_owned).collect();
-        let found = check_endpoint_facts(&healthy_cluster(3), &items);
+        let found = check(&healthy_cluster(3), &items);
 
         assert_eq!(ids(&found), expected_ids, "{expected_members}");
         for finding in found {
@@ -441,7 +460,7 @@ fn advises_to_remove_only_one_unexpected_member_that_does_not_answer() {
         let mut endpoints = healthy_cluster(5);
         endpoints[3..].iter_mut().for_each(make_unreachable);
         let expected_members: Vec<String> = expected_members.iter().map(|&name| name.to_owned()).collect();
-        let mut found = check_endpoint_facts(&endpoints, &expected_members);
+        let mut found = check(&endpoints, &expected_members);
         found.retain(|finding| finding.id == "unexpected-member");
 
         assert_eq!(found.len(), 2);
@@ -451,8 +470,9 @@ fn advises_to_remove_only_one_unexpected_member_that_does_not_answer() {
 
 #[test]
 fn rejects_a_list_that_matches_no_member() {
-    let check =
-        |endpoints: &[EndpointFacts], item: &str| fail_if_no_expected_member_exists(endpoints, &[item.to_owned()]);
+    let check = |endpoints: &[EndpointFacts], item: &str| {
+        fail_if_no_expected_member_exists(endpoints, Expected { members: &[item.to_owned()], flag: "--expect" })
+    };
     let mut endpoints = healthy_cluster(3);
     assert_eq!(
         check(&endpoints, "typo").unwrap_err().to_string(),
@@ -528,7 +548,7 @@ fn warns_only_about_mixed_minor_versions() {
 fn replaces_a_member_by_its_id_and_peer_url() {
     let mut endpoints = healthy_cluster(3);
     make_unreachable(&mut endpoints[2]);
-    let advice = steps::advice_for_replacing_member(&endpoints, 3, "Then");
+    let (advice, _) = steps::advice_for_replacing_member(&endpoints, 3, "Then");
 
     assert!(advice.contains(" && etcdctl member add m3 --learner --peer-urls=http://10.0.0.3:2380\n"), "{advice}");
     assert!(advice.starts_with("Then replace the member:\n  etcdctl member remove 3 && "), "{advice}");

@@ -1,0 +1,34 @@
+//! Small rules of the core that the Python package needs too, such as the format of sizes.
+
+use std::path::PathBuf;
+
+use pyo3::prelude::*;
+
+use crate::base::clock::{current_unix_seconds, format_file_name_timestamp};
+use crate::base::error::Result;
+use crate::snapshot::file::SnapshotFileFormat;
+use crate::storage::encryption::Recipients;
+
+/// Formats a size like etcdutl, for example `20 kB` or `1.5 MB`.
+#[pyfunction]
+pub(super) fn format_size(byte_count: i128) -> String {
+    crate::base::size::format_size(byte_count.min(u64::MAX.into()))
+}
+
+/// Returns the current time for the name of a file, for example `20261122T230000Z`.
+#[pyfunction]
+pub(super) fn file_name_timestamp() -> String {
+    format_file_name_timestamp(current_unix_seconds())
+}
+
+/// Returns the format of a backup whose name ends with this extension, for example `tar.gz` for `tgz`.
+#[pyfunction]
+pub(super) fn kind_of_extension(extension: PathBuf) -> Option<&'static str> {
+    Some(SnapshotFileFormat::from_extension(extension.to_str()?)?.extension_without_dot())
+}
+
+/// Reads the public keys in a file or pipe.
+#[pyfunction]
+pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<Vec<String>> {
+    py.detach(|| Recipients::read_file(&path))
+}
