@@ -171,6 +171,8 @@ pub enum Error {
     RevisionNotRestorable {
         /// The error message. It names the nearest revisions that can be restored.
         message: String,
+        /// The message without a start such as "revision 7 can't be restored: ". A drill stores it as its failure.
+        reason: String,
         /// The underlying error, which decides the type of the Python exception: [`Error::Compacted`],
         /// [`Error::FutureRevision`] or [`Error::Corrupt`].
         cause: Box<Error>,

@@ -58,9 +58,10 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::FutureRevision { revision, current_revision } => {
             ("FutureRevisionError", dict!(py, revision: revision, current_revision: current_revision))
         }
-        Error::RevisionNotRestorable { cause, message } => {
+        Error::RevisionNotRestorable { cause, message, reason } => {
             let exception = build_exception(py, cause)?;
             exception.value(py).setattr("message", message)?;
+            exception.value(py).setattr("_reason", reason)?;
             return Ok(exception);
         }
         Error::Changed { path, before, now } => {

@@ -16,7 +16,7 @@ impl Repository {
             {
                 let time = format_rfc3339(at);
                 let message = format!("revision {revision} is later than --at {time}: pass only one of them");
-                Error::RevisionNotRestorable { message, cause: Box::new(error) }
+                Error::RevisionNotRestorable { reason: message.clone(), message, cause: Box::new(error) }
             }
             _ => self.add_nearest_revisions(error, revision),
         }
@@ -45,8 +45,9 @@ impl Repository {
         let reason = if are_changes_usable { "not all changes up to it were recorded" } else { &reason };
         match self.describe_nearest_revisions(revision, are_changes_usable, next_revision) {
             Ok(nearest) => {
-                let message = format!("revision {revision} can't be restored: {reason}; {nearest}");
-                Error::RevisionNotRestorable { message, cause: Box::new(error) }
+                let reason = format!("{reason}; {nearest}");
+                let message = format!("revision {revision} can't be restored: {reason}");
+                Error::RevisionNotRestorable { message, reason, cause: Box::new(error) }
             }
             Err(_) => error,
         }

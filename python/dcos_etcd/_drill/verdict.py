@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -88,9 +87,10 @@ def _summarize(error: Exception) -> str:
     if isinstance(error, MissingHashError):
         # Its message names a flag of `restore` that `drill` does not have.
         return f"{error.path} has no hash, like a database file from a data directory: take a backup, and test that"
+    if isinstance(error, EtcdError) and error._reason:
+        # Reports and alarms say themselves that the revision can't be restored.
+        return error._reason
     first_line, *log = str(error).splitlines()
-    # Reports and alarms begin with the same words, so the stored failure contains only the reason after them.
-    first_line = re.sub(r"^revision \d+ can't be restored: ", "", first_line)
     if not log:
         return first_line
     reason = log[-1]
