@@ -131,8 +131,11 @@ target/centos7:
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new sysroot_linux-64=2.17 bash coreutils bubblewrap
 	mv $@.new $@
 
+# moto also stands in for Google Cloud Storage, whose XML API has the same requests and answers as S3.
 test-stores: $(MODULE) target/stores ## Run the tests of object stores with MinIO and Azurite
-	$(BIN)/python -m pytest $(ARGS) tests/repository/check_object_stores.py
+	DCOS_ETCD_TEST_STORES='minio azurite moto_as_google_storage' \
+		$(BIN)/python -m pytest -m any_store -k 'not directory' $(ARGS) tests/repository
+	$(BIN)/python -m pytest tests/repository/check_object_stores.py
 
 target/stores:
 	rm -rf $@.new

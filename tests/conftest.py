@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from support.object_stores import ObjectStore, S3Server
+    from support.object_stores import ObjectStore
     from support.workers import WorkerScheduling
 
 
@@ -33,9 +33,16 @@ def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
+    config.addinivalue_line("markers", "any_store: the test runs with each server in $DCOS_ETCD_TEST_STORES")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
     os.environ.update(GO_VARIABLES)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    stores = os.environ.get("DCOS_ETCD_TEST_STORES", "").split()
+    if stores and metafunc.definition.get_closest_marker("any_store"):
+        metafunc.parametrize("object_store_server", stores, indirect=True)
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -57,16 +64,20 @@ def member() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="session")
-def object_store_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
-    from support.object_stores import run_moto  # noqa: PLC0415 - it needs boto3, which most tests don't
+def object_store_server(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ObjectStore]:
+    """moto, or the server that a parameter names, such as `minio` for `support.object_stores.run_minio`."""
+    from support import object_stores  # noqa: PLC0415 - it needs boto3, which most tests don't
 
-    with run_moto(tmp_path_factory.mktemp("moto")) as server:
+    name = getattr(request, "param", "moto")
+    with getattr(object_stores, f"run_{name}")(tmp_path_factory.mktemp(name)) as server:
         yield server
 
 
 @pytest.fixture
 def object_store(object_store_server: ObjectStore, monkeypatch: pytest.MonkeyPatch) -> ObjectStore:
-    """An object store that the environment selects. `check_object_stores.py` runs the tests with other servers."""
+    """An object store that the environment selects."""
     for name, value in object_store_server.environment.items():
         monkeypatch.setenv(name, value)
     return object_store_server

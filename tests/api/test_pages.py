@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from cli.conftest import replace_api_function
 from dcos_etcd import cli, models
 from dcos_etcd._output.html import format_html_page
 from dcos_etcd._output.text import format_blocks_as_text
 from dcos_etcd.models import KeyWithValueSize
 from support import browser
+from support.fake_api import replace_api_function
 from support.sample_models import REPORTS, STATS
 
 FOOTER = "dcos-etcd 0.1.0, 2026-11-23 05:40:00 UTC"

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from cli.conftest import FakeApiFunction
 from dcos_etcd import cli
 from support import sample_reports
+from support.fake_api import FakeApiFunction
 
 
 def test_backup_passes_flags_and_prints_report(backup: FakeApiFunction, capsys: pytest.CaptureFixture[str]) -> None:

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from cli.conftest import FakeApiFunction
 from dcos_etcd import cli
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import collect_connection_arguments
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.models import Tls
 from support.command_line import run
+from support.fake_api import FakeApiFunction
 
 
 def parse_cluster_flags(arguments: list[str], **environment: str) -> dict[str, Any]:

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from cli.conftest import FakeApiFunction, replace_api_function
 from dcos_etcd import cli
 from support import sample_reports
+from support.fake_api import FakeApiFunction, replace_api_function
 from support.sample_models import REPORTS
 
 

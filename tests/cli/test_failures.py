@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from cli.conftest import replace_api_function
 from dcos_etcd import api, cli, comparing, exceptions
 from dcos_etcd.cli import _put_back
 from dcos_etcd.testing import make_snapshot
 from support.command_line import environment
+from support.fake_api import replace_api_function
 from support.faulty_servers import SilentServer
 
 

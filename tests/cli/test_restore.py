@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from cli.conftest import FakeApiFunction, replace_api_function
 from dcos_etcd import cli
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
+from support.fake_api import FakeApiFunction, replace_api_function
 from support.sample_models import REPORTS
 
 

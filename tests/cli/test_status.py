@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from cli.conftest import replace_api_function
 from dcos_etcd import cli
 from dcos_etcd.testing import make_snapshot
+from support.fake_api import replace_api_function
 from support.sample_models import REPORTS
 
 

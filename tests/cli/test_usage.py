@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from cli.conftest import FakeApiFunction
 from dcos_etcd import cli
 from dcos_etcd.cli._flags import normalize_boolean_flags, parse_duration_to_seconds
 from dcos_etcd.cli._help import COMMANDS
@@ -17,6 +16,7 @@ from dcos_etcd.cli._parser import build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import environment, run
 from support.etcd_flags import QUICK_START
+from support.fake_api import FakeApiFunction
 
 
 @pytest.mark.parametrize(

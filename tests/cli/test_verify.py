@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from cli.conftest import FakeApiFunction, replace_api_function
 from dcos_etcd import cli, exceptions
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
+from support.fake_api import FakeApiFunction, replace_api_function
 
 
 def test_verify_exits_0_for_an_undamaged_snapshot(verify: FakeApiFunction, capsys: pytest.CaptureFixture[str]) -> None:

@@ -7,7 +7,6 @@ Afterwards the cluster must be healthy and contain all its keys.
 from __future__ import annotations
 
 import json
-import re
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -19,13 +18,12 @@ import pytest
 
 from dcos_etcd.testing import CommandFailedError
 from support.advice_tester import AdviceTester, put_keys
-from support.diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands
+from support.diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands, list_core_finding_ids
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import find_etcd
 from support.faulty_servers import InterceptingProxy, put_proxies_between_members
 from support.gateway import connect, open_connection, put_op, wait_until_writes_are_applied
 from support.grpc_proxy import run_grpc_proxy
-from support.paths import ROOT
 from support.waiting import repeat_until, wait_until
 
 if TYPE_CHECKING:
@@ -466,8 +464,4 @@ def test_advice_repairs_the_cluster(
 
 
 def test_each_finding_has_a_scenario() -> None:
-    """Finds the ids in the Rust sources, so that a new finding also needs a scenario."""
-    sources = "".join(path.read_text() for path in (ROOT / "src/commands/diagnose/rules").glob("*.rs"))
-    found = set(re.findall(r'(?:create_\w+_finding|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))
-
-    assert SCENARIOS.finding_ids == found
+    assert SCENARIOS.finding_ids == list_core_finding_ids()

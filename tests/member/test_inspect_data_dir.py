@@ -5,10 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from dcos_etcd import _core
-from dcos_etcd._calls.tasks import run_core_task_without_progress
-from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import ClusterFactory
-from support.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids
+from support.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, inspect_data_dir
 from support.etcd_flags import QUICK_START, STABLE_LEADER
 from support.etcd_releases import oldest_and_newest
 from support.gateway import connect, wait_until_writes_are_applied
@@ -17,12 +15,6 @@ from support.gateway import connect, wait_until_writes_are_applied
 def find_user_process(data_dir: Path) -> str | None:
     """Returns the process that uses a data directory, or None."""
     return _core.find_lock_holder(str(data_dir), wal_dir=None)
-
-
-def inspect_data_dir(data_dir: Path) -> DataDirInspection:
-    return run_core_task_without_progress(
-        DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=True)
-    )
 
 
 @oldest_and_newest

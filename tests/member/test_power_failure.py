@@ -10,7 +10,7 @@ from dcos.fake_master.master import FakeMaster
 from dcos_etcd.dcos import _diagnostic, _local_master
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
-from member.test_inspect_data_dir import inspect_data_dir
+from support.diagnosing import inspect_data_dir
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import each_line, oldest_and_newest
 from support.gateway import connect

@@ -26,7 +26,7 @@ from dcos_etcd.testing import (
     PortTakenError,
 )
 from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import find_etcd, oldest_and_newest
+from support.etcd_releases import create_fake_releases, find_etcd, oldest_and_newest
 from support.processes import is_running, wait_until_ended, wait_until_stopped
 
 PROGRAM_TO_KILL = """
@@ -150,15 +150,6 @@ def test_error_of_a_failed_start_contains_the_log(etcd_cluster: ClusterFactory) 
     cluster = etcd_cluster(1, extra_args=["--no-such-flag"])
     with pytest.raises(NotReadyError, match="no-such-flag"):
         cluster.start()
-
-
-def create_fake_releases(directory: Path, *versions: str) -> Path:
-    """Create empty files for the programs of these releases."""
-    for version in versions:
-        (directory / version).mkdir(parents=True)
-        for program in ("etcd", "etcdctl"):
-            (directory / version / program).touch(0o755)
-    return directory
 
 
 def test_finds_releases_by_version_line_and_range(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -164,6 +164,48 @@ def test_python_files_import_only_lower_layers() -> None:
     assert wrong == []
 
 
+TEXT_FIELDS = {"advice", "changes", "evidence", "failure", "message", "read_error", "reason", "steps", "warnings"}
+"""Fields in which the core sends sentences."""
+
+SEARCHES = {
+    "endswith", "find", "findall", "fullmatch", "index", "match", "partition", "removeprefix", "removesuffix",
+    "replace", "rpartition", "search", "startswith", "sub",
+}  # fmt: skip
+
+
+def is_core_text(node: ast.expr) -> bool:
+    return (isinstance(node, ast.Attribute) and node.attr in TEXT_FIELDS) or ast.unparse(node) == "str(error)"
+
+
+def find_text_searches(source: str) -> list[str]:
+    """Finds expressions that search such a field or an error. A search through another variable is not found."""
+    found = []
+    for node in ast.walk(ast.parse(source)):
+        searched = []
+        if isinstance(node, ast.Compare) and isinstance(node.ops[0], ast.In | ast.NotIn):
+            searched = node.comparators
+        elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in SEARCHES:
+            searched = [node.func.value, *node.args]
+        if any(map(is_core_text, searched)):
+            found.append(ast.unparse(node))
+    return found
+
+
+def test_python_does_not_search_the_messages_of_the_core() -> None:
+    searches = ["'add' in one.advice", "error.message.replace('a', 'b')", "re.search('a', str(error))"]
+    assert find_text_searches("\n".join([*searches, "print(error.message)"])) == searches
+
+    sources = {path: path.read_text(encoding="utf-8") for path in list_python_files()}
+    assert [(path.name, found) for path, source in sources.items() for found in find_text_searches(source)] == []
+
+
+def test_no_file_imports_a_test_file() -> None:
+    imports = re.compile(r"^(?:from [\w.]+ import |from |import )(?:\w+\.)*(?:test_\w+|conftest)\b", re.MULTILINE)
+    files = (path for folder in ("tests", "benches", "fuzz", "tools") for path in (ROOT / folder).rglob("*.py"))
+
+    assert [path for path in files if imports.search(path.read_text(encoding="utf-8"))] == []
+
+
 def test_source_files_have_at_most_620_lines() -> None:
     files = (*list_rust_files(), *PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.pyi"))
 

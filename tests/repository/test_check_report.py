@@ -9,8 +9,8 @@ from pathlib import Path
 
 import dcos_etcd
 from dcos_etcd.models import DrillResult
-from repository.test_repository import add_fake_backup
 from support.command_line import call_main
+from support.fake_backups import add_fake_backup
 from support.http_server import FixedAnswerServer
 from support.sample_models import RECORDED_CHANGES
 

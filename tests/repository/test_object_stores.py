@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,7 +9,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.command_line import environment, run
+from support.command_line import run_and_get_error_line
 from support.faulty_servers import CountingProxy
 from support.http_server import FixedAnswerServer
 from support.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
@@ -19,6 +18,7 @@ from support.sample_cluster import SampleSnapshot
 
 @pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
 @pytest.mark.parametrize("name", ["archive", "db"])
+@pytest.mark.any_store
 def test_reads_snapshots(
     object_store: ObjectStore, source: Callable[[str], SampleSnapshot], scratch: Path, name: str
 ) -> None:
@@ -34,6 +34,7 @@ def test_reads_snapshots(
     assert report.sha256 == dcos_etcd.verify(path).sha256
 
 
+@pytest.mark.any_store
 def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluster) -> None:
     """The backup of `member` is uploaded in several parts."""
     for extension, cluster in (("tar.zst", member), ("tar.gz", etcd_state), ("tar", etcd_state), ("db", etcd_state)):
@@ -76,6 +77,7 @@ def test_encrypts_with_a_kms_key(object_store: S3Server, etcd_state: Cluster, mo
     ] * 2
 
 
+@pytest.mark.any_store
 def test_explains_errors(object_store: ObjectStore, tmp_path: Path) -> None:
     (tmp_path / "empty").touch()
     for url, message in (
@@ -101,15 +103,6 @@ def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None
             monkeypatch.setenv(name, value)
         with pytest.raises(OSError, match="only the first part of the list"):
             dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1)
-
-
-def run_and_get_error_line(*arguments: str, **variables: str) -> str:
-    """Runs `dcos-etcdctl` with only these AWS variables, and returns its error, which must be one line."""
-    others = {name: value for name, value in environment().items() if not name.startswith("AWS_")}
-    failed = run(*arguments, env={**others, **variables})
-    assert failed.returncode != 0
-    assert re.fullmatch(r"dcos-etcdctl: error: .*\n", failed.stderr), failed.stderr
-    return failed.stderr
 
 
 def test_explains_wrong_settings(object_store_server: S3Server) -> None:

@@ -18,6 +18,7 @@ import dcos_etcd
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
+from support.fake_backups import add_drill_result, add_fake_backup, format_time
 from support.object_stores import ObjectStore
 from support.paths import ROOT
 from support.small_disk import mount_tmpfs
@@ -36,6 +37,7 @@ def repository(request: pytest.FixtureRequest, object_store: ObjectStore, tmp_pa
     return dcos_etcd.Repository(tmp_path / "backups" if in_directory else f"{object_store.url}/{tmp_path.name}")
 
 
+@pytest.mark.any_store
 def test_backs_up_lists_and_restores(cluster: Cluster, repository: dcos_etcd.Repository, scratch: Path) -> None:
     cluster.etcdctl("put", "key", "old")
     old = repository.backup(**cluster.access)
@@ -56,6 +58,7 @@ def test_backs_up_lists_and_restores(cluster: Cluster, repository: dcos_etcd.Rep
     assert repository.restore(data_dir=scratch / "old.etcd", revision=revision).path == old.path
 
 
+@pytest.mark.any_store
 def test_an_empty_repository_has_no_backup(object_store: ObjectStore) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/empty")
 
@@ -64,6 +67,7 @@ def test_an_empty_repository_has_no_backup(object_store: ObjectStore) -> None:
         repository.open()
 
 
+@pytest.mark.any_store
 def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     reports = []
     for _ in range(2):
@@ -80,28 +84,6 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     assert [backup.path for backup in repository.list().snapshots] == [reports[1].path]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="--keep-last"):
         repository.prune()
-
-
-def format_time(time_or_age: datetime | timedelta) -> str:
-    """Returns the time for a file name. The same age can result in different times, because the clock advances."""
-    time = time_or_age if isinstance(time_or_age, datetime) else datetime.now(timezone.utc) - time_or_age
-    return f"{time:%Y%m%dT%H%M%SZ}"
-
-
-def add_fake_backup(path: Path, age: datetime | timedelta, revision: int = 1) -> str:
-    """Adds a damaged backup with a manifest, and returns its name."""
-    name = f"{format_time(age)}-r{revision}-4f2a9c"
-    (path / "snapshots").mkdir(exist_ok=True)
-    (path / "snapshots" / f"{name}.tar.zst").write_text("damaged")
-    (path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
-    return name
-
-
-def add_drill_result(path: Path, age: timedelta, backup: str, failure: str | None) -> None:
-    (path / "drills").mkdir(exist_ok=True)
-    result = {"backup": backup, "seconds": 1.5, "members": 3, "failure": failure}
-    file_name = f"{format_time(age)}-83d10e.json"
-    (path / "drills" / file_name).write_text(json.dumps(result))
 
 
 def test_check_finds_old_and_bad_backups(tmp_path: Path) -> None:
@@ -379,6 +361,7 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms"], "1")
 
 
+@pytest.mark.any_store
 def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     repository.backup(**cluster.access)
 

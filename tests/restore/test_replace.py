@@ -17,6 +17,7 @@ from dcos_etcd.testing import Cluster, ClusterFactory
 from support.command_line import call_main
 from support.etcd_flags import QUICK_START
 from support.file_trees import read_tree
+from support.move_hooks import FailingHooks, HookError
 from support.small_disk import mount_tmpfs
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
@@ -115,25 +116,6 @@ def test_detects_an_etcd_started_during_the_restore(archive: Path, stopped_clust
     data_dir = stopped_cluster.members[0].data_dir
     assert list_related_dirs(data_dir) == [data_dir.name]
     assert stopped_cluster.etcdctl("get", "key", "--print-value-only") == "old\n"
-
-
-class HookError(Exception):
-    pass
-
-
-class FailingHooks:
-    """Hooks that raise `HookError` before or after the swap."""
-
-    def __init__(self, moment: str) -> None:
-        self.moment = moment
-
-    def on_before_move(self) -> None:
-        if self.moment == "before":
-            raise HookError
-
-    def on_after_move(self) -> None:
-        if self.moment == "after":
-            raise HookError
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])

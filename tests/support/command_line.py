@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -56,3 +57,12 @@ def cluster_flags(access: dict[str, Any]) -> list[str]:
     if user := access["user"]:
         flags.append(f"--user={':'.join(user)}")
     return flags
+
+
+def run_and_get_error_line(*arguments: str, **variables: str) -> str:
+    """Runs `dcos-etcdctl` with only these AWS variables, and returns its error, which must be one line."""
+    others = {name: value for name, value in environment().items() if not name.startswith("AWS_")}
+    failed = run(*arguments, env={**others, **variables})
+    assert failed.returncode != 0
+    assert re.fullmatch(r"dcos-etcdctl: error: .*\n", failed.stderr), failed.stderr
+    return failed.stderr

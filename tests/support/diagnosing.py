@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
+from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any, Generic, TypeVar
 
 import dcos_etcd
-from dcos_etcd import Diagnosis, Finding
+from dcos_etcd import Diagnosis, Finding, _core
+from dcos_etcd._calls.tasks import run_core_task_without_progress
+from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import Cluster
+from support.paths import ROOT
 from support.waiting import TIMEOUT, repeat_until
 
 T = TypeVar("T")
@@ -98,3 +103,15 @@ class Scenarios(Generic[T]):
         """Returns a decorator that adds a scenario for these findings."""
         self.finding_ids.update(finding_ids)
         return self.functions.append
+
+
+def inspect_data_dir(data_dir: Path) -> DataDirInspection:
+    return run_core_task_without_progress(
+        DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=True)
+    )
+
+
+def list_core_finding_ids() -> set[str]:
+    """Finds the ids in the Rust sources, so that a new finding also needs a scenario."""
+    sources = "".join(path.read_text() for path in (ROOT / "src/commands/diagnose/rules").glob("*.rs"))
+    return set(re.findall(r'(?:create_\w+_finding|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))

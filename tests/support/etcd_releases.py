@@ -1,5 +1,7 @@
 """The etcd releases against which the tests run."""
 
+from pathlib import Path
+
 import pytest
 
 from dcos_etcd.testing import BinariesNotFoundError, EtcdBinaries
@@ -27,3 +29,12 @@ def find_etcd(release_line: str) -> EtcdBinaries:
         return EtcdBinaries.find(AT_LEAST.get(release_line, release_line))
     except BinariesNotFoundError as error:
         pytest.skip(f"{error}; make etcd-binaries, or: python tools/etcd_binaries.py {release_line}")
+
+
+def create_fake_releases(directory: Path, *versions: str) -> Path:
+    """Create empty files for the programs of these releases."""
+    for version in versions:
+        (directory / version).mkdir(parents=True)
+        for program in ("etcd", "etcdctl"):
+            (directory / version / program).touch(0o755)
+    return directory

@@ -25,8 +25,7 @@ from dcos.machines.procedures import (
     wait_until_healthy,
 )
 from dcos_etcd.dcos import _diagnostic
-from diagnose.test_advice import SCENARIOS as SCENARIOS_OF_OTHER_CLUSTERS
-from support.diagnosing import Scenarios, list_commands
+from support.diagnosing import Scenarios, list_commands, list_core_finding_ids
 from support.gateway import delete_op
 from support.waiting import wait_until
 from support.wal_segment import WalSegment
@@ -281,4 +280,4 @@ def test_each_finding_has_a_scenario() -> None:
 
     followed = SCENARIOS.finding_ids | FOLLOWED_BY_OTHER_TESTS
     assert of_dcos <= followed
-    assert followed | SAME_AS_ON_OTHER_CLUSTERS == of_dcos | SCENARIOS_OF_OTHER_CLUSTERS.finding_ids
+    assert followed | SAME_AS_ON_OTHER_CLUSTERS == of_dcos | list_core_finding_ids()

@@ -1,0 +1,29 @@
+"""Replaces a function of the API, for tests of the command line."""
+
+from typing import Any
+
+import pytest
+
+from dcos_etcd import api
+
+
+class FakeApiFunction:
+    """A replacement for a function of the API. It records its arguments, and returns or raises `answer`."""
+
+    def __init__(self, answer: object) -> None:
+        self.answer = answer
+        self.arguments: tuple[Any, ...] = ()
+        self.options: dict[str, Any] = {}
+
+    def __call__(self, *arguments: Any, **options: Any) -> object:
+        self.arguments = arguments
+        self.options = options
+        if isinstance(self.answer, BaseException):
+            raise self.answer
+        return self.answer
+
+
+def replace_api_function(monkeypatch: pytest.MonkeyPatch, name: str, answer: object) -> FakeApiFunction:
+    function = FakeApiFunction(answer)
+    monkeypatch.setattr(api, name, function)
+    return function
