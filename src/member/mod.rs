@@ -1,5 +1,6 @@
-//! Checks a member's data directory on disk.
+//! The data directory of a member.
 //!
+//! - [`raft`] reads and writes the WAL and the `.snap` files, and derives the membership of a new cluster.
 //! - [`find_member_lock`] detects a running etcd.
 //! - [`inspect_member_dir`] reads the state of any member.
 //! - [`verify_raft_files_and_membership`] checks that a directory contains exactly the files that a restore writes.
@@ -7,7 +8,7 @@
 //! etcd doesn't find all contradictions between its files when it starts. For example, it silently ignores new writes
 //! if the `consistent_index` in the database is too high. For this reason, a restore verifies the new directory before
 //! it is moved into place. [`verify_raft_files_and_membership`] checks the WAL, the `.snap` file, and the buckets that
-//! contain the cluster membership. The [`snapshot`](crate::snapshot::verify) module checks the pages of the database and the
+//! contain the cluster membership. [`snapshot::verify`](crate::snapshot::verify) checks the pages of the database and the
 //! other buckets.
 //!
 //! [`inspect_member_dir`] is less strict than [`verify_raft_files_and_membership`]. It reports a defect only if etcd
@@ -16,7 +17,7 @@
 //! (`wal-torn-inside`). Problems that etcd repairs itself are listed in [`MemberInspection::repaired_at_start`].
 //!
 //! Damaged files are safe to read: the functions return defects and never panic. The memory use is limited as described
-//! in [`bbolt`](bbolt) and [`raft`](crate::member::raft).
+//! in [`bbolt`] and [`raft`].
 
 mod in_use;
 mod inspect;

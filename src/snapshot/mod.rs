@@ -1,4 +1,12 @@
 //! etcd's database: its entries, the files that contain it, its verification, and reading its keys.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`schema`] | the buckets and entries of etcd |
+//! | [`file`](mod@file) | the formats of snapshot files: plain, compressed, and archives with a manifest |
+//! | [`verify`] | all checks that a snapshot must pass before a restore |
+//! | [`read`] | keys, their history and statistics, at any stored revision |
+//! | [`compose`] | builds a snapshot from keys, for tests |
 
 pub mod compose;
 pub mod file;

@@ -1,9 +1,7 @@
-//! Verifies snapshot files, and extracts databases from archives.
+//! A snapshot that has passed every check.
 
 use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::Sender;
 
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
@@ -16,13 +14,17 @@ use crate::snapshot::file::{
 };
 use crate::snapshot::schema::NEWEST_STORAGE_VERSION;
 use crate::storage::Location;
-use crate::storage::disk::{create_unnamed_file, run_while_repeatedly_syncing_file};
+use crate::storage::disk::run_while_repeatedly_syncing_file;
 use crate::storage::encryption::Identities;
 
-use super::bare_database::warn_if_not_a_snapshot;
+use super::checked::{
+    DatabaseAndDefects, SummarizedDatabase, extract_database_and_collect_defects, list_file_warnings,
+};
 use super::content::DatabaseSummary;
+use super::hashed::{HashedDatabase, find_hash_or_length_defect, run_while_hashing_database};
 use super::report::{SnapshotStatus, VerifyReport};
-use super::sha256::run_while_hashing_file;
+use super::status::build_snapshot_status;
+use super::temp_file::with_temp_file_elsewhere_if_full;
 
 /// Options for the verification of a snapshot.
 #[derive(Debug, Clone, Default)]
@@ -254,225 +256,6 @@ pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progr
     VerifiedSnapshot::open_and_verify(location, options, progress).map(|snapshot| snapshot.report())
 }
 
-/// The values that `etcdutl snapshot status` prints for a file, and warnings about the file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StatusAndWarnings {
-    /// The values that `etcdutl snapshot status` prints.
-    pub status: SnapshotStatus,
-    /// Warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-    pub warnings: Vec<String>,
-}
-
-/// Returns the values that `etcdutl snapshot status` prints, and warnings about the file. The file is not changed.
-///
-/// All pages and entries are checked, and also the SHA-256 of a database in an archive. The SHA-256 at the end of an
-/// uncompressed database is ignored; use [`verify`] to check it.
-///
-/// # Errors
-/// [`Error::Corrupt`] if the database has defects.
-pub fn check_database_and_get_status(
-    location: &Location,
-    identities: &Identities,
-    progress: &dyn Progress,
-) -> Result<StatusAndWarnings> {
-    let snapshot_file = SnapshotFile::open(location, identities)?;
-    snapshot_file
-        .write_detector()
-        .result_if_database_unchanged(check_open_file_and_get_status(&snapshot_file, progress))
-}
-
-fn check_open_file_and_get_status(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<StatusAndWarnings> {
-    let path = snapshot_file.path();
-    let (extracted, checked, hash_defect) = if let Some(file) = snapshot_file.local_uncompressed_database_file() {
-        let extracted = read_database_lengths_and_trailer(path, file)?;
-        let checked = DatabaseAndDefects::open_and_collect_defects(path, file, extracted.database_len, progress)?;
-        (extracted, checked, None)
-    } else {
-        let HashedDatabase { extracted, sha256, result } = with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-            extract_database_and_collect_defects(snapshot_file, temp_file, progress)
-        })?;
-        let hash_defect = find_hash_or_length_defect(&extracted, sha256, false);
-        (extracted, result, hash_defect)
-    };
-    let SummarizedDatabase { database, contents, .. } =
-        checked.into_valid_database(path, Vec::from_iter(hash_defect))?;
-    let warnings = list_file_warnings(path, &extracted, &database);
-    Ok(StatusAndWarnings { status: build_snapshot_status(&database, &contents), warnings })
-}
-
-/// Returns warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-fn list_file_warnings(path: &Path, extracted: &SnapshotFileInfo, database: &Database<FileSource>) -> Vec<String> {
-    let mut warnings = Vec::from_iter(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), database));
-    warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
-    warnings
-}
-
-/// Extracts the database of an archive into an unnamed temporary file, which exists until the returned value is
-/// dropped. Also returns the format and the manifest of the archive.
-///
-/// The archive and the SHA-256 of the database are checked. If there is no SHA-256, only the length of the database is
-/// checked. The pages of the database are not checked.
-///
-/// # Errors
-/// [`Error::Corrupt`] for a damaged container or a wrong SHA-256; [`Error::NotASnapshot`]; [`Error::Io`];
-/// [`Error::Interrupted`].
-pub fn extract_to_temp_file_checking_hash(
-    snapshot_file: &SnapshotFile,
-    progress: &dyn Progress,
-) -> Result<(FileSource, SnapshotFileInfo)> {
-    let path = snapshot_file.path();
-    with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-        let database = run_on_extracted_database(snapshot_file, temp_file, progress, |_| Ok(()))?;
-        database.fail_on_hash_or_length_defect(path)?;
-        let file = temp_file.try_clone().map_err(Error::io("opening", path))?;
-        Ok((FileSource::new(file, database.extracted.database_len), database.extracted))
-    })
-}
-
-/// Compares the SHA-256 of the uncompressed database `file` with the hash at the end of the file. If there is no hash,
-/// checks only that the file length is a multiple of 512 bytes, like the length of every database.
-///
-/// # Errors
-/// [`Error::Corrupt`] if the SHA-256 or the length is wrong; [`Error::Io`]; [`Error::Interrupted`].
-pub fn check_hash_or_length_alignment(path: &Path, file: &File, progress: &dyn Progress) -> Result<()> {
-    run_while_hashing_database(path, file, progress, |_| Ok(()))?.fail_on_hash_or_length_defect(path)
-}
-
-/// A database with its SHA-256, and the result of the work that was done while the SHA-256 was computed.
-struct HashedDatabase<T> {
-    extracted: SnapshotFileInfo,
-    sha256: [u8; 32],
-    result: T,
-}
-
-impl<T> HashedDatabase<T> {
-    /// Returns an error if the SHA-256 of the database differs from the hash at the end of the file. For a file without
-    /// a hash, returns an error if its length is not a multiple of 512 bytes. `path` is used in error messages.
-    fn fail_on_hash_or_length_defect(&self, path: &Path) -> Result<()> {
-        let defect = find_hash_or_length_defect(&self.extracted, self.sha256, false);
-        defect.map_or(Ok(()), |defect| Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] }))
-    }
-}
-
-/// Extracts the database into the empty `target_file`, computes its SHA-256, and collects its defects.
-fn extract_database_and_collect_defects(
-    snapshot_file: &SnapshotFile,
-    target_file: &File,
-    progress: &dyn Progress,
-) -> Result<HashedDatabase<DatabaseAndDefects>> {
-    run_on_extracted_database(snapshot_file, target_file, progress, |database_len| {
-        DatabaseAndDefects::open_and_collect_defects(snapshot_file.path(), target_file, database_len, progress)
-    })
-}
-
-/// Extracts the database into the empty `target_file`, and then calls `work` with the length of the database.
-///
-/// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
-/// because the extraction checks these hashes instead.
-fn run_on_extracted_database<T>(
-    snapshot_file: &SnapshotFile,
-    target_file: &File,
-    progress: &dyn Progress,
-    work: impl FnOnce(u64) -> Result<T>,
-) -> Result<HashedDatabase<T>> {
-    let extract_and_work = |hashable_len: Sender<u64>| {
-        let extracted = snapshot_file.extract_database(target_file, &hashable_len, progress)?;
-        let result = work(extracted.database_len)?;
-        Ok((extracted, result))
-    };
-    let (computed_sha256, (extracted, result)) =
-        run_while_hashing_file(target_file, snapshot_file.path(), progress, extract_and_work)?;
-    Ok(HashedDatabase { sha256: extracted.sha256.unwrap_or(computed_sha256), extracted, result })
-}
-
-/// Calls `work` with the length of the uncompressed database `file`, while a second thread computes its SHA-256.
-fn run_while_hashing_database<T>(
-    path: &Path,
-    file: &File,
-    progress: &dyn Progress,
-    work: impl FnOnce(u64) -> Result<T>,
-) -> Result<HashedDatabase<T>> {
-    let extracted = read_database_lengths_and_trailer(path, file)?;
-    let (sha256, result) = run_while_hashing_file(file, path, progress, |hashable_len| {
-        // If sending fails, the hashing thread has ended, and `run_while_hashing_file` returns its error.
-        let _ = hashable_len.send(extracted.database_len);
-        work(extracted.database_len)
-    })?;
-    Ok(HashedDatabase { extracted, sha256, result })
-}
-
-fn build_snapshot_status(database: &Database<FileSource>, contents: &DatabaseSummary) -> SnapshotStatus {
-    SnapshotStatus {
-        hash: contents.hash,
-        revision: contents.last_revision,
-        total_key: contents.total_key,
-        total_size: database.size_up_to_high_water_mark(),
-        version: contents.meta.storage_version.clone().unwrap_or_default(),
-    }
-}
-
-/// A database that could be opened, with the summary of its content and its page counts. It may have defects.
-struct SummarizedDatabase {
-    database: Database<FileSource>,
-    contents: DatabaseSummary,
-    page_usage: PageCounts,
-}
-
-/// A database after the check of all its pages: the open database, if it can be opened, and its defects.
-struct DatabaseAndDefects {
-    /// The database, or `None` if its defects prevent opening it.
-    opened: Option<SummarizedDatabase>,
-    /// All defects in the database.
-    defects: Vec<Defect>,
-}
-
-impl DatabaseAndDefects {
-    /// Checks the database in the first `database_len` bytes of `file`. If the database is too damaged to be opened,
-    /// the result is `Ok` and contains the defects. `path` is used in error messages.
-    fn open_and_collect_defects(path: &Path, file: &File, database_len: u64, progress: &dyn Progress) -> Result<Self> {
-        let file = file.try_clone().map_err(Error::io("opening", path))?;
-        let database = match Database::open(FileSource::new(file, database_len)) {
-            Ok(database) => database,
-            Err(error) => {
-                let defects = error.into_defects().map_err(Error::io("reading", path))?;
-                return Ok(Self { opened: None, defects });
-            }
-        };
-        let read = DatabaseSummary::read_and_check(&database, progress);
-        let (contents, page_usage, defects) = read.map_err(|error| error.replace_io_error_path(path))?;
-        Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects })
-    }
-
-    /// Returns the open database. Returns [`Error::Corrupt`] if the database has defects, or if `other_defects` is not
-    /// empty.
-    fn into_valid_database(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase> {
-        other_defects.extend(self.defects);
-        match self.opened {
-            Some(opened) if other_defects.is_empty() => Ok(opened),
-            _ => Err(Error::Corrupt { path: path.to_owned(), defects: other_defects }),
-        }
-    }
-}
-
-/// Returns a defect if `sha256`, the hash of the database, differs from the hash at the end of the file. A file without
-/// a hash is only checked for a length that is a multiple of 512 bytes. This check misses a file that was truncated at
-/// such a multiple.
-fn find_hash_or_length_defect(extracted: &SnapshotFileInfo, sha256: [u8; 32], skip_hash_check: bool) -> Option<Defect> {
-    let len = extracted.database_len;
-    let defect = match extracted.trailer {
-        Some(trailer) if trailer != sha256 && !skip_hash_check => {
-            let message = format!("expected sha256 {} (the trailer), got {}", hex(&trailer), hex(&sha256));
-            Defect::new("hash-mismatch", message)
-        }
-        None if !len.is_multiple_of(512) => {
-            let message = format!("a snapshot file can not have {len} bytes: it was truncated, or data was appended");
-            Defect::new("odd-length", message)
-        }
-        _ => return None,
-    };
-    Some(defect.at_offset(len))
-}
-
 /// Compares the manifest of an archive with the size and the SHA-256 of the extracted database.
 fn find_manifest_size_and_hash_defects(extracted: &SnapshotFileInfo, sha256: [u8; 32]) -> Vec<Defect> {
     let Some(manifest) = &extracted.manifest else { return Vec::new() };
@@ -499,36 +282,4 @@ fn warn_if_release_can_lose_writes(etcd_version: &str) -> Option<String> {
              endpoint hashkv --cluster`"
         )
     })
-}
-
-/// Returns the directories in which a temporary copy of the snapshot can be created, in order of preference.
-///
-/// The directory of the snapshot is preferred, because `/tmp` is often in memory and has less space.
-pub(crate) fn temp_file_dirs(snapshot_path: &Path) -> [PathBuf; 2] {
-    let next_to_snapshot = match snapshot_path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    };
-    [next_to_snapshot.to_owned(), std::env::temp_dir()]
-}
-
-/// Calls `run_with_file_and_dir` with an unnamed temporary file in the first of [`temp_file_dirs`], and with the path
-/// of this directory. If the directory has no free space, `run_with_file_and_dir` is called again with a file in the
-/// second directory.
-///
-/// The kernel deletes the file when it is closed, even if the process is killed.
-pub(crate) fn with_temp_file_elsewhere_if_full<T>(
-    snapshot_path: &Path,
-    run_with_file_and_dir: impl Fn(&File, &Path) -> Result<T>,
-) -> Result<T> {
-    let [next_to_snapshot, temp_dir] = temp_file_dirs(snapshot_path);
-    if let Ok(file) = create_unnamed_file(&next_to_snapshot) {
-        match run_with_file_and_dir(&file, &next_to_snapshot) {
-            Err(Error::Io { source, .. })
-                if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
-            done => return done,
-        }
-    }
-    let file = create_unnamed_file(&temp_dir).map_err(Error::io("making a temporary file in", &temp_dir))?;
-    run_with_file_and_dir(&file, &temp_dir)
 }
