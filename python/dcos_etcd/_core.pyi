@@ -21,6 +21,8 @@ __all__ = [
     "add_drill_result",
     "back_up_cluster",
     "check_database_and_get_status",
+    "clean_local_path",
+    "clean_repository_path",
     "compare_key_spaces",
     "diagnose_cluster",
     "file_name_timestamp",
@@ -29,6 +31,7 @@ __all__ = [
     "format_size",
     "inspect_member_dir",
     "is_object_url",
+    "is_repository",
     "kind_of_extension",
     "list_backups_drills_and_changes",
     "make_snapshot",
@@ -43,6 +46,7 @@ __all__ = [
     "report_result",
     "request_hash_kv",
     "request_member_list",
+    "resolve_path",
     "restore_snapshot",
     "verify_snapshot",
 ]
@@ -169,7 +173,11 @@ def find_approximate_revision_at(path: str, *, unix_seconds: int, identities: Id
 def find_lock_holder(data_dir: str, *, wal_dir: str | None) -> str | None: ...
 def format_size(byte_count: int) -> str: ...
 def inspect_member_dir(data_dir: str, *, wal_dir: str | None, check_pages: bool) -> StartableTask: ...
+def clean_local_path(argument: str, path: str) -> str: ...
+def clean_repository_path(path: str) -> str: ...
+def resolve_path(path: str) -> str: ...
 def is_object_url(text: str) -> bool: ...
+def is_repository(path: str) -> bool: ...
 def kind_of_extension(extension: str) -> str | None: ...
 def list_backups_drills_and_changes(path: str) -> StartableTask: ...
 def make_snapshot(path: str, changes: list[tuple[bytes, bytes | None]]) -> int: ...

@@ -50,7 +50,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
-from dcos_etcd._paths import clean_local_path
+from dcos_etcd._paths import clean_local_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
@@ -129,7 +129,7 @@ def backup(
         recipients=convert_to_string_list(recipients),
         allow_other_cluster=allow_other_cluster,
     )
-    note = f"the archive {convert_snapshot_path(path)} is complete"
+    note = f"the archive {resolve_path(path)} is complete"
     return StartableTask(core_task, partial(build_model, BackupReport), progress, completion_note=note)
 
 

@@ -28,6 +28,7 @@ from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_
 from dcos_etcd._output import html
 from dcos_etcd._output.formats import escape_as_text_or_base64
 from dcos_etcd._output.printable import FieldList, PrintableReport
+from dcos_etcd._paths import resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
 from dcos_etcd.models._convert import build_model
@@ -96,14 +97,14 @@ def open(  # noqa: A001 - like `gzip.open`
             decompressed. Or the recorded changes end before `at`. Or the newest backup of a repository is opened,
             and changes were recorded after it. `Snapshot.warnings` contains the same texts.
     """
-    snapshot_path, moment = convert_snapshot_path(path), choose_moment(at, revision)
+    snapshot_path, moment = resolve_path(path), choose_moment(at, revision)
 
     def build_snapshot_and_issue_warnings(core: _core.SnapshotReader) -> Snapshot:
         issue_snapshot_warnings(core.snapshot_properties()["warnings"])
         return Snapshot(core, snapshot_path, moment.warnings)
 
     core_task = _core.open_snapshot(
-        snapshot_path,
+        convert_snapshot_path(path),
         at_unix_seconds=moment.at,
         revision=moment.revision,
         keep_history=keep_history,

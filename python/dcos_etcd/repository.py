@@ -10,7 +10,6 @@
 from __future__ import annotations
 
 import inspect
-import os
 from datetime import datetime, timedelta, timezone
 from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -29,7 +28,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.tasks import StartableTask, get_task_creator, make_blocking, make_model_task
 from dcos_etcd._output.formats import format_age
-from dcos_etcd._paths import clean_path
+from dcos_etcd._paths import clean_repository_path
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
 from dcos_etcd.models._convert import build_model
@@ -82,7 +81,7 @@ class RepositoryPath:
 
     def __init__(self, path: StrPath) -> None:
         """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. Nothing is read or created."""
-        self.path: Final = os.path.join(clean_path(path), "")  # noqa: PTH118 - `Path` removes the slash at the end
+        self.path: Final = clean_repository_path(path)
         """The path or URL, with a slash at the end. All functions that back up or read snapshots accept it."""
 
     def __repr__(self) -> str:

@@ -17,7 +17,7 @@ pub use access::{ClusterAccess, EndpointUrl, TlsOptions};
 pub use connect::{Connection, EndpointConnector};
 pub use failure::{FailureKind, RequestFailure, RequestResult};
 pub use keys::ClusterKeyReader;
-pub use requests::{ClusterMetadata, member_list};
+pub use requests::{ClusterMetadata, hash_kv, member_list};
 pub use snapshot_stream::{SnapshotOpenError, SnapshotStream};
 pub use transaction::{ClusterWriter, ConditionalWrite, TransactionOutcome, WriteAction};
 pub use watch::{KeySpaceWatch, ReceivedChange, ReceivedRevision, WatchMessage};

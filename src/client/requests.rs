@@ -8,9 +8,9 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::time::timeout;
 
 use super::access::ClusterAccess;
-use super::connect::{Connection, try_endpoints_in_order};
+use super::connect::{Connection, EndpointConnector, try_endpoints_in_order};
 use super::failure::{FailureKind, RequestFailure, RequestResult};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberStatus, ResponseHeaderWithoutRevision};
 use crate::base::hex::hex_id;
 use crate::snapshot::schema::{StoredPermission, StoredRole, StoredUser};
@@ -88,6 +88,15 @@ impl MayContainClusterId for WatchStream {}
 pub async fn member_list(access: &ClusterAccess) -> Result<MemberList> {
     let request = |connection: Connection| async move { connection.local_member_list().await };
     try_endpoints_in_order(access, request).await
+}
+
+/// Returns the hash of the key space at `revision` from the first endpoint. No other endpoint is tried, because the
+/// hash describes one member.
+pub async fn hash_kv(access: &ClusterAccess, revision: i64) -> Result<HashKv> {
+    let connector = EndpointConnector::new(access)?;
+    let endpoint = connector.endpoints().first().ok_or_else(|| Error::invalid_argument("no endpoint given"))?;
+    let request = async { connector.connect(endpoint).await?.hash_kv(revision).await };
+    Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
 }
 
 /// Connects to the first endpoint that answers a read of `readable_key`, which can be any key that the user may read.

@@ -7,7 +7,6 @@ use pyo3::prelude::*;
 
 use crate::base::error::{Error, Result};
 use crate::client::{ClusterAccess, TlsOptions};
-use crate::storage::cloud::ObjectUrl;
 use crate::storage::encryption::Identities;
 
 /// Options for connecting to a cluster, from a `ClusterAccess` object in Python.
@@ -57,12 +56,6 @@ pub(super) struct PyIdentities(pub(super) Identities);
 #[pyfunction]
 pub(super) fn read_identities(py: Python<'_>, paths: Vec<PathBuf>) -> Result<PyIdentities> {
     py.detach(|| paths.iter().map(|path| Identities::read_file(path)).collect::<Result<_>>()).map(PyIdentities)
-}
-
-/// Returns whether a text is the URL of an object store, and not a local path.
-#[pyfunction]
-pub(super) fn is_object_url(text: PathBuf) -> Result<bool> {
-    Ok(ObjectUrl::parse(&text)?.is_some())
 }
 
 /// Converts seconds to a [`Duration`]. If the number is not valid, the error contains the name of the option.

@@ -9,8 +9,7 @@ use pyo3::prelude::*;
 
 use super::access::{ClusterAccessFromPython, seconds_to_duration};
 use super::work::{PyStartableTask, TaskReporter};
-use crate::base::error::{Error, Result};
-use crate::client::EndpointConnector;
+use crate::base::error::Result;
 use crate::commands::backup::BackupOptions;
 use crate::commands::diagnose::DiagnoseOptions;
 use crate::commands::record::{NoticeFunction, RecordingOptions, StartFunction};
@@ -113,12 +112,8 @@ pub(super) fn request_member_list(access: ClusterAccessFromPython) -> Result<PyS
 #[pyfunction]
 #[pyo3(signature = (*, access, revision))]
 pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) -> Result<PyStartableTask> {
-    let connector = EndpointConnector::new(&access.into_cluster_access()?)?;
-    let work = move |_| async move {
-        let endpoint = connector.endpoints().first().ok_or_else(|| Error::invalid_argument("no endpoint given"))?;
-        let request = async { connector.connect(endpoint).await?.hash_kv(revision).await };
-        Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
-    };
+    let access = access.into_cluster_access()?;
+    let work = move |_| async move { crate::client::hash_kv(&access, revision).await };
     Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
 }
 

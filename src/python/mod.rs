@@ -15,6 +15,7 @@ mod cluster;
 mod compare;
 mod error;
 mod files;
+mod location;
 mod put_back;
 mod repository;
 mod restore;
@@ -27,7 +28,7 @@ mod work;
 #[pyo3::pymodule(gil_used = false)]
 mod _core {
     #[pymodule_export]
-    use super::access::{PyIdentities, is_object_url, read_identities};
+    use super::access::{PyIdentities, read_identities};
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
@@ -39,6 +40,8 @@ mod _core {
     use super::compare::compare_key_spaces;
     #[pymodule_export]
     use super::files::{create_or_replace_file, find_lock_holder, inspect_member_dir, read_small_file};
+    #[pymodule_export]
+    use super::location::{clean_local_path, clean_repository_path, is_object_url, is_repository, resolve_path};
     #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
     #[pymodule_export]

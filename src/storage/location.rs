@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 #[cfg(feature = "client")]
 use super::cloud::{ObjectUrl, Remote};
-use crate::base::error::Result;
 
 /// A local path, or a URL with the client of its object store. The file does not have to exist.
 ///
@@ -20,17 +19,17 @@ pub struct Location {
 }
 
 impl Location {
-    /// Parses a path, or a URL such as `s3://bucket/name`. For a URL, creates the client. Sends no request.
+    /// Parses what a user has given: a path, or a URL such as `s3://bucket/name` or `file:///dir/name`. Creates the
+    /// client of an object store, but sends no request.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`](crate::Error::InvalidArgument) for an invalid URL, and for invalid settings of the
-    /// store in the environment.
-    pub fn parse(text: &Path) -> Result<Self> {
-        #[cfg(feature = "client")]
-        if let Some(url) = ObjectUrl::parse(text)? {
-            return Ok(Self { text: text.to_owned(), remote: Some(Remote::new(url)?) });
-        }
-        Ok(Self::local(text))
+    /// [`Error::InvalidArgument`](crate::Error::InvalidArgument) for a mistyped path or URL, and for invalid settings
+    /// of the store in the environment.
+    #[cfg(feature = "client")]
+    pub fn parse(text: &Path) -> crate::Result<Self> {
+        let text = super::spelling::resolve_path(text)?;
+        let remote = ObjectUrl::parse(&text)?.map(Remote::new).transpose()?;
+        Ok(Self { text, remote })
     }
 
     /// Returns the location of a path on this machine, even if it looks like a URL.
@@ -139,5 +138,22 @@ impl Eq for Location {}
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.text.display().fmt(f)
+    }
+}
+
+#[cfg(all(test, feature = "client"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn derives_local_locations() {
+        let dir = Location::parse(Path::new("file:///var/backups/")).unwrap();
+        let file = dir.join("a.db");
+
+        assert_eq!((dir.ends_with_slash(), file.ends_with_slash()), (true, false));
+        assert_eq!((file.as_local(), file.file_name()), (Some(Path::new("/var/backups/a.db")), Some("a.db")));
+        assert_eq!(file.parent(), Some(dir));
+        assert_eq!(Location::local("a.db").parent(), Some(Location::local(".")));
+        assert_eq!(Location::local("/").parent(), None);
     }
 }

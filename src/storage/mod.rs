@@ -1,4 +1,13 @@
 //! Files on disks and in object stores, and their encryption. Nothing here depends on what a file contains.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Location`] | where a file is: a local path, or a URL with the client of its store |
+//! | [`spelling`] | checks the text that a user gives for a location |
+//! | [`Dir`] | lists, reads, writes and deletes small files at a location |
+//! | [`disk`] | local files and directories that appear only when they are complete |
+//! | [`cloud`] | requests to S3, Google Cloud Storage and Azure Blob Storage |
+//! | [`encryption`] | the format of `age` |
 
 #[cfg(feature = "client")]
 pub mod cloud;
@@ -7,6 +16,8 @@ mod dir;
 pub mod disk;
 pub mod encryption;
 mod location;
+#[cfg(feature = "client")]
+pub mod spelling;
 
 #[cfg(feature = "client")]
 pub use dir::Dir;

@@ -1,5 +1,7 @@
 """Tests that a mistyped path is refused or read as it was meant, and never creates a local directory."""
 
+import os
+
 import pytest
 
 import dcos_etcd
@@ -102,3 +104,16 @@ def test_a_data_directory_is_no_url(cwd):
 
     assert (result.returncode, "--data-dir: a URL can't be used here" in result.stderr) == (2, True)
     assert list(cwd.iterdir()) == []
+
+
+def test_accepts_names_that_are_not_utf8(cluster, object_store, cwd):
+    name = os.fsdecode(b"etcd-\xff")
+
+    report = dcos_etcd.Repository(name).backup(**cluster.access)
+    restored = dcos_etcd.restore(f"file://{cwd}/etcd-%FF/", data_dir=f"{name}.etcd")
+
+    assert [one.path for one in dcos_etcd.Repository(name).list().snapshots] == [report.path]
+    assert (restored.path, restored.data_dir.name) == (cwd / report.path, f"{name}.etcd")
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="not valid UTF-8"):
+        dcos_etcd.backup(f"{object_store.url}/{name}/", **cluster.access)
+    assert {path.name for path in cwd.iterdir()} == {name, f"{name}.etcd"}

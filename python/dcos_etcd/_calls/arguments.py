@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeAlias, TypeGuard
 
 from dcos_etcd import _core
-from dcos_etcd._paths import clean_path
+from dcos_etcd._paths import expand_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
 
@@ -55,21 +55,8 @@ def _expand_tls_paths(tls: Tls | None) -> Tls | None:
 
 
 def convert_snapshot_path(path_or_url: StrPath) -> str:
-    """Convert the path or URL of a snapshot to text. A URL with `file://` becomes the path of the local file."""
-    text = clean_path(path_or_url)
-    if not text.lower().startswith("file:/"):
-        return text
-    from urllib.parse import unquote  # noqa: PLC0415 - rarely needed, and the command line starts faster
-
-    path = text.partition(":")[2]
-    if path.startswith("//"):
-        host, slash, rest = path[2:].partition("/")
-        if host.lower() not in ("", "localhost"):
-            raise InvalidArgumentError("a file URL can't have a host: write three slashes, as in file:///var/backups/")
-        path = slash + rest
-    if "?" in path or "#" in path:
-        raise InvalidArgumentError("a file URL can't have a query or a fragment: write %3F for ?, and %23 for #")
-    return unquote(path)
+    """Convert the path or URL of a snapshot or repository to the text that a task of the core parses."""
+    return expand_path(path_or_url)
 
 
 def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identities:
@@ -85,14 +72,13 @@ def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identit
 
 def get_local_path(path_or_url: StrPath) -> Path | None:
     """Return the path of a local snapshot, or None if the snapshot is in an object store."""
-    text = convert_snapshot_path(path_or_url)
+    text = resolve_path(path_or_url)
     return None if _core.is_object_url(text) else Path(text)
 
 
 def is_directory_path(path: StrPath) -> bool:
-    """Return whether a path or URL can be a repository: it ends with a slash, or it is a local directory."""
-    text = convert_snapshot_path(path)
-    return text.endswith("/") or Path(text).is_dir()
+    """Return whether the commands take a path or URL as a repository."""
+    return _core.is_repository(expand_path(path))
 
 
 def convert_to_string_list(comma_separated_text_or_items: str | Iterable[str]) -> list[str]:

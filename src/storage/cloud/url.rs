@@ -86,6 +86,13 @@ impl ObjectUrl {
         Ok(Some(Self { service: *service, bucket: bucket.to_owned(), key: key.to_owned() }))
     }
 
+    /// Returns whether a text begins with a supported scheme and a colon, or with any scheme and `://`.
+    pub(in crate::storage) fn has_scheme(text: &str) -> bool {
+        let Some((scheme, rest)) = text.split_once(':') else { return false };
+        let is_scheme = scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.bytes().all(is_scheme_byte);
+        SCHEMES.iter().any(|(known, _)| scheme.eq_ignore_ascii_case(known)) || (is_scheme && rest.starts_with("//"))
+    }
+
     /// Returns an error if the URL names a bucket, and no object in it.
     pub(super) fn fail_if_object_name_is_missing(&self) -> Result<()> {
         if self.key.is_empty() {
