@@ -76,16 +76,20 @@ impl Progress for CancelAtOnce {
     }
 }
 
-/// Checks every page of a database, and passes all entries and defects to `visitor`.
+/// Checks every page of a database, and passes all entries and defects to `visitor`. Calls `between_parts` before each
+/// report of progress; an error cancels the check.
 ///
 /// # Errors
 /// [`Error::Interrupted`], and [`Error::Io`] with the path `database`. A defect is not an error.
 pub(crate) fn check_pages_with_progress<R: ReadAt, V: DatabaseVisitor>(
     database: &Database<R>,
     visitor: &mut V,
+    between_parts: &(dyn Fn() -> Result<()> + Sync),
     progress: &dyn Progress,
 ) -> Result<PageCounts> {
-    let report = |done, total| progress.should_continue_after_report(ProgressStage::Check, done, Some(total));
+    let report = |done, total| {
+        between_parts().is_ok() && progress.should_continue_after_report(ProgressStage::Check, done, Some(total))
+    };
     visit_entries_and_defects(database, visitor, &report).map_err(|error| match error {
         CheckAbortedError::Read(source) => Error::io("reading", Path::new("database"))(source),
         CheckAbortedError::Cancelled => Error::Interrupted,

@@ -12,7 +12,7 @@ use std::sync::mpsc::channel;
 use bbolt::{FileSource, ReadAt};
 
 use crate::base::error::{Error, Result};
-use crate::base::progress::{Progress, ProgressStage};
+use crate::base::progress::Progress;
 use crate::base::size::format_size;
 use crate::base::threads::is_this_thread_cancelled;
 use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, read_database_lengths_and_trailer};
@@ -80,9 +80,15 @@ impl DatabaseStorage {
         matches!(self, Self::Archive(archive) if archive.extracted.get().is_none())
     }
 
-    /// Returns the progress callback for a long read. It extracts the archive as soon as reading in place is slow.
-    pub(super) fn wrap_progress_with_extraction<'a>(&'a self, progress: &'a dyn Progress) -> ExtractingProgress<'a> {
-        ExtractingProgress { storage: self, progress }
+    /// Extracts an archive if reading it in place has become slow. A long read calls this between its parts.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`].
+    pub(super) fn extract_if_slow(&self, progress: &dyn Progress) -> Result<()> {
+        match self {
+            Self::File(_) => Ok(()),
+            Self::Archive(archive) => archive.extract_if_slow(progress),
+        }
     }
 
     fn current_source(&self) -> &dyn ReadAt {
@@ -100,23 +106,6 @@ impl ReadAt for DatabaseStorage {
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.current_source().read_exact_at(buf, offset)
-    }
-}
-
-/// Result of [`DatabaseStorage::wrap_progress_with_extraction`].
-pub(super) struct ExtractingProgress<'a> {
-    storage: &'a DatabaseStorage,
-    progress: &'a dyn Progress,
-}
-
-impl Progress for ExtractingProgress<'_> {
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
-        if let DatabaseStorage::Archive(archive) = self.storage
-            && archive.try_extract_if_reading_is_slow(self.progress).is_err()
-        {
-            return false;
-        }
-        self.progress.should_continue_after_report(stage, done_bytes, total_bytes)
     }
 }
 
@@ -140,7 +129,7 @@ impl ArchiveStorage {
     ///
     /// # Errors
     /// [`Error::Interrupted`]. The next call starts the extraction again.
-    fn try_extract_if_reading_is_slow(&self, progress: &dyn Progress) -> Result<()> {
+    fn extract_if_slow(&self, progress: &dyn Progress) -> Result<()> {
         if !self.blocks.is_reading_slow() || self.is_extraction_started.swap(true, Ordering::Relaxed) {
             return Ok(());
         }

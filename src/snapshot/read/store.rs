@@ -12,7 +12,7 @@ use std::time::Duration;
 use bbolt::{Bucket, Database, Defect, EntryRef, ReadError};
 
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
-use super::storage::{DatabaseStorage, ExtractingProgress, OpenedStorage};
+use super::storage::{DatabaseStorage, OpenedStorage};
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
@@ -229,8 +229,8 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`] with every defect of the database; [`Error::Interrupted`].
     pub fn compute_size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
-        let progress = self.database.source().wrap_progress_with_extraction(progress);
-        let (_, page_usage, defects) = DatabaseSummary::read_and_check(&self.database, &progress)
+        let extract = || self.database.source().extract_if_slow(progress);
+        let (_, page_usage, defects) = DatabaseSummary::read_in_parts(&self.database, &extract, progress)
             .map_err(|error| error.replace_io_error_path(&self.path))?;
         self.fail_if_database_changed_since_open()?;
         if !defects.is_empty() {
@@ -252,7 +252,6 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`] for the first revision that is malformed or out of order; [`Error::Interrupted`].
     pub fn get_or_build_index(&self, progress: &dyn Progress) -> Result<Arc<KeyIndex>> {
-        let progress = self.database.source().wrap_progress_with_extraction(progress);
         let mut bytes = 0;
         loop {
             if let Some(index) = self.get_index_if_complete() {
@@ -260,6 +259,7 @@ impl SnapshotReader {
             }
             bytes = self.try_extend_index()?.unwrap_or(bytes);
             if self.index.get().is_none() {
+                self.database.source().extract_if_slow(progress)?;
                 progress.report_progress(ProgressStage::Read, bytes, Some(self.database_size()))?;
             }
         }
@@ -449,9 +449,10 @@ impl PartialKeyIndex {
 }
 
 /// Counts the entries that were read, and reports progress every [`PROGRESS_ENTRIES`] entries or [`PROGRESS_BYTES`]
-/// bytes.
+/// bytes. At the same points, a slow archive is extracted.
 pub(super) struct EntryReadProgress<'a> {
-    progress: ExtractingProgress<'a>,
+    storage: &'a DatabaseStorage,
+    progress: &'a dyn Progress,
     entries: u64,
     bytes: u64,
     due: u64,
@@ -460,8 +461,14 @@ pub(super) struct EntryReadProgress<'a> {
 
 impl<'a> EntryReadProgress<'a> {
     pub(super) fn new(store: &'a SnapshotReader, progress: &'a dyn Progress) -> Self {
-        let progress = store.database.source().wrap_progress_with_extraction(progress);
-        Self { progress, entries: 0, bytes: 0, due: PROGRESS_BYTES, total: store.database_size() }
+        Self {
+            storage: store.database.source(),
+            progress,
+            entries: 0,
+            bytes: 0,
+            due: PROGRESS_BYTES,
+            total: store.database_size(),
+        }
     }
 
     pub(super) fn count_entry_and_report_progress(&mut self, element: &EntryRef<'_>) -> Result<()> {
@@ -469,6 +476,7 @@ impl<'a> EntryReadProgress<'a> {
         self.entries += 1;
         if self.entries.is_multiple_of(PROGRESS_ENTRIES) || self.bytes >= self.due {
             self.due = self.bytes + PROGRESS_BYTES;
+            self.storage.extract_if_slow(self.progress)?;
             self.progress.report_progress(ProgressStage::Read, self.bytes, Some(self.total))?;
         }
         Ok(())

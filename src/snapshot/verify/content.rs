@@ -163,6 +163,15 @@ impl DatabaseSummary {
         database: &Database<R>,
         progress: &dyn Progress,
     ) -> Result<(Self, PageCounts, Vec<Defect>)> {
+        Self::read_in_parts(database, &|| Ok(()), progress)
+    }
+
+    /// Does the same as [`DatabaseSummary::read_and_check`], and calls `between_parts` before each report of progress.
+    pub(crate) fn read_in_parts<R: ReadAt>(
+        database: &Database<R>,
+        between_parts: &(dyn Fn() -> Result<()> + Sync),
+        progress: &dyn Progress,
+    ) -> Result<(Self, PageCounts, Vec<Defect>)> {
         let lease_ids = match read_lease_ids(database) {
             Ok(lease_ids) => lease_ids,
             // The check of all pages reports the damage.
@@ -170,7 +179,7 @@ impl DatabaseSummary {
             Err(ReadError::Io(error)) => return Err(Error::io("reading", Path::new("database"))(error)),
         };
         let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids));
-        let page_usage = check_pages_with_progress(database, &mut checker, progress)?;
+        let page_usage = check_pages_with_progress(database, &mut checker, between_parts, progress)?;
         let (contents, defects) = checker.finish_checks();
         Ok((contents, page_usage, defects))
     }

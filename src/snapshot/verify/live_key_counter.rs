@@ -108,7 +108,7 @@ pub(crate) fn count_matching_live_keys<R: ReadAt>(
     progress: &dyn Progress,
 ) -> Result<u64> {
     let mut visitor = FilteredKeyVisitor { counter: LiveKeyCounter::new(None), is_key: false, should_count_key };
-    check_pages_with_progress(database, &mut visitor, progress)?;
+    check_pages_with_progress(database, &mut visitor, &|| Ok(()), progress)?;
     Ok(visitor.counter.live_key_count())
 }
 
