@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from itertools import cycle, islice
+from pathlib import Path
 from queue import SimpleQueue
 from uuid import uuid4
 
@@ -167,3 +168,30 @@ def test_a_killed_backup_is_not_listed(
 
         assert repository.list().snapshots == before
         back_up_and_check_list(repository, cluster)
+
+
+def test_a_restore_creates_one_client(
+    object_store: S3Server,
+    repository: dcos_etcd.Repository,
+    cluster: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+) -> None:
+    """A client reads the environment when it is created. So no second one can be created after the first request."""
+    revision = repository.backup(**cluster.access).manifest.revision
+    requests: list[str] = []
+
+    def spoil_environment(request: str) -> None:
+        if not requests:
+            monkeypatch.setenv("AWS_MAX_ATTEMPTS", "many")
+        requests.append(request)
+
+    with FaultyHttpProxy(object_store.endpoint, spoil_environment) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
+        report = dcos_etcd.restore(repository.path, data_dir=tmp_path / "m1", bump_revision=10, mark_compacted=True)
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match="AWS_MAX_ATTEMPTS"):
+            repository.list()
+
+    assert report.revision >= revision
+    assert not any("AWS_MAX_ATTEMPTS" in warning for warning in report.warnings)
+    assert all(any(part in request for request in requests) for part in ("snapshots", "changes", ".tar.zst"))
