@@ -15,7 +15,7 @@ pub struct Location {
     /// The path or URL as it was written.
     text: PathBuf,
     #[cfg(feature = "client")]
-    remote: Option<Remote>,
+    remote: Option<Box<Remote>>,
 }
 
 impl Location {
@@ -28,7 +28,7 @@ impl Location {
     #[cfg(feature = "client")]
     pub fn parse(text: &Path) -> crate::Result<Self> {
         let text = super::spelling::resolve_path(text)?;
-        let remote = ObjectUrl::parse(&text)?.map(Remote::new).transpose()?;
+        let remote = ObjectUrl::parse(&text)?.map(Remote::new).transpose()?.map(Box::new);
         Ok(Self { text, remote })
     }
 
@@ -100,12 +100,12 @@ impl Location {
     #[cfg(feature = "client")]
     #[must_use]
     pub fn as_remote(&self) -> Option<&Remote> {
-        self.remote.as_ref()
+        self.remote.as_deref()
     }
 
     #[cfg(feature = "client")]
     pub(super) fn place(&self) -> Place<'_> {
-        self.remote.as_ref().map_or(Place::Local(&self.text), Place::Remote)
+        self.remote.as_deref().map_or(Place::Local(&self.text), Place::Remote)
     }
 }
 
@@ -119,7 +119,7 @@ pub(super) enum Place<'a> {
 #[cfg(feature = "client")]
 impl From<Remote> for Location {
     fn from(remote: Remote) -> Self {
-        Self { text: remote.to_path(), remote: Some(remote) }
+        Self { text: remote.to_path(), remote: Some(Box::new(remote)) }
     }
 }
 
