@@ -29,7 +29,7 @@ SECONDS ?= 60
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check check-rust check-python rust-test py-test fuzz etcd-binaries bench bench-small bench-large bench-reading bench-loop bench-changes bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores clean
+.PHONY: help setup build demo test check check-rust check-python rust-test py-test soak fuzz etcd-binaries bench bench-small bench-large bench-reading bench-loop bench-changes bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -82,6 +82,9 @@ rust-test: $(TOOLS) ## Run the Rust tests
 
 py-test: $(MODULE) ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
+
+soak: $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options
+	PYTHONPATH=tests $(BIN)/python -m record.soak $(ARGS)
 
 fuzz: $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
 	cd fuzz && cargo clippy --release --locked --quiet -- -D warnings

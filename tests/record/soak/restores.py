@@ -1,0 +1,93 @@
+"""Restores the recorded cluster, so that it uses its revisions again for other changes."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import dcos_etcd
+from dcos_etcd.testing import Member
+from record.soak.audit import Answer, to_time
+from record.soak.history import History, fingerprint, read_entries
+from record.soak.system import FaultySystem
+from support.command_line import call_main
+from support.gateway import hash_members, wait_until_writes_are_applied
+from support.selections import Selection
+from support.waiting import wait_for_next_second
+
+BUMP = ("--bump-revision=100000", "--mark-compacted")
+DROP_LEASES = "--drop-leases"
+
+
+def restore_cluster(system: FaultySystem) -> str:
+    """Restores two members, and the third one when the others are recorded. Returns the arguments, for the log."""
+    cluster, audit, dice = system.cluster, system.audit, system.dice
+    system.wait_until_recorded()
+    cluster.stop()
+    selection = choose_selection(system)
+    is_fixed = selection.at or isinstance(selection.revision, int)
+    if not is_fixed or dice.random() < 0.5:
+        system.close()
+    excluded = dice.choice((None, None, "/1", "/constant"))
+    flags = [*(BUMP if dice.random() < 0.3 else ()), *([DROP_LEASES] if dice.random() < 0.3 else ())]
+    flags += [f"--exclude-prefix={excluded}"] if excluded else []
+    if selection.path != audit.repository:
+        # With the old token, the cluster keeps its first id.
+        flags, excluded = [f"--initial-cluster-token={cluster.token}"], None
+    answer = audit.ask(selection)
+    assert isinstance(answer, Answer), answer
+    with selection.open() as snapshot:
+        entries = [it for it in read_entries(snapshot) if not (excluded and it.key.startswith(excluded.encode()))]
+    expected = fingerprint(replace(it, lease=0) if DROP_LEASES in flags else it for it in entries)
+
+    *early, late = dice.sample(cluster.members, len(cluster.members))
+    report, second_report = (restore_member(member, selection, flags) for member in early)
+    assert report["cluster_id"] == second_report["cluster_id"], selection
+    # No second belongs to both histories.
+    wait_for_next_second()
+    history = History(inherited=report["bumped_revision"] or answer.revision)
+    audit.histories[-1].ended_at = history.started_at
+    audit.histories.append(history)
+    system.start_without(late)
+    audit.expect(history.fingerprints[history.inherited] == expected, f"{selection} {flags} has restored other data")
+    system.wait_until_recorded(repair=False)
+
+    # The newest backup and the latest revision are now those of the new cluster, so the first report names the data.
+    if selection.revision == "latest":
+        selection = Selection(audit.repository, revision=answer.revision)
+    elif not is_fixed:
+        selection = Selection(Path(report["path"]))
+    assert restore_member(late, selection, flags)["cluster_id"] == report["cluster_id"], f"{late.name} can't join"
+    system.repair()
+    wait_until_writes_are_applied(cluster)
+    assert len(hash_members(cluster, history.revision)) == 1
+    return " ".join([*selection.arguments(), *flags])
+
+
+def choose_selection(system: FaultySystem) -> Selection:
+    """Takes the kinds of selection in turn, beginning with a random one."""
+    repository, ranges, dice = system.audit.repository, system.audit.list_ranges(), system.dice
+    newest = max(ranges, key=lambda one: one.seconds[-1])
+    seconds = [second for second in dice.choice((newest, dice.choice(ranges))).seconds if second < time.time()]
+    selections = [
+        Selection(repository, at=to_time(dice.choice(seconds))),
+        Selection(repository, revision=dice.choice(newest.revisions)),
+        Selection(repository, revision="latest"),
+        Selection(repository),
+        Selection(dcos_etcd.Repository(repository).list().snapshots[-1].path),
+    ]
+    system.restore_kind += 1
+    return selections[system.restore_kind % len(selections)]
+
+
+def restore_member(member: Member, selection: Selection, flags: list[str]) -> dict[str, Any]:
+    """Replaces the data directory of a stopped member. Returns the report."""
+    shutil.rmtree(member.data_dir)
+    own_flags = [flag for flag in member.restore_flags if not flag.startswith("--initial-cluster-token")]
+    restored = call_main("restore", *selection.arguments(), *own_flags, *flags, "-w", "json")
+    assert restored.returncode == 0, restored.stderr
+    return json.loads(restored.stdout)

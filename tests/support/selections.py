@@ -1,0 +1,47 @@
+"""The arguments that choose data in a repository, and those that a message advises."""
+
+from __future__ import annotations
+
+import re
+import warnings
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from pathlib import Path
+
+import dcos_etcd
+
+_FLAGS = r"--revision (?P<revision>\d+)|--at (?P<at>\d{4}-[\d-]+T[\d:]+)Z"
+_ADVICE = re.compile(rf"(?:(?P<path>/\S+/snapshots/[\w.-]+)'? )?(?P<flags>(?:(?:{_FLAGS}) ?)+)")
+
+
+@dataclass(frozen=True)
+class Selection:
+    """A repository or one of its backups, with `--at` and `--revision`."""
+
+    path: Path
+    at: datetime | None = None
+    revision: int | str | None = None
+
+    def __str__(self) -> str:
+        return " ".join(self.arguments())
+
+    def arguments(self) -> list[str]:
+        at = [f"--at={self.at:%Y-%m-%dT%H:%M:%SZ}"] if self.at else []
+        return [str(self.path), *at, *([f"--revision={self.revision}"] if self.revision else [])]
+
+    def open(self) -> dcos_etcd.Snapshot:
+        """Opens the data. Warnings are only in `Snapshot.warnings`."""
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", dcos_etcd.SnapshotWarning)
+            return dcos_etcd.open(self.path, at=self.at, revision=self.revision)
+
+    def find_advice(self, message: str) -> list[Selection]:
+        """Returns the selections that a message about this one advises. A repetition of its own flags is no advice."""
+        advice = []
+        for found in _ADVICE.finditer(message):
+            at = datetime.fromisoformat(found["at"]).replace(tzinfo=timezone.utc) if found["at"] else None
+            revision = int(found["revision"]) if found["revision"] else None
+            path = Path(found["path"] or self.path)
+            if path != self.path or at not in (None, self.at) or revision not in (None, self.revision):
+                advice.append(Selection(path, at, revision))
+        return advice
