@@ -1,5 +1,8 @@
 """Tests whether a backup, or the recorded data of any moment, can be restored (`Repository.drill`)."""
 
+# The unused imports are released names of this module.
+# pyright: reportUnusedImport=false
+
 from __future__ import annotations
 
 import time
@@ -9,9 +12,9 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import check_integer, convert_snapshot_path, read_identities
 from dcos_etcd._calls.tasks import make_model_task
-from dcos_etcd._drill.choice import NOT_STORED, choose, choose_drill_source  # noqa: F401 - a released name
-from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: F401 - released names
-from dcos_etcd._drill.leftovers import delete_directories_of_killed_drills  # noqa: F401 - a released name
+from dcos_etcd._drill.choice import NOT_STORED, choose, choose_drill_source  # noqa: F401
+from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: F401
+from dcos_etcd._drill.leftovers import delete_directories_of_killed_drills  # noqa: F401
 from dcos_etcd._drill.runner import Drill, run_blocking
 from dcos_etcd.models import DrillResult
 

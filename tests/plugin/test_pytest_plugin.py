@@ -314,7 +314,7 @@ def test_report_of_a_failed_test_contains_server_logs(pytester: Suite) -> None:
     assert titles == [f"log of etcd {version} {name}" for name in ("m1", "m1", "m2", "m3")]
     assert sum("finished scheduled compaction" in line for line in result.outlines) == len(titles)
     assert 'etcd.etcdctl("nonsense")' in str(result.outlines)
-    assert "_binaries.py" not in str(result.outlines), "the traceback contains no code of this package"
+    assert "binaries.py" not in str(result.outlines), "the traceback contains no code of this package"
 
 
 # Parallel and interrupted runs.

@@ -23,21 +23,21 @@
 //! | `restore`, `--replace`, `--discard-old`, `--owner` | [`StagedDir`](super::StagedDir), `private_dir.rs` |
 //! | missing parent directories | `private_dir.rs` |
 //! | copies of `fixtures` | `restore/extras.rs` |
-//! | look-ups in an existing member: locks, log, database | `data_dir/`, `raft/wal/reader.rs` |
+//! | look-ups in an existing member: locks, log, database | `member/`, `member/raft/wal/reader.rs` |
 //! | archives and snapshots that are written | [`NewFile`](super::NewFile) |
-//! | archives and snapshots that are read | `archive/snapshot_file.rs`, `snapshot/bare_database.rs` |
+//! | archives and snapshots that are read | `snapshot/file/snapshot_file.rs`, `snapshot/verify/bare_database.rs` |
 //! | temporary files without a name, removal of old temporary files | `temp_files.rs` |
 //! | `initial-nodes`, `initial-state`, `--html` pages, `--textfile` | `small_file.rs` |
-//! | repositories: backups, manifests, change files and results of drills | `store/directory.rs` |
+//! | repositories: backups, manifests, change files and results of drills | `storage/dir.rs` |
 //!
 //! These operations use ordinary paths:
 //!
 //! | what | where | why |
 //! |---|---|---|
-//! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file), `cli/_backup.py` | The path can be a pipe of the caller. The size is limited, and the content is never written to a disk or a message. |
+//! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file) | The path can be a pipe of the caller. The size is limited, and the content is never written to a disk or a message. |
 //! | renames and deletions of `initial-nodes` and `initial-state`, the lock of their directory | `dcos/_files.py`, `dcos/_lock.py` | Only root can replace the directory, and a rename or deletion follows no link at the end of a path. |
-//! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `data_dir/inspect.rs` | They read no content and change nothing. |
-//! | the etcd that `drill` runs | `testing/_binaries.py` | Root's own environment selects it, for example `PATH`. |
+//! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `member/inspect.rs` | They read no content and change nothing. |
+//! | the etcd that `drill` runs | `_servers/binaries.py` | Root's own environment selects it, for example `PATH`. |
 //! | temporary directories of `drill` and `backup -` | `_drill/`, `cli/_backup.py` | Root's own `TMPDIR` selects their parent. |
 //! | snapshots that tests create | `compose.rs` | No command uses it. |
 

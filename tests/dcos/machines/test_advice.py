@@ -175,6 +175,7 @@ def correct_a_wrong_list_of_masters(bed: DcosTestBed) -> None:
 
     findings = {finding["id"]: finding for finding in found["findings"]}
     assert not [finding for finding in findings.values() if "etcdctl member" in finding["advice"]]
+    assert findings["masters-not-members"]["evidence"].startswith(f"--masters {wrong_list} ")
     repeat_diagnosis(findings["masters-not-members"], bed.leader)
     repeat_diagnosis(findings["not-a-master"], bed.masters[1])
 

@@ -28,7 +28,7 @@ def read_steps() -> list[tuple[str, str]]:
     """Return the first line and the commands of each block of the guide.
 
     The first line says on which masters to run it. The masters can't reach an object store, so a file replaces the
-    bucket. `dcos_profile/test_live.py` tests the bucket.
+    bucket. `fake_master/test_live.py` tests the bucket.
     """
     texts = [block.text for block in read_code_blocks(GUIDE) if block.is_remote]
     return [(text.partition("\n")[0], text.replace("s3://backups/etcd/", ARCHIVE)) for text in texts]
