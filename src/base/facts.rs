@@ -137,6 +137,12 @@ pub struct HashKv {
     pub compact_revision: i64,
 }
 
+/// Returns whether two cluster ids in hex are both known, and differ. An id is 0 if the server did not return it.
+#[must_use]
+pub fn are_different_clusters(a: &str, b: &str) -> bool {
+    a != b && [a, b].iter().all(|id| !matches!(*id, "" | "0"))
+}
+
 /// The state of authentication in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthStatus {
@@ -145,4 +151,9 @@ pub struct AuthStatus {
     /// Number that grows with each change of a user or role, and when authentication is disabled. `None` if the server
     /// does not report it.
     pub revision: Option<u64>,
+}
+
+impl AuthStatus {
+    /// The state of a cluster of which it is only known that it asks for a user.
+    pub const ENABLED: Self = Self { enabled: true, revision: None };
 }

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use super::access::{ClusterAccess, EndpointUrl, load_tls_files};
+use super::auth::Login;
 use super::failure::{ConnectionState, FailureKind, RequestFailure, RequestResult};
 use crate::base::error::{Error, Result};
 
@@ -106,6 +107,8 @@ impl EndpointConnector {
         let mut connection = Connection {
             endpoint: endpoint.clone(),
             client,
+            channel: channel.clone(),
+            login: None,
             initial_state: connection_state,
             answered: Arc::default(),
             command_timeout: self.access.command_timeout,
@@ -115,7 +118,8 @@ impl EndpointConnector {
         if let Some((name, password)) = &self.access.user {
             let options = options.with_user(name.clone(), password.clone()).with_auto_token_refresh(true);
             let login_request = Client::from_channel(Channel::Tonic(channel), Some(options));
-            Box::pin(connection.log_in_if_possible(login_request)).await?;
+            Box::pin(connection.log_in_if_possible(login_request, Login::new((name.clone(), password.clone()))))
+                .await?;
         }
         Ok(connection)
     }
@@ -126,6 +130,10 @@ impl EndpointConnector {
 pub struct Connection {
     endpoint: EndpointUrl,
     pub(super) client: Client,
+    /// The channel of `client`.
+    pub(super) channel: tonic::transport::Channel,
+    /// `None` if the connection has no auth token.
+    pub(super) login: Option<Arc<Login>>,
     initial_state: ConnectionState,
     /// True if the server has answered a request, see [`ConnectionState::answered`].
     answered: Arc<AtomicBool>,
@@ -188,11 +196,12 @@ impl Connection {
     async fn log_in_if_possible(
         &mut self,
         login_request: impl Future<Output = std::result::Result<Client, etcd_client::Error>>,
+        user: Login,
     ) -> RequestResult<()> {
         let (login, status) = tokio::join!(self.send_request("Authenticate", login_request), self.status());
         let failure = match login {
             Ok(client) => {
-                self.client = client;
+                (self.client, self.login) = (client, Some(Arc::new(user)));
                 return Ok(());
             }
             Err(failure) if failure.message.contains("authentication is not enabled") => return Ok(()),

@@ -35,6 +35,9 @@ const OUTDATED_TOKEN_ERRORS: [&str; 2] = ["revision of auth store is old", "revi
 /// Text of the error that tonic returns if an answer is larger than the client accepts.
 const MESSAGE_TOO_LARGE: &str = "message length too large";
 
+/// Part of etcd's error message for a request without a user, if authentication is enabled.
+const NO_USER: &str = "user name is empty";
+
 /// Reason for a failed request, as a category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureKind {
@@ -157,6 +160,11 @@ impl RequestFailure {
         matches!(self.kind, FailureKind::Denied | FailureKind::PermissionDenied)
     }
 
+    /// Returns whether authentication is enabled, and the request had no user.
+    pub fn is_user_missing(&self) -> bool {
+        self.message.contains(NO_USER)
+    }
+
     /// Returns whether the request failed because the member is a learner. Learners reject most requests.
     pub fn is_unsupported_by_learner(&self) -> bool {
         self.kind == FailureKind::ServerError && self.message.contains("not supported for learner")
@@ -192,7 +200,7 @@ pub(super) fn failure_from_server_error(
         || contains("user name not found")
     {
         (FailureKind::PermissionDenied, "use a user that has the role root (--user)")
-    } else if contains("user name is empty") {
+    } else if contains(NO_USER) {
         (FailureKind::Denied, "authentication is enabled: give a user and password (--user)")
     } else if contains("invalid user ID or password") || contains("authentication failed") {
         (FailureKind::Denied, "check user name and password (--user)")

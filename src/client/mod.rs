@@ -5,6 +5,7 @@
 //! contains advice for the user.
 
 mod access;
+mod auth;
 mod connect;
 mod failure;
 mod keys;

@@ -22,6 +22,10 @@ const MAX_NEW_TOKENS: u32 = 5;
 /// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
 const MAX_PARALLEL_REQUESTS: usize = 16;
 
+/// Maximum number of parallel requests for leases next to a watch. The watch lets answers collect for 25 ms, so this
+/// allows about 5,000 requests per second.
+const MAX_PARALLEL_TTL_REQUESTS: usize = 128;
+
 /// Maximum size of an answer to a Range request in bytes. If a page of keys is larger, `ClusterKeyReader` requests it
 /// again with fewer keys. A single key fits, because etcd accepts only requests up to 1.5 MiB by default
 /// (`--max-request-bytes`).
@@ -317,7 +321,7 @@ impl Connection {
     /// the function returns the results that it has so far.
     pub async fn fetch_granted_ttls_until_failure(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
         let answers = lease_ids.iter().map(|&id| async move { (id, self.fetch_granted_ttl(id).await) });
-        let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS));
+        let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_TTL_REQUESTS));
         let mut ttls = BTreeMap::new();
         while let Some((id, Ok(ttl))) = answers.next().await {
             ttls.insert(id, ttl.unwrap_or(0));

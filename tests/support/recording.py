@@ -28,7 +28,8 @@ class Recorder:
     def __init__(self, repository: Path, endpoints: list[str], *flags: str, name: str = "record") -> None:
         self.repository = repository
         self.log = repository.with_suffix(".log")
-        command = [sys.executable, "-m", "dcos_etcd", name, str(repository), "--max-delay=50ms", *flags]
+        delay = [] if any(flag.startswith("--max-delay") for flag in flags) else ["--max-delay=50ms"]
+        command = [sys.executable, "-m", "dcos_etcd", name, str(repository), *delay, *flags]
         with self.log.open("a") as output:
             self._log_start = output.tell()
             self.process = subprocess.Popen([*command, f"--endpoints={','.join(endpoints)}"], stderr=output)

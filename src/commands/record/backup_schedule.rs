@@ -1,314 +1,281 @@
-//! Decides when a recorder takes the next backup, and takes it.
+//! Decides when a recorder takes the next backup, and when it looks at the repository. Does no I/O.
 //!
-//! Backups and checks of the repository run on separate threads, so that the recorder never waits for a slow
-//! repository.
+//! The time in the name of a backup is used only when the backup is first seen. From then on, its age is measured with
+//! the monotonic clock. So a clock that is set back neither delays nor repeats backups.
 
-use std::io;
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tokio::runtime::Builder;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::RecordingOptions;
-use super::background_work::{BackgroundWork, CancellableThread, DoublingPause, wait_for_background_work};
-use super::connection_end::ConnectionEndReason;
-use crate::base::clock::current_unix_seconds;
-use crate::base::error::{Error, Result};
-use crate::base::facts::MemberList;
-use crate::base::progress::{NoProgress, Progress, ProgressStage};
-use crate::base::threads::{CancelFlag, cancel_flag_of_this_thread};
-use crate::commands::backup::{BackupOptions, BackupReport, backup};
-use crate::repository::changes::{ChangeFileList, ChangeLog};
-use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, is_from_future};
-use crate::storage::Location;
+use super::background_work::DoublingPause;
+use super::builder::Moment;
+use super::lookup::Base;
 
-/// Maximum time between two checks whether a backup is due. A backup can be due early, because another program may have
-/// deleted changes that the newest ones need.
+/// Ratio of the time between two looks at the repository to `--max-delay`. By default, the time is one minute.
+const CHECK_FACTOR: u32 = 40;
+
+/// Limits of this time.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Pause before a failed backup is repeated. The first pauses are short, because a new history can't be restored
+/// A backup of another program counts if it is at most this much newer than the clock of this machine.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(10);
+
+/// Pause before a failed backup is repeated. The first pauses are short, because a new recording can't be restored
 /// without its backup.
 const RETRY_PAUSE: DoublingPause = DoublingPause { first: Duration::from_secs(5), max: Duration::from_mins(1) };
 
-/// Time in which a cancelled backup can delete its incomplete files.
-const MAX_CLEANUP_TIME: Duration = Duration::from_secs(10);
+/// Number of extra backups for one kind of reason that can follow each other without a pause.
+const FREE_BACKUPS: usize = 3;
 
-/// Time limit for the check whether the repository contains backups of another cluster.
-const MAX_CLUSTER_CHECK_TIME: Duration = Duration::from_secs(10);
+/// Pause between further backups that a recording needs.
+const REQUIRED_PAUSE: DoublingPause = DoublingPause { first: Duration::from_secs(30), max: Duration::from_mins(10) };
 
-/// Result of [`back_up_if_due`].
-pub(super) enum ScheduledBackupOutcome {
-    /// A new backup.
-    Complete(Box<BackupReport>),
-    /// The newest backup is new enough. The next one is due after this time.
-    NotDue(Duration),
+/// Pause between further backups that only have newer users and roles. Some programs create users all the time.
+const WANTED_PAUSE: DoublingPause = DoublingPause { first: Duration::from_mins(1), max: Duration::from_hours(1) };
+
+/// A request for an extra backup. A cause that keeps coming back must not load the cluster, or push the older backups
+/// out of `prune --keep-last`. So the pauses grow, until there was no request for twice the longest one.
+struct Request {
+    is_open: bool,
+    pause: DoublingPause,
+    /// Number of backups since the last long pause.
+    count: usize,
+    last_at: Instant,
 }
 
-/// The running backup of a recorder, and the time of the next one.
+impl Request {
+    fn new(pause: DoublingPause, now: Instant) -> Self {
+        Self { is_open: false, pause, count: 0, last_at: now }
+    }
+
+    fn allowed_at(&self) -> Instant {
+        let pause = self.count.checked_sub(FREE_BACKUPS).map(|earlier| self.pause.choose_duration(earlier));
+        self.last_at + pause.unwrap_or_default()
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.is_open && now >= self.allowed_at()
+    }
+
+    fn count_backup(&mut self, now: Instant) {
+        let is_calm = now >= self.last_at + self.pause.max * 2;
+        (self.count, self.last_at) = (if is_calm { 1 } else { self.count + 1 }, now);
+    }
+}
+
+/// Work on the repository. Only one job runs at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Job {
+    Backup,
+    /// Lists the backups of the recording.
+    Check,
+}
+
 pub(super) struct BackupSchedule {
-    running: BackgroundWork<Result<ScheduledBackupOutcome>>,
-    /// Time at which the next backup is due, or at which the recorder checks this again.
+    interval: Duration,
+    pub(super) check_interval: Duration,
+    /// Open if the recording has no good backup.
+    required: Request,
+    /// Open if users or roles have changed, or if the newest backup is bad.
+    wanted: Request,
+    /// Whether the running backup answers `required` and `wanted`. `None` if no backup is running.
+    running_for: Option<(bool, bool)>,
+    /// Time at which the newest backup is as old as the interval.
+    due_at: Instant,
+    /// True if a check at `due_at` or later has found no newer backup.
+    is_overdue: bool,
+    /// The same time for each listed backup. `None` for a backup from the future.
+    seen: BTreeMap<String, Option<Instant>>,
     next_check: Instant,
-    /// True if the history needs a backup that was not started yet.
-    is_required: bool,
-    /// Number of backups, or checks whether one is due, that have failed since the last successful one.
+    retry_at: Instant,
+    /// Number of backups that have failed since the last successful one.
     failures: usize,
 }
 
 impl BackupSchedule {
-    /// Creates a schedule whose first check is due now.
-    pub(super) fn new() -> Self {
-        Self { running: None, next_check: Instant::now(), is_required: false, failures: 0 }
+    pub(super) fn new(options: &RecordingOptions, now: Instant) -> Self {
+        let check_interval =
+            options.max_delay.saturating_mul(CHECK_FACTOR).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+        Self {
+            // The limit prevents an overflow of `Instant`.
+            interval: options.backup_interval.min(Duration::from_hours(1_000_000)),
+            check_interval,
+            required: Request::new(REQUIRED_PAUSE, now),
+            wanted: Request::new(WANTED_PAUSE, now),
+            running_for: None,
+            due_at: now,
+            is_overdue: false,
+            seen: BTreeMap::new(),
+            next_check: now,
+            retry_at: now,
+            failures: 0,
+        }
     }
 
-    /// Makes a backup due now, even if the repository has a recent one.
+    /// Requests a backup without which the recording can't be restored. Returns the pause before it.
     ///
-    /// A running backup is not cancelled. Otherwise, no backup would ever be complete if new histories begin often.
-    pub(super) fn require_backup(&mut self) {
-        (self.next_check, self.is_required) = (Instant::now(), true);
+    /// A running backup is not cancelled. Otherwise, no backup would ever be complete if recordings begin often.
+    pub(super) fn require(&mut self, now: Instant) -> Duration {
+        (self.required.is_open, self.retry_at) = (true, now);
+        self.required.allowed_at().saturating_duration_since(now)
     }
 
-    /// Returns whether the history needs a backup that was not started yet.
-    pub(super) fn is_backup_required(&self) -> bool {
-        self.is_required
+    /// Requests a backup although the recording has a good one. Returns false if one is already requested.
+    pub(super) fn want(&mut self) -> bool {
+        !std::mem::replace(&mut self.wanted.is_open, true) && !self.required.is_open
     }
 
-    /// Starts the next backup in the background, if it is due.
-    pub(super) fn start_backup_if_due(
-        &mut self,
-        location: &Location,
-        options: &RecordingOptions,
-        progress: Arc<dyn Progress>,
-    ) {
-        if self.running.is_some() || Instant::now() < self.next_check {
-            return;
+    /// Returns whether the recording needs a backup that was not started yet.
+    pub(super) fn is_required(&self) -> bool {
+        self.required.is_open
+    }
+
+    pub(super) fn is_backing_up(&self) -> bool {
+        self.running_for.is_some()
+    }
+
+    /// Returns the job that must start now. A recorder that is stopping takes a required backup without a pause.
+    pub(super) fn next_job(&mut self, now: Instant, is_stopping: bool) -> Option<Job> {
+        let is_required = self.required.is_due(now) || (self.required.is_open && is_stopping);
+        if now >= self.retry_at && (is_required || self.wanted.is_due(now) || self.is_overdue) {
+            self.running_for = Some((self.required.is_open, self.wanted.is_open));
+            (self.required.is_open, self.wanted.is_open) = (false, false);
+            return Some(Job::Backup);
         }
-        let min_interval = if std::mem::take(&mut self.is_required) { None } else { Some(options.backup_interval) };
-        self.running = Some(Box::pin(back_up_if_due(location.clone(), options.backup.clone(), min_interval, progress)));
+        let is_backup_next = self.is_overdue || self.required.is_open;
+        (now >= self.next_check.min(self.due_at) && !is_backup_next && !is_stopping).then_some(Job::Check)
     }
 
-    /// Waits for the result of the running backup. Waits forever if there is none.
-    pub(super) async fn wait_for_result(&mut self) -> Result<ScheduledBackupOutcome> {
-        wait_for_background_work(&mut self.running).await
-    }
-
-    /// Waits a short time until the running backup is complete, or is cancelled and has deleted its incomplete files.
-    /// Returns its revision if it is complete, and the history needs no other backup.
-    pub(super) async fn wait_for_last_backup(&mut self) -> Option<i64> {
-        match timeout(MAX_CLEANUP_TIME, self.running.take()?).await {
-            Ok(Ok(ScheduledBackupOutcome::Complete(report))) if !self.is_required => Some(report.manifest.revision),
-            _ => None,
+    /// Notes that the running backup is complete.
+    pub(super) fn backed_up(&mut self, name: String, now: Instant) {
+        let (was_required, was_wanted) = self.running_for.take().unwrap_or_default();
+        if was_required {
+            self.required.count_backup(now);
+        } else if was_wanted {
+            self.wanted.count_backup(now);
         }
+        (self.failures, self.is_overdue, self.due_at) = (0, false, now + self.interval);
+        self.seen.insert(name, Some(self.due_at));
+        self.next_check = now + self.check_interval;
     }
 
-    /// Schedules the next backup after a successful backup or check.
-    pub(super) fn schedule_after_success(&mut self, time_until_due: Duration) {
-        self.failures = 0;
-        self.schedule_check(time_until_due.min(MAX_CHECK_INTERVAL));
-    }
-
-    /// Schedules the next attempt after a failure, and returns the time until then.
-    pub(super) fn schedule_after_failure(&mut self, has_backup: bool) -> Duration {
+    /// Notes that the running backup has failed. Returns the pause before the next attempt.
+    pub(super) fn failed(&mut self, now: Instant) -> Duration {
         let pause = RETRY_PAUSE.choose_duration(self.failures);
         self.failures = self.failures.saturating_add(1);
-        let pause = self.schedule_check(pause);
-        // A history without a backup can't be restored. So the next attempt does not check whether a backup is due.
-        self.is_required |= !has_backup;
+        let (was_required, was_wanted) = self.running_for.take().unwrap_or_default();
+        self.required.is_open |= was_required;
+        self.wanted.is_open |= was_wanted;
+        self.retry_at = now + pause;
         pause
     }
 
-    /// Schedules the next check, and returns the time until then.
-    fn schedule_check(&mut self, pause: Duration) -> Duration {
-        // A history that has begun during the last backup needs another one at once.
-        let pause = if self.is_required { Duration::ZERO } else { pause };
-        self.next_check = Instant::now() + pause;
-        pause
-    }
-}
-
-/// Returns when the first change after the last gap was received, as Unix time in seconds. Returns 0 if there are no
-/// changes, or if this time is in the future, because the clock was wrong.
-fn find_newest_history_start_time(files: &ChangeFileList) -> u64 {
-    let newest = files.find_newest_file();
-    let first = newest.and_then(|newest| files.list_files_back_to_gap(newest).last());
-    first.map(|first| first.first_arrival).filter(|start| !is_from_future(*start)).unwrap_or_default()
-}
-
-/// Returns the time until the next backup is due, or zero if it is due now. A backup that is older than
-/// `start_of_changes` is ignored, because the changes directly after it were not recorded. `start_of_changes` and `now`
-/// are Unix times in seconds.
-fn find_time_until_next_backup(
-    interval: Duration,
-    start_of_changes: u64,
-    backups: &[StoredBackup],
-    now: u64,
-) -> Duration {
-    // A backup from the future does not count, because the clock was wrong when it was taken.
-    let newest = backups.iter().rev().find(|backup| !is_from_future(backup.created_at));
-    // One second is added, because `created_at` and `start_of_changes` are rounded down to seconds.
-    let newest = newest.filter(|newest| newest.created_at + 1 >= start_of_changes);
-    newest.map_or(Duration::ZERO, |newest| {
-        interval.saturating_sub(Duration::from_secs(now.saturating_sub(newest.created_at)))
-    })
-}
-
-/// Progress of a backup thread. It also cancels the backup when the recorder no longer waits for it.
-struct BackupThreadProgress {
-    progress: Arc<dyn Progress>,
-    is_cancelled: CancelFlag,
-}
-
-impl Progress for BackupThreadProgress {
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
-        !self.is_cancelled.load(Ordering::Relaxed)
-            && self.progress.should_continue_after_report(stage, done_bytes, total_bytes)
-    }
-}
-
-/// Takes a backup if the newest one is as old as the interval, or if the recorded changes after it are missing. With
-/// `None` instead of an interval, a backup is due now. Another program may also back up to the repository.
-///
-/// If the returned future is dropped, the backup is cancelled.
-async fn back_up_if_due(
-    location: Location,
-    options: BackupOptions,
-    min_interval: Option<Duration>,
-    progress: Arc<dyn Progress>,
-) -> Result<ScheduledBackupOutcome> {
-    let path = location.to_path();
-    let back_up = move || {
-        let progress = Arc::new(BackupThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
-        back_up_on_this_thread(&location, &options, min_interval, progress)
-    };
-    run_on_new_thread(&path, back_up).await
-}
-
-/// Returns an error if the repository contains backups of another cluster than `cluster`. A repository that can't be
-/// read within a few seconds is accepted, because each backup checks this again.
-pub(super) async fn refuse_repository_of_other_cluster(
-    location: &Location,
-    options: &BackupOptions,
-    cluster_id: &str,
-    list: MemberList,
-) -> std::result::Result<(), ConnectionEndReason> {
-    let (repository, is_proxy) = (Repository::open(location), list.is_from_proxy());
-    let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
-    let check = move || repository.check_new_backup(&cluster, false).map(drop);
-    let checked =
-        timeout(MAX_CLUSTER_CHECK_TIME, run_on_new_thread(&location.to_path(), check)).await.unwrap_or(Ok(()));
-    if checked.is_ok() || !is_proxy {
-        return checked.map_err(ConnectionEndReason::OtherCluster);
-    }
-    // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the snapshot.
-    match back_up_if_due(location.clone(), options.clone(), None, Arc::new(NoProgress)).await {
-        Ok(_) => Ok(()),
-        Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEndReason::OtherCluster(error)),
-        Err(error) => Err(ConnectionEndReason::Reconnect(error.to_string())),
-    }
-}
-
-/// Runs `work` on a new thread. If the returned future is dropped, the thread is cancelled.
-async fn run_on_new_thread<T: Send + 'static>(
-    path_in_errors: &Path,
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let thread_error = |error| Error::io("backing up to", path_in_errors)(error);
-    let thread = CancellableThread::start("dcos-etcd-backup", work).map_err(thread_error)?;
-    thread.wait_for_result().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
-}
-
-fn back_up_on_this_thread(
-    location: &Location,
-    options: &BackupOptions,
-    min_interval: Option<Duration>,
-    progress: Arc<dyn Progress>,
-) -> Result<ScheduledBackupOutcome> {
-    if let Some(interval) = min_interval {
-        let start_of_changes = find_newest_history_start_time(&ChangeLog::open(location).list_files()?);
-        let backups = Repository::open(location).list_unchecked_backups()?;
-        let remaining = find_time_until_next_backup(interval, start_of_changes, &backups, current_unix_seconds());
-        if !remaining.is_zero() {
-            return Ok(ScheduledBackupOutcome::NotDue(remaining));
+    /// Notes the result of a check: the backups of the recording, or `None` if the check has failed. Another program may
+    /// also back up to the repository.
+    pub(super) fn checked(&mut self, bases: Option<&[Base]>, now: Moment) {
+        if let Some(bases) = bases {
+            let first_seen = |base: &Base| {
+                let (created_at, time) = (Duration::from_secs(base.created_at), Duration::from_millis(now.unix_millis));
+                let remaining = self.interval.saturating_sub(time.saturating_sub(created_at));
+                (created_at <= time + MAX_CLOCK_LEAD).then(|| now.instant + remaining)
+            };
+            let due_at = |base: &Base| self.seen.get(&base.name).copied().unwrap_or_else(|| first_seen(base));
+            // A bad backup counts too. A request replaces it, with pauses if all new backups are bad.
+            self.due_at = bases.iter().filter_map(due_at).max().unwrap_or(now.instant);
+            self.seen = bases.iter().map(|base| (base.name.clone(), due_at(base))).collect();
         }
+        // Without a good backup, the request for a required one limits how often backups are taken.
+        self.is_overdue = now.instant >= self.due_at && !self.required.is_open;
+        self.next_check = now.instant + self.check_interval;
     }
-    let runtime =
-        Builder::new_current_thread().enable_all().build().map_err(Error::io("backing up to", &location.to_path()))?;
-    let result = runtime.block_on(Box::pin(backup(location, options, progress)));
-    // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
-    runtime.shutdown_background();
-    Ok(ScheduledBackupOutcome::Complete(Box::new(result?)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repository::changes::ChangeFileName;
+    use crate::commands::record::recorder::tests::options;
 
-    #[test]
-    fn repeats_failed_backup_soon_at_first() {
-        let mut schedule = BackupSchedule::new();
-        assert_eq!([(); 6].map(|()| schedule.schedule_after_failure(true).as_secs()), [5, 10, 20, 40, 60, 60]);
-        schedule.failures = 1000;
-        assert_eq!(schedule.schedule_after_failure(true).as_secs(), 60);
-        assert!(!schedule.is_backup_required());
+    const START: u64 = 1_800_000_000;
 
-        schedule.schedule_after_success(Duration::ZERO);
-        assert_eq!(schedule.schedule_after_failure(false), RETRY_PAUSE.first);
-        assert!(schedule.is_backup_required());
+    /// Simulates a recorder with an interval of 1000 seconds, and returns the seconds in which it has taken a backup.
+    /// `step` is called in each second, and returns the Unix time.
+    fn simulate(
+        seconds: u64,
+        mut bases: Vec<Base>,
+        step: impl Fn(u64, Instant, &mut BackupSchedule) -> u64,
+    ) -> Vec<u64> {
+        let start = Instant::now();
+        let options = RecordingOptions { backup_interval: Duration::from_secs(1000), ..options() };
+        let (mut schedule, mut times) = (BackupSchedule::new(&options, start), Vec::new());
+        for second in 0..seconds {
+            let instant = start + Duration::from_secs(second);
+            let time = step(second, instant, &mut schedule);
+            while let Some(job) = schedule.next_job(instant, false) {
+                if job == Job::Check {
+                    schedule.checked(Some(&bases), Moment { instant, unix_millis: time * 1000 });
+                } else {
+                    bases.push(Base { name: second.to_string(), created_at: time, is_good: true });
+                    schedule.backed_up(second.to_string(), instant);
+                    times.push(second);
+                }
+            }
+        }
+        times
     }
 
     #[test]
-    fn backs_up_new_history_at_once() {
-        let mut schedule = BackupSchedule::new();
-        schedule.require_backup();
-        schedule.schedule_after_success(Duration::from_hours(6));
-        assert!(schedule.next_check <= Instant::now());
-    }
-
-    #[test]
-    fn finds_the_time_until_the_next_backup() {
-        let now = current_unix_seconds();
-        let backup = |created_at| StoredBackup {
-            name: String::new(),
-            location: Location::local(""),
-            created_at,
-            revision: 1,
-            size: 1,
-            encrypted: false,
-            problem: None,
-            read_error: None,
-        };
-        for (backups, seconds) in [
-            (vec![], 0),
-            (vec![backup(now - 60)], 0),
-            (vec![backup(now - 40)], 60),
-            (vec![backup(now - 40), backup(now + 86_400)], 60),
-            (vec![backup(now + 86_400)], 0),
-        ] {
-            let found = find_time_until_next_backup(Duration::from_secs(100), now - 50, &backups, now);
-            assert_eq!(found.as_secs(), seconds, "{backups:?}");
+    fn counts_backups_of_other_programs_unless_they_are_from_the_future() {
+        for (created_at, first) in [(START - 400, 600), (START - 1400, 0), (START + 500, 0)] {
+            let bases = vec![Base { name: "other".to_owned(), created_at, is_good: true }];
+            assert_eq!(simulate(1700, bases, |second, _, _| START + second), [first, first + 1000]);
         }
     }
 
     #[test]
-    fn finds_start_time_of_newest_changes() {
-        let names = [
-            "20201217T060000Z-20201217T060001Z.r2-r5.0000000000000000-0000000000000001.zst",
-            "20201217T060002Z-20201217T060003Z.r6-r7.0000000000000001-0000000000000002.zst",
-            "20201217T060004Z-20201217T060005Z.r8-r9.0000000000000002-0000000000000003.zst",
-        ]
-        .map(|name| ChangeFileName::parse_name(name).unwrap());
-        let find_start = |names: &[ChangeFileName]| find_newest_history_start_time(&names.iter().copied().collect());
+    fn keeps_the_interval_if_the_clock_jumps() {
+        for jump in [-100_000, -2300, -300, 300, 100_000] {
+            let clock = |second: u64, _, _: &mut BackupSchedule| {
+                (START + second).saturating_add_signed(if second > 2500 { jump } else { 0 })
+            };
+            assert_eq!(simulate(6000, Vec::new(), clock), [0, 1000, 2000, 3000, 4000, 5000], "{jump}");
+        }
+    }
 
-        assert_eq!(find_start(&[]), 0);
-        assert_eq!(find_start(&names), names[0].first_arrival);
-        // The second file is missing.
-        assert_eq!(find_start(&[names[0], names[2]]), names[2].first_arrival);
-        // Otherwise each check until this time would take a backup.
-        let from_future = ChangeFileName { first_arrival: u64::MAX, ..names[0] };
-        assert_eq!(find_start(&[from_future, names[1]]), 0);
+    #[test]
+    fn pauses_if_recordings_keep_beginning() {
+        let times = simulate(4100, Vec::new(), |second, now, schedule| {
+            if second < 1000 || second == 4000 || second == 4001 {
+                schedule.require(now);
+            }
+            START + second
+        });
+        assert_eq!(times, [0, 1, 2, 32, 92, 212, 452, 932, 1532, 2532, 3532, 4000, 4001]);
+    }
+
+    #[test]
+    fn pauses_if_users_keep_changing() {
+        let times = simulate(1000, Vec::new(), |second, _, schedule| {
+            schedule.want();
+            START + second
+        });
+        assert_eq!(times, [0, 1, 2, 62, 182, 422, 902]);
+    }
+
+    #[test]
+    fn repeats_a_failed_backup_soon_at_first() {
+        let mut now = Instant::now();
+        let mut schedule = BackupSchedule::new(&options(), now);
+        schedule.require(now);
+        let pauses = [(); 6].map(|()| {
+            assert_eq!(schedule.next_job(now, false), Some(Job::Backup));
+            let pause = schedule.failed(now);
+            assert_eq!(schedule.next_job(now, false), None);
+            now += pause;
+            pause.as_secs()
+        });
+        assert_eq!(pauses, [5, 10, 20, 40, 60, 60]);
     }
 }

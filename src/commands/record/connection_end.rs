@@ -1,11 +1,13 @@
 //! Reasons why a recorder ends its connection to an endpoint, and the pause before the next one.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use super::background_work::DoublingPause;
 use super::delayed_cancellation::Cancelled;
+use super::{NOTICE_INTERVAL, NoticeFunction};
 use crate::base::error::Error;
-use crate::client::RequestFailure;
+use crate::client::{EndpointUrl, RequestFailure};
 
 /// Pause before the next endpoint is used. It is doubled each time all endpoints have failed. Fast retries with a wrong
 /// password would cost etcd much CPU time.
@@ -13,7 +15,7 @@ const RECONNECT_PAUSE: DoublingPause = DoublingPause { first: Duration::from_mil
 
 /// Reason why the recorder ends its connection to an endpoint. The reason decides whether the recorder stops or tries
 /// the next endpoint.
-pub(super) enum ConnectionEndReason {
+pub(super) enum ConnectionEnd {
     Cancelled,
     /// The connection or the watch has failed.
     Disconnected(RequestFailure),
@@ -24,9 +26,9 @@ pub(super) enum ConnectionEndReason {
     Failed(Error),
 }
 
-impl ConnectionEndReason {
+impl ConnectionEnd {
     /// Returns the description of a failure after which the recorder connects again.
-    pub(super) fn describe_failure(&self) -> Option<String> {
+    fn describe_failure(&self) -> Option<String> {
         match self {
             Self::Cancelled | Self::Failed(_) => None,
             Self::Disconnected(failure) => Some(failure.to_string()),
@@ -36,28 +38,65 @@ impl ConnectionEndReason {
     }
 }
 
-impl From<Cancelled> for ConnectionEndReason {
+impl From<Cancelled> for ConnectionEnd {
     fn from(Cancelled: Cancelled) -> Self {
         Self::Cancelled
     }
 }
 
-impl From<RequestFailure> for ConnectionEndReason {
+impl From<RequestFailure> for ConnectionEnd {
     fn from(failure: RequestFailure) -> Self {
         Self::Disconnected(failure)
     }
 }
 
-impl From<Error> for ConnectionEndReason {
+impl From<Error> for ConnectionEnd {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
 }
 
-pub(super) type RecordingResult<T> = std::result::Result<T, ConnectionEndReason>;
+pub(super) type RecordingResult<T> = std::result::Result<T, ConnectionEnd>;
+
+/// The connections that have failed since the last one that worked.
+#[derive(Default)]
+pub(super) struct ConnectionFailures {
+    count: usize,
+    /// Time of the last message.
+    reported_at: Option<Instant>,
+    by_endpoint: BTreeMap<String, String>,
+}
+
+impl ConnectionFailures {
+    /// Adds the end of a connection, and returns the pause before the next one.
+    pub(super) fn add(&mut self, endpoint: &EndpointUrl, end: &ConnectionEnd, endpoint_count: usize) -> Duration {
+        self.by_endpoint.extend(end.describe_failure().map(|failure| (endpoint.to_string(), failure)));
+        self.count += 1;
+        choose_reconnect_pause(self.count - 1, endpoint_count)
+    }
+
+    /// Sends a message, unless there was one recently.
+    pub(super) fn report(&mut self, notify: &NoticeFunction, message: String) {
+        if self.reported_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
+            self.reported_at = Some(Instant::now());
+            notify(message);
+        }
+    }
+
+    /// Notes that a connection works. Returns whether a failure was reported.
+    pub(super) fn clear(&mut self) -> bool {
+        std::mem::take(self).reported_at.is_some()
+    }
+
+    /// Says why the cluster has not answered.
+    pub(super) fn describe(&self) -> String {
+        let failures: Vec<String> = self.by_endpoint.iter().map(|(url, why)| format!("{url}: {why}")).collect();
+        if failures.is_empty() { "no answer came in time".to_owned() } else { failures.join("; ") }
+    }
+}
 
 /// Returns the pause after a connection that has failed.
-pub(super) fn choose_reconnect_pause(failed_connections_before: usize, endpoint_count: usize) -> Duration {
+fn choose_reconnect_pause(failed_connections_before: usize, endpoint_count: usize) -> Duration {
     RECONNECT_PAUSE.choose_duration(failed_connections_before / endpoint_count.max(1))
 }
 

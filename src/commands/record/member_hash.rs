@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::background_work::{BackgroundWork, DoublingPause, wait_for_background_work};
-use super::history_position::HistoryPosition;
+use super::position::Position;
 use crate::base::facts::{HashKv, MemberList};
 use crate::base::hex::hex_id;
 use crate::client::{ClusterAccess, EndpointConnector};
@@ -59,7 +59,7 @@ impl HashSchedule {
     }
 
     /// Requests the hash at the last recorded revision, if a hash is due and this revision has none yet.
-    pub(super) fn start_request_if_due(&mut self, position: &HistoryPosition, access: &ClusterAccess, now: Instant) {
+    pub(super) fn start_request_if_due(&mut self, position: &Position, access: &ClusterAccess, now: Instant) {
         let (revision, compact_revision) = (position.last_revision, position.compaction.revision);
         let is_due = self.running.is_none() && now >= self.due_at.max(self.allowed_at);
         // For the revision of a compaction, etcd returns a hash that it has computed before the compaction.
@@ -150,7 +150,7 @@ mod tests {
     /// Simulates `seconds` of a recording, and returns the seconds in which a request has started. Each request is
     /// answered at once, with a hash or without one. A cluster with changes has a new revision in each second.
     fn list_request_times(seconds: u64, has_changes: bool, is_answered: bool) -> Vec<u64> {
-        let mut position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
+        let mut position = Position::start("a1".to_owned(), 5, 5, 0, GapReason::RecorderStarted);
         let (mut schedule, mut request_times) = (HashSchedule::new(), Vec::new());
         let (start, access) = (Instant::now(), ClusterAccess::new(Vec::new()));
         for second in 0..seconds {
@@ -165,7 +165,7 @@ mod tests {
                 schedule.store_result(result, now);
             }
             if has_changes {
-                position.add_next_revision(b"change");
+                position.advance(b"change");
             }
         }
         request_times

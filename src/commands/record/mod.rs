@@ -2,18 +2,25 @@
 //!
 //! The recorder watches all keys. It writes the changes to a new [`ChangeFile`](crate::repository::changes::ChangeFile) at least
 //! every few seconds, and takes a backup regularly. After each interruption, it compares the last recorded revisions
-//! with the cluster. If they are equal, it continues after them. Otherwise it begins a new history with a new backup:
+//! with the cluster. If they are equal, it continues after them. Otherwise it begins a new recording with a new backup:
 //! the cluster was restored, or changes were compacted before they could be recorded.
+//!
+//! `recorder` is the connection loop. `builder` fills the files and `backup_schedule` plans the backups, both without
+//! I/O. `lookup` has all questions to the repository. `writer` and `backups` run on other threads.
 //!
 //! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
 //! again later. So the servers never keep changes for the recorder.
 
 mod background_work;
 mod backup_schedule;
+mod backups;
+mod builder;
 mod connection_end;
 mod delayed_cancellation;
-mod history_position;
+mod leases;
+mod lookup;
 mod member_hash;
+mod position;
 mod recorder;
 mod superseded_files;
 mod writer;
@@ -23,8 +30,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use self::builder::Moment;
 use self::delayed_cancellation::DelayedCancellation;
 use self::recorder::Recorder;
+use crate::base::clock::current_unix_millis;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::commands::backup::BackupOptions;
@@ -84,4 +93,8 @@ pub async fn record_changes_and_back_up(
     }
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
     Box::pin(Recorder::start(location, options, progress, notify)?.record_until_cancelled()).await
+}
+
+fn now() -> Moment {
+    Moment { instant: tokio::time::Instant::now(), unix_millis: current_unix_millis() }
 }

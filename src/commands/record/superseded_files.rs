@@ -1,13 +1,16 @@
-//! Deletes change files whose changes are also in a merged file.
+//! Deletes the change files that a recorder has merged.
+//!
+//! A recorder has no private key. So it checks a merged file by reading it back, and comparing it with the bytes that it
+//! has written. The files of other recorders are left to `prune`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use super::NoticeFunction;
 use crate::repository::changes::{ChangeFileName, ChangeLog};
 
-/// Time between two listings of the change files. A file is deleted only if two consecutive listings show it as
-/// superseded. So a restore or another recorder has at least this long to read a file that it has listed, even if the
-/// clock of a machine is wrong.
+/// Time between two listings of the change files, and minimum age of a merged file. So a restore or another recorder has
+/// at least this long to read a file that it has listed, even if the clock of a machine is wrong.
 const LIST_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Time until the change files are listed again after a failed deletion. It is long, because files pile up if the
@@ -18,82 +21,175 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_hours(1);
 /// write.
 const DELETIONS_PER_WRITTEN_FILE: usize = 4;
 
+/// Maximum number of merged files whose small files wait for their deletion. Older ones are left to `prune`.
+const MAX_MERGES: usize = 1000;
+
+/// A merged file that this recorder has written.
+pub(super) struct Merge {
+    pub(super) name: ChangeFileName,
+    /// Hash of the stored bytes.
+    pub(super) hash: blake3::Hash,
+    pub(super) written_at: Instant,
+    /// The previous version of the merged file, and the small files after it.
+    pub(super) replaced: Vec<ChangeFileName>,
+}
+
 /// Deletes superseded change files, a few at a time. Errors are ignored, because `prune` deletes the same files.
-pub(super) struct SupersededFileCleaner {
+pub(super) struct Cleaner {
     next_list: Instant,
-    /// The files that were superseded in the last list.
-    superseded: BTreeSet<ChangeFileName>,
-    /// The files that were superseded in the last two lists, in the order in which they must be deleted.
+    /// Oldest first.
+    merges: VecDeque<Merge>,
+    /// Files whose replacement was checked, in the order in which they must be deleted.
     deletable: VecDeque<ChangeFileName>,
 }
 
-impl SupersededFileCleaner {
+impl Cleaner {
     pub(super) fn new(now: Instant) -> Self {
-        Self { next_list: now, superseded: BTreeSet::new(), deletable: VecDeque::new() }
+        Self { next_list: now, merges: VecDeque::new(), deletable: VecDeque::new() }
+    }
+
+    pub(super) fn add(&mut self, merge: Merge) {
+        if self.merges.len() >= MAX_MERGES {
+            self.merges.pop_front();
+        }
+        self.merges.push_back(merge);
     }
 
     /// Deletes a few files that have been superseded for a while. Must be called after each written file.
-    pub(super) fn delete_some_files(&mut self, change_log: &ChangeLog, now: Instant) {
-        if now >= self.next_list {
+    pub(super) fn delete_some(&mut self, changes: &ChangeLog, now: Instant, notify: &NoticeFunction) {
+        if now >= self.next_list && self.merges.front().is_some_and(|merge| now >= merge.written_at + LIST_INTERVAL) {
             self.next_list = now + LIST_INTERVAL;
-            if let Ok(files) = change_log.list_files() {
-                let was_superseded = |file: &&ChangeFileName| self.superseded.contains(*file);
-                self.deletable = files.superseded_files().filter(was_superseded).copied().collect();
-                self.superseded = files.superseded_files().copied().collect();
-            }
+            self.deletable = self.find_deletable(changes, now, notify).unwrap_or_default();
         }
         let count = self.deletable.len().min(DELETIONS_PER_WRITTEN_FILE);
-        if self.deletable.drain(..count).any(|name| change_log.delete_file(&name).is_err()) {
+        if self.deletable.drain(..count).any(|name| changes.delete_file(&name).is_err()) {
             self.deletable.clear();
             self.next_list = now + PAUSE_AFTER_FAILURE;
         }
+    }
+
+    fn find_deletable(
+        &mut self,
+        changes: &ChangeLog,
+        now: Instant,
+        notify: &NoticeFunction,
+    ) -> Option<VecDeque<ChangeFileName>> {
+        // A small file is not superseded if a second recorder continues it.
+        let superseded = super::lookup::superseded(changes).ok()?;
+        let listed: BTreeSet<_> = superseded.iter().collect();
+        self.merges.retain(|merge| merge.replaced.iter().any(|name| listed.contains(name)));
+        let (mut checked, mut intact_start) = (BTreeSet::<ChangeFileName>::new(), None);
+        for merge in self.merges.iter().rev().filter(|merge| now >= merge.written_at + LIST_INTERVAL) {
+            // A version of a merged file contains all earlier ones.
+            let start = Some((merge.name.previous_id, merge.name.first_revision));
+            if intact_start != start {
+                let Ok(stored) = changes.read_stored(&merge.name) else { continue };
+                if blake3::hash(&stored) != merge.hash {
+                    notify(format!("{} is damaged, so the files that it replaces are kept", merge.name));
+                    continue;
+                }
+            }
+            intact_start = start;
+            checked.extend(&merge.replaced);
+        }
+        Some(superseded.iter().filter(|name| checked.contains(*name)).copied().collect())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, File};
+    use std::fs;
+    use std::path::PathBuf;
+    use std::sync::Arc;
 
     use super::*;
     use crate::storage::Location;
 
-    #[test]
-    fn deletes_files_superseded_in_two_lists() {
-        let repository = tempfile::tempdir().unwrap();
-        let changes = repository.path().join("changes");
-        fs::create_dir(&changes).unwrap();
-        let add_file = |first: u32, last: u32, previous_id: u32| {
-            let time = "20261217T060000Z";
-            let name = format!("{time}-{time}.r{first}-r{last}.{previous_id:016}-{last:016}.zst");
-            File::create(changes.join(name)).unwrap();
-        };
-        let change_log = ChangeLog::open(&Location::local(repository.path()));
-        let start = Instant::now();
-        let mut cleaner = SupersededFileCleaner::new(start);
-        // Lets the recorder write a file after some minutes, and returns the number of files that are left.
-        let mut clean_after_minutes = |minutes| {
-            cleaner.delete_some_files(&change_log, start + Duration::from_mins(minutes));
-            fs::read_dir(&changes).map_or(0, Iterator::count)
-        };
-        (1..=8).for_each(|revision| add_file(revision, revision, revision - 1));
-        add_file(1, 6, 0);
-        assert_eq!([0, 5].map(&mut clean_after_minutes), [9, 9]);
-        add_file(1, 8, 0);
+    struct Bed {
+        repository: tempfile::TempDir,
+        cleaner: Cleaner,
+        start: Instant,
+        /// Files since the last merge.
+        replaced: Vec<ChangeFileName>,
+    }
 
-        // Only the files up to revision 6 were already superseded in the last list, so only they are deleted.
-        assert_eq!([10, 11, 12].map(&mut clean_after_minutes), [6, 4, 4]);
-        assert_eq!([21, 22].map(&mut clean_after_minutes), [1, 1]);
+    impl Bed {
+        fn new() -> Self {
+            let (repository, start) = (tempfile::tempdir().unwrap(), Instant::now());
+            fs::create_dir(repository.path().join("changes")).unwrap();
+            Self { repository, cleaner: Cleaner::new(start), start, replaced: Vec::new() }
+        }
+
+        fn path(&self, name: &str) -> PathBuf {
+            self.repository.path().join("changes").join(name)
+        }
+
+        fn write(&self, first: u32, last: u32) -> ChangeFileName {
+            let time = "20261217T060000Z";
+            let name = format!("{time}-{time}.r{first}-r{last}.{:016}-{last:016}.zst", first - 1);
+            fs::write(self.path(&name), "changes").unwrap();
+            ChangeFileName::parse_name(&name).unwrap()
+        }
+
+        /// Writes small files for some revisions, and then a merged file from revision 1 on.
+        fn merge(&mut self, first: u32, last: u32, minutes: u64) -> PathBuf {
+            let small: Vec<_> = (first..=last).map(|revision| self.write(revision, revision)).collect();
+            let name = self.write(1, last);
+            let replaced = [std::mem::replace(&mut self.replaced, vec![name]), small].concat();
+            let written_at = self.start + Duration::from_mins(minutes);
+            self.cleaner.add(Merge { name, hash: blake3::hash(b"changes"), written_at, replaced });
+            self.path(&name.to_string())
+        }
+
+        /// Runs the cleaner at some minutes, and returns the number of files that are left each time.
+        fn clean<const N: usize>(&mut self, minutes: [u64; N]) -> [usize; N] {
+            let changes = ChangeLog::open(&Location::local(self.repository.path()));
+            let notify: NoticeFunction = Arc::new(|_| ());
+            minutes.map(|minutes| {
+                self.cleaner.delete_some(&changes, self.start + Duration::from_mins(minutes), &notify);
+                fs::read_dir(self.path("")).map_or(0, Iterator::count)
+            })
+        }
+    }
+
+    #[test]
+    fn deletes_files_ten_minutes_after_their_merge() {
+        let mut bed = Bed::new();
+        bed.merge(1, 6, 0);
+        bed.merge(7, 8, 5);
+        assert_eq!(bed.clean([5, 10, 11, 12, 20]), [10, 6, 4, 4, 1]);
 
         // After a failure, the files are listed again one hour later.
-        (9..=13).for_each(|revision| add_file(revision, revision, revision - 1));
-        add_file(1, 13, 0);
-        assert_eq!([31, 41].map(&mut clean_after_minutes), [7, 3]);
-        let outage = repository.path().join("outage");
+        bed.merge(9, 13, 21);
+        assert_eq!(bed.clean([31]), [3]);
+        let (changes, outage) = (bed.repository.path().join("changes"), bed.repository.path().join("outage"));
         fs::rename(&changes, &outage).unwrap();
-        File::create(&changes).unwrap();
-        assert_eq!(clean_after_minutes(42), 0);
+        fs::write(&changes, "").unwrap();
+        assert_eq!(bed.clean([32]), [0]);
         fs::remove_file(&changes).unwrap();
         fs::rename(&outage, &changes).unwrap();
-        assert_eq!([52, 102].map(&mut clean_after_minutes), [3, 1]);
+        assert_eq!(bed.clean([42, 92]), [3, 1]);
+    }
+
+    #[test]
+    fn keeps_files_until_an_intact_merged_file_replaces_them() {
+        for damaged in ["", "chang", "chanGes"] {
+            let mut bed = Bed::new();
+            fs::write(bed.merge(1, 2, 0), damaged).unwrap();
+            assert_eq!(bed.clean([10, 20]), [3, 3]);
+
+            bed.merge(3, 3, 20);
+            assert_eq!(bed.clean([30]), [1]);
+        }
+    }
+
+    #[test]
+    fn keeps_the_files_of_other_recorders() {
+        let mut bed = Bed::new();
+        bed.merge(1, 2, 0);
+        for (first, last) in [(3, 3), (4, 4), (3, 4)] {
+            bed.write(first, last);
+        }
+        assert_eq!(bed.clean([10, 20, 30]), [4, 4, 4]);
     }
 }

@@ -1,7 +1,7 @@
 //! Writes change files to the repository on a separate thread, so that a slow store does not delay the watch.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::background_work::CancellableThread;
-use super::superseded_files::SupersededFileCleaner;
+use super::superseded_files::{Cleaner, Merge};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
 use crate::base::threads::is_this_thread_cancelled;
 use crate::repository::changes::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
 use crate::storage::Location;
 use crate::storage::cloud::has_expired_credentials;
-use crate::storage::encryption::Recipients;
+use crate::storage::encryption::{OptionallyEncryptedWriter, Recipients};
 
 /// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
 const MAX_QUEUED_TASKS: usize = 4;
@@ -41,23 +41,34 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct UnwrittenFile {
     pub(super) name: ChangeFileName,
     pub(super) file: ChangeFile,
-    /// Number of the history that the changes belong to. Revisions of different histories can't be compared.
-    pub(super) history: u64,
+    /// Number of the recording. Revisions of different recordings can't be compared.
+    pub(super) recording: u64,
+}
+
+/// Something to write to the repository.
+pub(super) enum Output {
+    File(Box<UnwrittenFile>),
+    Status(RecordingStatus),
 }
 
 /// The results of the writer thread so far.
 #[derive(Clone, Default)]
 pub(super) struct WrittenFiles {
     pub(super) report: RecordingReport,
-    last_revision_by_history: BTreeMap<u64, i64>,
+    /// The last file of each recording.
+    last_files: BTreeMap<u64, ChangeFileName>,
     /// Error of the last attempt to write a change file, if it has failed.
     pub(super) failure: Option<String>,
 }
 
 impl WrittenFiles {
-    /// Returns the last written revision of a history, or 0.
-    pub(super) fn last_revision(&self, history: u64) -> i64 {
-        self.last_revision_by_history.get(&history).copied().unwrap_or_default()
+    pub(super) fn last_file(&self, recording: u64) -> Option<ChangeFileName> {
+        self.last_files.get(&recording).copied()
+    }
+
+    /// Returns the last written revision of a recording, or 0.
+    pub(super) fn last_revision(&self, recording: u64) -> i64 {
+        self.last_file(recording).map_or(0, |file| file.last_revision)
     }
 }
 
@@ -67,22 +78,30 @@ fn lock(written: &Mutex<WrittenFiles>) -> MutexGuard<'_, WrittenFiles> {
 
 /// Task of the writer thread.
 enum WriterTask {
-    WriteFile(Box<UnwrittenFile>),
-    WriteStatus(RecordingStatus),
+    Write(Output),
     Finish,
 }
 
 /// Merges small files.
 #[derive(Default)]
-struct ChangeFileMerger {
+struct Merger {
     merged: Option<(ChangeFileName, MergedChangeFile)>,
     /// Number of files that were added since the merged file was written.
     unwritten_files: usize,
+    /// These files, and the last written version of the merged file.
+    replaced: Vec<ChangeFileName>,
 }
 
-impl ChangeFileMerger {
-    /// Adds a file. Returns the name and the bytes of the merged file if it must be written now.
-    fn merge_next_file(&mut self, small: &UnwrittenFile) -> io::Result<Option<(ChangeFileName, Vec<u8>)>> {
+/// A version of a merged file that must be written.
+struct MergedVersion {
+    name: ChangeFileName,
+    compressed: Vec<u8>,
+    replaced: Vec<ChangeFileName>,
+}
+
+impl Merger {
+    /// Adds a file. Returns the merged file if it must be written now.
+    fn merge_next_file(&mut self, small: &UnwrittenFile) -> io::Result<Option<MergedVersion>> {
         let continued = self.merged.take().filter(|(name, _)| name.id == small.name.previous_id);
         let (name, merged) = if let Some((name, mut merged)) = continued {
             let ChangeFileName { first_arrival, first_revision, previous_id, .. } = name;
@@ -91,15 +110,18 @@ impl ChangeFileMerger {
             (ChangeFileName { first_arrival, first_revision, previous_id, ..small.name }, merged)
         } else {
             self.unwritten_files = 1;
+            self.replaced.clear();
             (small.name, MergedChangeFile::new(&small.file)?)
         };
+        self.replaced.push(small.name);
         let is_complete = merged.encoded_changes_len() >= MAX_MERGED_LEN
             || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
         let mut due = None;
         // A file that was large enough from the start is not written again.
         if (is_complete || self.unwritten_files >= FILES_PER_MERGE) && name != small.name {
             self.unwritten_files = 0;
-            due = Some((name, merged.to_bytes()?));
+            let replaced = std::mem::replace(&mut self.replaced, vec![name]);
+            due = Some(MergedVersion { name, compressed: merged.to_bytes()?, replaced });
         }
         self.merged = (!is_complete).then_some((name, merged));
         Ok(due)
@@ -117,14 +139,14 @@ struct WriterThread {
 
 impl WriterThread {
     fn run_all_tasks(&self, mut tasks: mpsc::Receiver<WriterTask>) -> io::Result<()> {
-        let mut merger = ChangeFileMerger::default();
-        let mut cleaner = SupersededFileCleaner::new(Instant::now());
+        let mut merger = Merger::default();
+        let mut cleaner = Cleaner::new(Instant::now());
         let mut has_status_failed = false;
         while let Some(task) = tasks.blocking_recv() {
             let queued = match task {
-                WriterTask::WriteFile(queued) => queued,
+                WriterTask::Write(Output::File(queued)) => queued,
                 WriterTask::Finish => break,
-                WriterTask::WriteStatus(status) => {
+                WriterTask::Write(Output::Status(status)) => {
                     let failure = self.change_log.write_status(status).err();
                     if let Some(error) = failure.as_ref().filter(|error| has_expired_credentials(error)) {
                         return Err(io::Error::other(error.to_string()));
@@ -137,22 +159,26 @@ impl WriterThread {
                 }
             };
             self.write_until_successful(&queued.name, &queued.file.compress()?)?;
-            lock(&self.written).last_revision_by_history.insert(queued.history, queued.name.last_revision);
-            if let Some((name, compressed)) = merger.merge_next_file(&queued)? {
-                self.write_until_successful(&name, &compressed)?;
+            lock(&self.written).last_files.insert(queued.recording, queued.name);
+            if let Some(MergedVersion { name, compressed, replaced }) = merger.merge_next_file(&queued)? {
+                let hash = self.write_until_successful(&name, &compressed)?;
+                cleaner.add(Merge { name, hash, written_at: Instant::now(), replaced });
             }
-            cleaner.delete_some_files(&self.change_log, Instant::now());
+            cleaner.delete_some(&self.change_log, Instant::now(), &self.notify);
         }
         Ok(())
     }
 
-    /// Writes a compressed change file, and retries until the write succeeds. Returns an error only if the thread was
-    /// cancelled, or if the credentials have expired.
-    fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<()> {
+    /// Writes a compressed change file, and retries until the write succeeds. Returns the hash of the stored bytes,
+    /// or an error if the thread was cancelled, or if the credentials have expired.
+    fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<blake3::Hash> {
+        let mut encrypter = OptionallyEncryptedWriter::start_output_file(Vec::new(), &self.recipients)?;
+        encrypter.write_all(compressed)?;
+        let stored = encrypter.finish_file()?;
         let mut notice_at: Option<Instant> = None;
-        let size = loop {
-            match self.change_log.write_file(name, compressed, &self.recipients) {
-                Ok(size) => break size,
+        loop {
+            match self.change_log.write_file(name, &stored, &Recipients::default()) {
+                Ok(_) => break,
                 Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
                 Err(error) => {
@@ -164,7 +190,7 @@ impl WriterThread {
                 }
             }
             thread::sleep(RETRY_PAUSE);
-        };
+        }
         if notice_at.is_some() {
             (self.notify)("the repository can be written again".to_owned());
         }
@@ -172,36 +198,57 @@ impl WriterThread {
         *failure = None;
         report.last_revision = name.last_revision;
         report.files += 1;
-        report.size += size;
-        Ok(())
+        report.size += stored.len() as u64;
+        Ok(blake3::hash(&stored))
     }
 }
 
 /// Sends change files and the recording status to the thread that writes them in their order. Dropping it cancels the
 /// writes.
-pub(super) struct ChangeFileWriter {
+pub(super) struct Writer {
     /// `None` after `finish`.
     thread: Option<CancellableThread<io::Result<()>>>,
     queue: mpsc::Sender<WriterTask>,
+    /// Outputs that wait for room in the queue.
+    unqueued: VecDeque<Output>,
+    /// The recording and the last revision of the last file that was pushed.
+    pub(super) last_pushed: Option<(u64, i64)>,
     written: Arc<Mutex<WrittenFiles>>,
 }
 
-impl ChangeFileWriter {
-    pub(super) fn start(location: &Location, recipients: Recipients, notify: NoticeFunction) -> Result<Self> {
-        let change_log = ChangeLog::open(location);
+impl Writer {
+    /// Starts the thread. `last_file` is the end of the recording with the number 0, which an earlier recorder has begun.
+    pub(super) fn start(
+        location: &Location,
+        recipients: Recipients,
+        last_file: Option<ChangeFileName>,
+        notify: NoticeFunction,
+    ) -> Result<Self> {
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
-        let written = Arc::default();
+        let last_files = last_file.into_iter().map(|file| (0, file)).collect();
+        let written = Arc::new(Mutex::new(WrittenFiles { last_files, ..WrittenFiles::default() }));
+        let change_log = ChangeLog::open(location);
         let writer = WriterThread { change_log, recipients, notify, written: Arc::clone(&written) };
         let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
-        Ok(Self { thread: Some(thread.map_err(Error::io("writing", &location.to_path()))?), queue, written })
+        let thread = Some(thread.map_err(Error::io("writing", &location.to_path()))?);
+        Ok(Self { thread, queue, unqueued: VecDeque::new(), last_pushed: None, written })
     }
 
-    /// Waits until the queue has room, and moves the file into it. If the wait is cancelled, the file is still in
-    /// `unqueued_file`.
-    pub(super) async fn queue_file(&self, unqueued_file: &mut Option<UnwrittenFile>) -> Result<()> {
-        let permit = self.queue.reserve().await.map_err(|_| thread_ended_error())?;
-        if let Some(file) = unqueued_file.take() {
-            permit.send(WriterTask::WriteFile(Box::new(file)));
+    /// Adds an output. It is written after the next [`flush`](Self::flush).
+    pub(super) fn push(&mut self, output: Output) {
+        if let Output::File(file) = &output {
+            self.last_pushed = Some((file.recording, file.name.last_revision));
+        }
+        self.unqueued.push_back(output);
+    }
+
+    /// Waits until all outputs are in the queue of the thread. Nothing is lost if the wait is cancelled.
+    pub(super) async fn flush(&mut self) -> Result<()> {
+        while !self.unqueued.is_empty() {
+            let permit = self.queue.reserve().await.map_err(|_| thread_ended_error())?;
+            if let Some(output) = self.unqueued.pop_front() {
+                permit.send(WriterTask::Write(output));
+            }
         }
         Ok(())
     }
@@ -211,15 +258,9 @@ impl ChangeFileWriter {
         self.queue.is_closed()
     }
 
-    /// Returns whether the queue has room for a file.
-    pub(super) fn has_room_in_queue(&self) -> bool {
-        self.queue.capacity() > 0
-    }
-
-    /// Queues a status, which is written after all files that were queued before it. Returns false if the queue is
-    /// full.
-    pub(super) fn queue_status_if_room(&self, status: RecordingStatus) -> bool {
-        self.queue.try_send(WriterTask::WriteStatus(status)).is_ok()
+    /// Returns whether the queue has room for a file and a status.
+    pub(super) fn has_room(&self) -> bool {
+        self.queue.capacity() >= 2
     }
 
     /// Returns the size of the files that were written so far, in bytes.
@@ -227,17 +268,17 @@ impl ChangeFileWriter {
         lock(&self.written).report.size
     }
 
-    pub(super) fn written_files(&self) -> WrittenFiles {
+    pub(super) fn written(&self) -> WrittenFiles {
         lock(&self.written).clone()
     }
 
-    /// Waits until all queued files and `last_file` are written, and ends the thread.
+    /// Waits until all outputs are written, and ends the thread.
     ///
     /// # Errors
     /// The reason why the thread has ended earlier.
-    pub(super) async fn finish(&mut self, last_file: &mut Option<UnwrittenFile>) -> io::Result<()> {
+    pub(super) async fn finish(&mut self) -> io::Result<()> {
         // The queue is closed only if the thread has ended. Then its result has the reason.
-        if self.queue_file(last_file).await.is_ok() {
+        if self.flush().await.is_ok() {
             let _ = self.queue.send(WriterTask::Finish).await;
         }
         let Some(thread) = self.thread.take() else { return Ok(()) };
@@ -269,7 +310,7 @@ mod tests {
         let mut file = ChangeFile::new(String::new(), revision);
         let change = RecordedChange { is_deletion: false, stored_value };
         file.append_encoded_revision(&encode_revision([change]));
-        UnwrittenFile { name, file, history: 0 }
+        UnwrittenFile { name, file, recording: 0 }
     }
 
     fn make_random_bytes(len: usize) -> Vec<u8> {
@@ -283,20 +324,19 @@ mod tests {
         let repository = tempfile::tempdir().unwrap();
         let notify: NoticeFunction = Arc::new(|_| ());
         let mut writer =
-            ChangeFileWriter::start(&Location::local(repository.path()), Recipients::default(), notify).unwrap();
+            Writer::start(&Location::local(repository.path()), Recipients::default(), None, notify).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let [mut first, mut last] = [2, 3].map(|revision| Some(make_file(revision, ChangeFileId::NONE, b"")));
-        let report = runtime.block_on(async {
-            writer.queue_file(&mut first).await.unwrap();
-            writer.finish(&mut last).await.unwrap();
-            writer.written_files().report
-        });
+        for revision in [2, 3] {
+            writer.push(Output::File(Box::new(make_file(revision, ChangeFileId::NONE, b""))));
+        }
+        runtime.block_on(writer.finish()).unwrap();
+        let report = writer.written().report;
         assert_eq!((report.last_revision, report.files), (3, 2));
     }
 
     #[test]
     fn merges_files_since_last_large_one() {
-        let mut merger = ChangeFileMerger::default();
+        let mut merger = Merger::default();
         let (mut previous_id, mut merged_revisions) = (ChangeFileId::NONE, Vec::new());
         for revision in 2..=350 {
             let value = match revision {
@@ -306,7 +346,10 @@ mod tests {
             };
             let file = make_file(revision, previous_id, &value);
             previous_id = file.name.id;
-            if let Some((name, content)) = merger.merge_next_file(&file).unwrap() {
+            if let Some(MergedVersion { name, compressed: content, replaced }) = merger.merge_next_file(&file).unwrap()
+            {
+                let (first, last) = (replaced[0], replaced[replaced.len() - 1]);
+                assert_eq!((first.first_revision, last.id), (name.first_revision, name.id));
                 assert_eq!((name.id, name.last_revision), (previous_id, revision));
                 assert_eq!(
                     [name.first_arrival, name.last_arrival],
@@ -326,7 +369,7 @@ mod tests {
 
     #[test]
     fn merges_only_small_files_without_gap() {
-        let mut merger = ChangeFileMerger::default();
+        let mut merger = Merger::default();
         let large = make_random_bytes(MAX_COMPRESSED_MERGED_LEN);
         for file in [
             make_file(2, ChangeFileId::NONE, b""),

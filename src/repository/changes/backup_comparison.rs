@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use bbolt::{EntryMap, ReadError};
 
 use super::change_file::RecordedRevision;
+use crate::base::facts::are_different_clusters;
 use crate::snapshot::schema::{KeyValue, buckets};
 use crate::snapshot::verify::VerifiedSnapshot;
 
@@ -73,11 +74,6 @@ impl<'a> BackupComparison<'a> {
         let backup_id = self.backup.manifest().map_or("", |manifest| &manifest.cluster_id);
         self.keys_with_removed_change.is_empty() && !are_different_clusters(backup_id, recorded_cluster_id)
     }
-}
-
-/// Returns whether both ids are known, and differ. An id is 0 if the server did not return it.
-fn are_different_clusters(a: &str, b: &str) -> bool {
-    a != b && [a, b].iter().all(|id| !matches!(*id, "" | "0"))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ impl Recorder {
     pub(in crate::commands::record) async fn record_until_cancelled(mut self) -> Result<RecordingReport> {
         let progress = self.progress.clone();
         let received = tokio::select! {
-            received = Box::pin(self.receive_until_cancelled()) => Some(received),
+            received = Box::pin(self.receive()) => Some(received),
             () = progress.wait_after_request(MAX_RECEIVE_TIME) => None,
         };
         match received {
@@ -36,29 +36,29 @@ impl Recorder {
             Some(Err(_)) if self.writer.has_ended() => {}
             Some(Err(error)) => {
                 // Without a backup, the last changes could not be restored.
-                if self.position.as_ref().is_some_and(|position| position.has_backup) {
-                    let _ = timeout(MAX_WRITE_TIME_AFTER_ERROR, self.writer.finish(&mut self.unqueued_file)).await;
+                if self.builder.position.has_backup {
+                    let _ = timeout(MAX_WRITE_TIME_AFTER_ERROR, self.writer.finish()).await;
                 }
                 return Err(error);
             }
             None => {
                 // The dropped future may have held received changes, so the stop can't be successful.
-                self.final_revision_to_record = None;
+                self.final_revision = None;
                 // Changes that are discarded or not written are noticed below.
-                let _ = Box::pin(self.complete_and_queue_unfinished_file(None)).await;
+                self.end_watch(None);
             }
         }
         let write = async {
             tokio::select! {
-                finished = self.writer.finish(&mut self.unqueued_file) => finished.err(),
+                finished = self.writer.finish() => finished.err(),
                 () = progress.wait_after_request(self.max_stop_time) => None,
             }
         };
-        let (writer_error, last_backup) = tokio::join!(write, self.backups.wait_for_last_backup());
+        let (writer_error, last_backup) = tokio::join!(write, self.backups.wait_for_last(&self.builder.position));
         if let Some(revision) = last_backup {
             self.mark_backed_up(revision);
         }
-        let written = self.writer.written_files();
+        let written = self.writer.written();
         let reasons: Vec<String> = match writer_error {
             Some(error) => vec![error.to_string()],
             None => {
@@ -68,22 +68,21 @@ impl Recorder {
         if reasons.is_empty() {
             return Ok(written.report);
         }
-        let saved_revision = self.restorable.map(|(history, revision)| revision.max(written.last_revision(history)));
+        let saved_revision = self.restorable.map(|(number, revision)| revision.max(written.last_revision(number)));
         Err(Error::UnsavedChanges { path: self.location.to_path(), saved_revision, reason: reasons.join("; ") })
     }
 
     /// Returns why the received changes do not reach up to the stop, or can't be restored.
     fn find_recording_problem(&self) -> Option<String> {
-        let failures: Vec<String> = self.endpoint_failures.iter().map(|(url, why)| format!("{url}: {why}")).collect();
-        let cause = if failures.is_empty() { "no answer came in time".to_owned() } else { failures.join("; ") };
-        let Some(position) = &self.position else {
+        let (position, cause) = (&self.builder.position, self.failures.describe());
+        if position.cluster_id.is_empty() {
             return Some(format!("the recorder has not connected to the cluster ({cause})"));
-        };
+        }
         if position.lacks_discarded_changes() {
             return Some("the last received changes were discarded, because etcd may have left out deletions".into());
         }
-        if let Some((_, gap)) = &self.restart_reason {
-            return Some(format!("there is no backup after the last gap ({gap})"));
+        if let Some(gap) = &self.gap {
+            return Some(format!("there is no backup after the last gap ({})", gap.message));
         }
         if !position.has_backup {
             let problem = if self.has_started {
@@ -91,11 +90,11 @@ impl Recorder {
             } else {
                 "the first backup was not complete"
             };
-            return Some(self.backup_failure.as_ref().map_or(problem.to_owned(), |why| format!("{problem} ({why})")));
+            return Some(self.backups.failure.as_ref().map_or(problem.to_owned(), |why| format!("{problem} ({why})")));
         }
-        match self.final_revision_to_record {
+        match self.final_revision {
             None => Some(format!("the newest revision of the cluster could not be read ({cause})")),
-            Some(newest) if newest > position.last_revision => Some(format!(
+            Some(newest) if newest > position.covered() => Some(format!(
                 "the cluster is at revision {newest}, but only the revisions up to {} were received ({cause})",
                 position.last_revision
             )),
@@ -105,9 +104,9 @@ impl Recorder {
 
     /// Returns why received changes are not in the repository.
     fn find_writing_problem(&self, written: &WrittenFiles) -> Option<String> {
-        let (history, received) = self.last_completed?;
+        let (number, received) = self.writer.last_pushed?;
         let cause = written.failure.as_deref().unwrap_or("the write has not ended in time");
-        (written.last_revision(history) < received)
+        (written.last_revision(number) < received)
             .then(|| format!("the changes up to revision {received} were received, but not written ({cause})"))
     }
 }

@@ -4,13 +4,12 @@ use tokio::runtime::Builder;
 
 use super::*;
 use crate::base::progress::CancelAtOnce;
-use crate::client::{ClusterAccess, ReceivedChange};
+use crate::client::ClusterAccess;
 use crate::commands::backup::BackupOptions;
 use crate::commands::record::RecordingReport;
+use crate::commands::record::builder::tests::{at, put};
 
-/// Lets a recorder receive the old revision 6, which is the newest one, and stops it. `prepare` is called first.
-fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport> {
-    let repository = tempfile::tempdir().unwrap();
+pub(in crate::commands::record) fn options() -> RecordingOptions {
     let backup = BackupOptions {
         access: ClusterAccess::new(vec!["http://127.0.0.1:1".to_owned()]),
         stall_timeout: Duration::from_mins(1),
@@ -19,20 +18,21 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
         recipients: Vec::new(),
         allow_other_cluster: false,
     };
-    let options = RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) };
+    RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) }
+}
+
+/// Lets a recorder receive the old revision 6, which is the newest one, and stops it. `prepare` is called first.
+fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport> {
+    let repository = tempfile::tempdir().unwrap();
     let progress = Arc::new(DelayedCancellation::new(Arc::new(CancelAtOnce), Box::new(|| ())));
-    let mut recorder =
-        Recorder::start(&Location::local(repository.path()), &options, progress, Arc::new(|_| ())).unwrap();
-    recorder.has_started = true;
-    let position = HistoryPosition::start_new_history("a1".to_owned(), 5, 0, GapReason::RecorderStarted);
-    recorder.position = Some(position);
+    let location = Location::local(repository.path());
+    let mut recorder = Recorder::start(&location, &options(), progress, Arc::new(|_| ())).unwrap();
+    (recorder.has_started, recorder.gap, recorder.final_revision) = (true, None, Some(6));
+    recorder.builder.position = Position::start("a1".to_owned(), 5, 5, 0, GapReason::RecorderStarted);
     recorder.mark_backed_up(5);
-    recorder.final_revision_to_record = Some(6);
-    let late = LateRevisions { first: 6, last: 6, written_after: 0 };
-    recorder.before_watch = RevisionsToCatchUp { late, can_lack_deletions: false };
+    recorder.builder.start_watch(6, 0, false);
     prepare(&mut recorder);
-    let changes = vec![ReceivedChange { is_deletion: false, lease: 0, stored_value: b"value".to_vec() }];
-    assert!(recorder.handle_received_revision(&ReceivedRevision { revision: 6, changes }).is_ok());
+    recorder.builder.add(&put(6, b"key", 0), at(0)).unwrap();
     Builder::new_current_thread().enable_all().build().unwrap().block_on(recorder.record_until_cancelled())
 }
 
@@ -51,29 +51,29 @@ fn assert_unsaved(prepare: fn(&mut Recorder), saved: i64, expected: &str) {
 
 #[test]
 fn fails_if_it_discards_unchecked_revisions_when_it_stops() {
-    assert_unsaved(|recorder| recorder.before_watch.can_lack_deletions = true, 5, "were discarded");
+    assert_unsaved(|recorder| _ = recorder.builder.start_watch(6, 0, true), 5, "were discarded");
 }
 
 #[test]
-fn fails_if_it_stops_before_a_new_history_has_a_backup() {
-    let begin_history = |recorder: &mut Recorder| {
-        recorder.history += 1;
-        recorder.position.as_mut().unwrap().has_backup = false;
-        recorder.backup_failure = Some("disk full".to_owned());
+fn fails_if_it_stops_before_a_new_recording_has_a_backup() {
+    let begin_recording = |recorder: &mut Recorder| {
+        recorder.builder.number += 1;
+        recorder.builder.position.has_backup = false;
+        recorder.backups.failure = Some("disk full".to_owned());
     };
-    assert_unsaved(begin_history, 5, "there is no backup after the last gap (disk full)");
+    assert_unsaved(begin_recording, 5, "there is no backup after the last gap (disk full)");
 }
 
 #[test]
 fn fails_if_it_stops_after_it_has_found_a_gap() {
-    let find_gap = |recorder: &mut Recorder| recorder.restart_reason = Some((GapReason::Compacted, "why".to_owned()));
+    let find_gap = |recorder: &mut Recorder| recorder.gap = Some(Gap::new(GapReason::Compacted, "why"));
     assert_unsaved(find_gap, 6, "there is no backup after the last gap (why)");
 }
 
 #[test]
 fn fails_if_it_stops_behind_the_cluster() {
     let expected = "the cluster is at revision 9, but only the revisions up to 6 were received";
-    assert_unsaved(|recorder| recorder.final_revision_to_record = Some(9), 6, expected);
+    assert_unsaved(|recorder| recorder.final_revision = Some(9), 6, expected);
 }
 
 #[test]

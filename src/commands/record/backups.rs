@@ -1,0 +1,241 @@
+//! Runs the jobs of the [`BackupSchedule`] on separate threads, so that the recorder never waits for a slow repository.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::time::{Instant, timeout};
+
+use super::background_work::{BackgroundWork, CancellableThread, wait_for_background_work};
+use super::backup_schedule::{BackupSchedule, Job};
+use super::builder::FileBuilder;
+use super::connection_end::{ConnectionEnd, RecordingResult};
+use super::lookup::{self, Base, Recording};
+use super::position::Position;
+use super::writer::Writer;
+use super::{NoticeFunction, RecordingOptions, now};
+use crate::base::error::{Error, Result};
+use crate::base::facts::{MemberList, are_different_clusters};
+use crate::base::progress::{NoProgress, Progress, ProgressStage};
+use crate::base::threads::{CancelFlag, cancel_flag_of_this_thread};
+use crate::commands::backup::{BackupOptions, BackupReport, backup};
+use crate::repository::ClusterIdAndMembers;
+use crate::storage::Location;
+
+/// Time in which a cancelled backup can delete its incomplete files.
+const MAX_CLEANUP_TIME: Duration = Duration::from_secs(10);
+
+/// Time limit for the check whether the repository contains backups of another cluster.
+const MAX_CLUSTER_CHECK_TIME: Duration = Duration::from_secs(10);
+
+/// Result of a [`Job`].
+pub(super) enum Outcome {
+    Backup(Result<Box<BackupReport>>),
+    Check(Result<Vec<Base>>),
+}
+
+/// The backups of a recorder.
+pub(super) struct Backups {
+    location: Location,
+    options: BackupOptions,
+    progress: Arc<dyn Progress>,
+    schedule: BackupSchedule,
+    running: BackgroundWork<Outcome>,
+    /// Names of the backups that this recorder has taken during the current recording.
+    own: Vec<String>,
+    /// Error of the last backup, if it has failed.
+    pub(super) failure: Option<String>,
+}
+
+impl Backups {
+    pub(super) fn new(location: &Location, options: &RecordingOptions, progress: Arc<dyn Progress>) -> Self {
+        let (location, schedule) = (location.clone(), BackupSchedule::new(options, Instant::now()));
+        Self {
+            location,
+            options: options.backup.clone(),
+            progress,
+            schedule,
+            running: None,
+            own: Vec::new(),
+            failure: None,
+        }
+    }
+
+    pub(super) fn check_interval(&self) -> Duration {
+        self.schedule.check_interval
+    }
+
+    /// Returns whether the recording needs a backup that was not started yet.
+    pub(super) fn is_required(&self) -> bool {
+        self.schedule.is_required()
+    }
+
+    /// Requests the first backup of a new recording.
+    pub(super) fn begin_recording(&mut self, reason: &str, notify: &NoticeFunction) {
+        self.own.clear();
+        self.require(reason, notify);
+    }
+
+    fn require(&mut self, reason: &str, notify: &NoticeFunction) {
+        let pause = match self.schedule.require(Instant::now()).as_secs() {
+            0 => String::new(),
+            seconds => format!("; several were needed in a short time, so it starts in {seconds} seconds"),
+        };
+        notify(format!("a new backup is needed, because {reason}{pause}"));
+    }
+
+    /// Requests a backup although the recording has a good one.
+    pub(super) fn want(&mut self, reason: &str, notify: &NoticeFunction) {
+        if self.schedule.want() {
+            notify(format!("a new backup is needed, because {reason}"));
+        }
+    }
+
+    /// Starts the next job in the background, if one is due.
+    pub(super) fn start_due(&mut self, builder: &FileBuilder, writer: &Writer, is_stopping: bool) {
+        if self.running.is_some() {
+            return;
+        }
+        let Some(job) = self.schedule.next_job(Instant::now(), is_stopping) else { return };
+        let location = self.location.clone();
+        self.running = Some(match job {
+            Job::Backup => {
+                let backup = back_up(location, self.options.clone(), Arc::clone(&self.progress));
+                Box::pin(async { Outcome::Backup(backup.await.map(Box::new)) })
+            }
+            Job::Check => {
+                let recording = Recording {
+                    last_file: writer.written().last_file(builder.number),
+                    own: self.own.clone(),
+                    is_encrypted: !self.options.recipients.is_empty(),
+                };
+                let check = run_on_thread(location, move |location| lookup::bases(location, &recording));
+                Box::pin(async { Outcome::Check(check.await) })
+            }
+        });
+    }
+
+    /// Waits for the result of the running job. Waits forever if there is none.
+    pub(super) async fn wait(&mut self) -> Outcome {
+        wait_for_background_work(&mut self.running).await
+    }
+
+    /// Waits a short time until a running backup is complete, or is cancelled and has deleted its incomplete files.
+    /// Returns its revision if it is a backup of the recording.
+    pub(super) async fn wait_for_last(&mut self, position: &Position) -> Option<i64> {
+        let running = self.running.take().filter(|_| self.schedule.is_backing_up())?;
+        let Ok(Outcome::Backup(Ok(report))) = timeout(MAX_CLEANUP_TIME, running).await else { return None };
+        self.is_base(&report, position).then_some(report.manifest.revision)
+    }
+
+    /// Returns whether a new backup was started during the current recording, and is of its cluster.
+    fn is_base(&self, report: &BackupReport, position: &Position) -> bool {
+        !self.is_required() && !are_different_clusters(&report.manifest.cluster_id, &position.cluster_id)
+    }
+
+    /// Notes a complete backup. Returns whether it is a backup of the recording.
+    pub(super) fn note_backup(&mut self, report: &BackupReport, position: &Position, notify: &NoticeFunction) -> bool {
+        let file_name = report.path.file_name().unwrap_or_default().to_string_lossy();
+        let name = file_name.split('.').next().unwrap_or_default().to_owned();
+        let is_base = self.is_base(report, position);
+        self.failure = None;
+        self.schedule.backed_up(name.clone(), Instant::now());
+        if is_base {
+            self.own.push(name);
+        } else if !self.is_required() {
+            self.require("another cluster has sent the last one", notify);
+        }
+        is_base
+    }
+
+    pub(super) fn note_failure(&mut self, error: &Error, notify: &NoticeFunction) {
+        let pause = self.schedule.failed(Instant::now());
+        notify(format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
+        self.failure = Some(error.to_string());
+    }
+
+    /// Notes the listed backups of the recording. Returns whether one of them is good.
+    pub(super) fn note_bases(&mut self, bases: &[Base], notify: &NoticeFunction) -> bool {
+        let now = now();
+        let has_good = bases.iter().any(|base| base.is_good);
+        // A restore without a time or revision uses only the newest backup.
+        let bad = bases.iter().rfind(|base| base.created_at <= now.unix_millis / 1000).filter(|base| !base.is_good);
+        let reason = bad.map(|bad| format!("the backup {} is bad; 'dcos-etcdctl list' shows why", bad.name));
+        if !has_good {
+            self.require(reason.as_deref().unwrap_or("the recorded changes have no good backup"), notify);
+        } else if let Some(reason) = reason {
+            self.want(&reason, notify);
+        }
+        self.own.retain(|name| bases.iter().any(|base| base.name == *name));
+        self.schedule.checked(Some(bases), now);
+        has_good
+    }
+
+    /// A store that fails is reported by the next write or backup.
+    pub(super) fn note_failed_check(&mut self) {
+        self.schedule.checked(None, now());
+    }
+}
+
+/// Returns an error if the repository contains backups of another cluster. A repository that can't be read within a few
+/// seconds is accepted, because each backup checks this again.
+pub(super) async fn check_cluster(
+    location: &Location,
+    options: &BackupOptions,
+    cluster_id: &str,
+    list: MemberList,
+) -> RecordingResult<()> {
+    let is_proxy = list.is_from_proxy();
+    let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
+    let check = run_on_thread(location.clone(), move |location| lookup::admit(location, &cluster));
+    let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
+    if checked.is_ok() || !is_proxy {
+        return checked.map_err(ConnectionEnd::OtherCluster);
+    }
+    // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the snapshot.
+    match back_up(location.clone(), options.clone(), Arc::new(NoProgress)).await {
+        Ok(_) => Ok(()),
+        Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEnd::OtherCluster(error)),
+        Err(error) => Err(ConnectionEnd::Reconnect(error.to_string())),
+    }
+}
+
+/// Progress of a backup thread. It also cancels the backup when the recorder no longer waits for it.
+struct ThreadProgress {
+    progress: Arc<dyn Progress>,
+    is_cancelled: CancelFlag,
+}
+
+impl Progress for ThreadProgress {
+    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
+        !self.is_cancelled.load(Ordering::Relaxed)
+            && self.progress.should_continue_after_report(stage, done_bytes, total_bytes)
+    }
+}
+
+/// Takes a backup. If the returned future is dropped, the backup is cancelled.
+async fn back_up(location: Location, options: BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
+    let work = move |location: &Location| {
+        let progress = Arc::new(ThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(Error::io("backing up to", &location.to_path()))?;
+        let result = runtime.block_on(Box::pin(backup(location, &options, progress)));
+        // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
+        runtime.shutdown_background();
+        result
+    };
+    run_on_thread(location, work).await
+}
+
+/// Runs `work` on a new thread. If the returned future is dropped, the thread is cancelled.
+async fn run_on_thread<T: Send + 'static>(
+    location: Location,
+    work: impl FnOnce(&Location) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let path = location.to_path();
+    let thread_error = |error| Error::io("backing up to", &path)(error);
+    let thread = CancellableThread::start("dcos-etcd-backup", move || work(&location)).map_err(thread_error)?;
+    thread.wait_for_result().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
+}

@@ -1,0 +1,157 @@
+"""Tests that a recorder takes a new backup when the recorded changes need one, and only then."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pyrage  # type: ignore[import-untyped]
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from support.etcd_flags import QUICK_START
+from support.etcd_releases import LINES, find_etcd
+from support.gateway import connect
+from support.recording import count_backups, read_value, record
+from support.waiting import wait_for_next_second, wait_for_time_between_changes, wait_until
+
+
+def list_warnings(repository: Path, revision: int) -> str:
+    data_dir = repository.with_name("data")
+    return " ".join(dcos_etcd.restore(repository, revision=revision, data_dir=data_dir, dry_run=True).warnings)
+
+
+@pytest.mark.parametrize("excluded", ["/events/", "key"], ids=["last revision kept", "last revision dropped"])
+def test_records_a_cluster_with_holes_in_its_revisions(excluded: str, scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        gateway = connect(cluster)
+        for number in range(20):
+            gateway.put(b"/events/%d" % number, b"")
+            gateway.put(b"key", b"old")
+        dcos_etcd.Repository(repository).backup(**cluster.access)
+        cluster.remove_data()
+        dcos_etcd.restore(repository, exclude_prefixes=[excluded], **cluster.members[0].restore_arguments)
+        cluster.start()
+        with record(repository, cluster.endpoints) as recorder:
+            end = connect(cluster).put(b"key", b"new")
+            recorder.wait_for(end)
+            recorder.stop()
+
+    assert count_backups(repository) == 2
+    assert [span.last_revision for span in dcos_etcd.Repository(repository).list().spans] == [end]
+    assert read_value(repository, end) == b"new"
+
+
+def test_stops_without_an_error_if_the_last_revision_is_a_hole(scratch: Path) -> None:
+    with Cluster.restored({"key": "", "dropped": ""}, extra_args=QUICK_START) as cluster:
+        dcos_etcd.backup(scratch / "all.db", **cluster.access)
+        cluster.remove_data()
+        dcos_etcd.restore(scratch / "all.db", prefixes=["key"], **cluster.members[0].restore_arguments)
+        cluster.start()
+        with record(scratch / "backups", cluster.endpoints) as recorder:
+            recorder.stop()
+
+    assert count_backups(scratch / "backups") == 1
+
+
+def test_restores_the_last_write_before_a_crash(scratch: Path) -> None:
+    """The last file is completed without a connection, so it lacks the compaction that the newest backup has."""
+    path = scratch / "backups"
+    repository = dcos_etcd.Repository(path)
+    with Cluster(1, extra_args=QUICK_START) as cluster, record(path, cluster.endpoints, "--max-delay=1h") as recorder:
+        gateway = connect(cluster)
+        [first_backup] = path.glob("snapshots/*.json")
+        wait_until((path / "changes" / "recording-status.json").exists)
+        gateway.compact([gateway.put(b"key", b"old") for _ in range(5)][-1])
+        repository.backup(**cluster.access)
+        first_backup.unlink()
+        end = gateway.put(b"key", b"last")
+        wait_for_time_between_changes(cluster)
+        cluster.members[0].kill()
+        recorder.wait_for(end)
+
+    assert read_value(path, end) == b"last"
+
+
+def test_does_not_continue_after_a_damaged_file(scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        gateway = connect(cluster)
+        with record(repository, cluster.endpoints) as recorder:
+            recorder.wait_for(gateway.put(b"key", b"old"))
+        [damaged] = repository.glob("changes/*.zst")
+        damaged.write_bytes(damaged.read_bytes()[:-1])
+        with record(repository, cluster.endpoints) as recorder:
+            end = gateway.put(b"key", b"new")
+            recorder.stop()
+
+    assert f"{damaged.name} is damaged" in recorder.log.read_text()
+    assert count_backups(repository) == 2
+    assert read_value(repository, end) == b"new"
+
+
+def test_each_change_of_the_key_begins_a_recording(scratch: Path) -> None:
+    repository = scratch / "backups"
+    keys = [None, pyrage.x25519.Identity.generate(), pyrage.x25519.Identity.generate(), None]
+    revisions = []
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        for key in keys:
+            with record(
+                repository, cluster.endpoints, *([f"--recipient={key.to_public()}"] if key else [])
+            ) as recorder:
+                revisions.append(connect(cluster).put(b"key", b"%d" % len(revisions)))
+                recorder.stop()
+            wait_for_next_second()
+
+    listed = dcos_etcd.Repository(repository).list()
+    assert [backup.encrypted for backup in listed.snapshots] == [False, True, True, False]
+    assert [span.last_revision for span in listed.spans] == revisions
+    identity = scratch / "identity"
+    identity.touch(0o600)
+    identity.write_text(f"{keys[1]}\n{keys[2]}\n")
+    for number, revision in enumerate(revisions):
+        with dcos_etcd.open(repository, revision=revision, identity=identity) as snapshot:
+            assert snapshot["key"].value == b"%d" % number
+
+
+@pytest.mark.parametrize("release_line", [LINES[0], LINES[-1]])
+def test_backs_up_after_authentication_was_enabled(release_line: str, scratch: Path) -> None:
+    repository = scratch / "backups"
+    with (
+        Cluster(1, binaries=find_etcd(release_line), extra_args=QUICK_START) as cluster,
+        record(repository, cluster.endpoints, "--user=root:root") as recorder,
+    ):
+        [open_backup] = repository.glob("snapshots/*.json")
+        before = connect(cluster).put(b"key", b"open")
+        recorder.wait_for(before)
+        cluster.enable_auth()
+        wait_until(lambda: "authentication is enabled" in str(dcos_etcd.verify(repository).warnings))
+        after = connect(cluster).put(b"key", b"secret")
+        recorder.wait_for(after)
+        recorder.stop()
+
+    assert "after the backup" not in list_warnings(repository, after)
+    for manifest in set(repository.glob("snapshots/*.json")) - {open_backup}:
+        manifest.unlink()
+    assert "after the backup" not in list_warnings(repository, before)
+    assert "authentication was enabled after the backup" in list_warnings(repository, after)
+
+
+@pytest.mark.parametrize("version", ["3.5.1", None], ids=["status needs a token", "default"])
+def test_backs_up_after_a_user_was_deleted(version: str | None, scratch: Path) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, version=version, auth=True, extra_args=QUICK_START) as cluster:
+        cluster.etcdctl("user", "add", "former:password")
+        with record(repository, cluster.endpoints, "--user=root:root") as recorder:
+            recorder.wait_for(connect(cluster).put(b"key", b"before"))
+        cluster.etcdctl("user", "delete", "former")
+        after = connect(cluster).put(b"key", b"after")
+        connect(cluster).put(b"key", b"last")
+        with record(repository, cluster.endpoints, "--user=root:root") as recorder:
+            recorder.wait_for_message("backup: ")
+            recorder.stop()
+
+    assert "users, roles or authentication were changed after the backup" in list_warnings(repository, after)
+    with dcos_etcd.open(repository) as snapshot:
+        assert [user.name for user in snapshot.users] == ["root"]
