@@ -22,8 +22,7 @@ const MAX_NEW_TOKENS: u32 = 5;
 /// Maximum number of parallel requests for leases, users and roles. Each lease, user and role needs its own request.
 const MAX_PARALLEL_REQUESTS: usize = 16;
 
-/// Maximum number of parallel requests for leases next to a watch. The watch lets answers collect for 25 ms, so this
-/// allows about 5,000 requests per second.
+/// Maximum number of parallel requests for the leases of a recorder, whose files wait for the answers.
 const MAX_PARALLEL_TTL_REQUESTS: usize = 128;
 
 /// Maximum size of an answer to a Range request in bytes. If a page of keys is larger, `ClusterKeyReader` requests it

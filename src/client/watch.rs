@@ -67,16 +67,17 @@ impl KeySpaceWatch {
     ///
     /// The caller may drop the returned future, and call the function again. No message is lost.
     ///
-    /// After each batch of messages, the function blocks its thread for 25 ms. So it needs its own runtime.
+    /// If `may_pause` is true, the function blocks its thread for 25 ms after each batch of messages. That also delays
+    /// all other requests of the runtime.
     ///
     /// # Errors
     /// The reason why the watch has ended.
-    pub async fn next_message(&mut self) -> RequestResult<WatchMessage> {
+    pub async fn next_message(&mut self, may_pause: bool) -> RequestResult<WatchMessage> {
         loop {
             let received = if let Some(ready) = self.stream.message().now_or_never() {
                 ready
             } else {
-                if std::mem::take(&mut self.needs_pause) {
+                if std::mem::take(&mut self.needs_pause) && may_pause {
                     // With the sleep of Tokio, the task of the connection would still wake up for each message.
                     std::thread::sleep(BATCH_PAUSE);
                 }

@@ -184,8 +184,9 @@ impl Recorder {
         let (mut last_message, mut last_check) = (Instant::now(), Instant::now());
         let mut ttls: TtlRequest = None;
         loop {
+            let may_pause = ttls.is_none();
             tokio::select! {
-                message = watch.next_message() => {
+                message = watch.next_message(may_pause) => {
                     last_message = Instant::now();
                     self.add_message(message?, &connection).await?;
                 }
