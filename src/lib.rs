@@ -20,7 +20,6 @@ pub mod member;
 #[cfg(feature = "client")]
 pub mod client;
 
-#[cfg(feature = "client")]
 pub mod repository;
 
 pub mod commands;

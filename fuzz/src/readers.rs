@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dcos_etcd::base::progress::NoProgress;
-use dcos_etcd::commands::restore::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions, restore};
+use dcos_etcd::commands::restore::{AuthAndLeaseOptions, NoMoveHooks, RestoreOptions, RewriteOptions, restore};
 use dcos_etcd::member::raft::BootstrapConfig;
 use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::snapshot::schema::KeyVersion;
@@ -195,7 +195,7 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         dry_run,
         ..RestoreOptions::new(data_dir.clone(), bootstrap)
     };
-    match restore(&Location::local(path), &options, &NoProgress) {
+    match restore(&Location::local(path), &options, &NoProgress, &NoMoveHooks) {
         Ok(_) => {}
         // A restore is rejected if the revision bump would exceed the maximum revision.
         Err(Error::InvalidArgument { .. }) if current > (1 << 61) - 2_000 => return,

@@ -48,7 +48,7 @@ from dcos_etcd._calls.arguments import (
     encode_keys,
     read_identities,
 )
-from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.moments import TimeAgo, choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
 from dcos_etcd._paths import clean_local_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
     from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revision, Time
+    from dcos_etcd._calls.moments import Revision, Time, TimeAgo
     from dcos_etcd.models import DataDirMoveHooks, Tls
 
     InitialCluster = str | Mapping[str, str | Iterable[str]]
@@ -273,6 +273,7 @@ def restore(
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
     options: dict[str, object] = {
         "at": moment.at,
+        "is_age": isinstance(at, TimeAgo),
         "data_dir": data_dir,
         "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
         "existing": existing,

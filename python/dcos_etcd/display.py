@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from datetime import datetime, timezone
 from functools import singledispatch
-from itertools import pairwise
 
 from dcos_etcd import models
 from dcos_etcd._output.formats import (
@@ -15,13 +14,6 @@ from dcos_etcd._output.formats import (
     to_json_value,
 )
 from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
-from dcos_etcd.models._restorable import (
-    list_failed_revision_drills,
-    list_parts_without_backup,
-    list_recorded_ranges,
-    list_restorable_ranges,
-    merge_overlapping_ranges,
-)
 from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
@@ -41,6 +33,9 @@ _GAP_DESCRIPTIONS = {
     "too-far-behind": "'record' was too far behind",
     "server-skipped-revisions": "a server left out revisions",
     "files-deleted": "deleted, for example by 'prune'",
+    "received-late": "recorded later: use --revision, not --at",
+    "clock-set-back": "the clock was set back: use --revision, not --at",
+    "file-damaged": "a change file is damaged",
     "unknown": "changes were not recorded",
 }
 
@@ -49,6 +44,7 @@ _UNCHECKED_DESCRIPTIONS = {
     "drill-age": "the age of the last test restore (no --max-drill-age)",
     "backup-data": "the data in the newest backup ('drill' tests it)",
     "change-data": "the data in the recorded changes ('drill --at random' tests it)",
+    "change-files": "old or encrypted change files (no --read-all or --identity)",
     "recording": "whether changes are still recorded (there is no recording status)",
 }
 
@@ -123,25 +119,29 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
     )
     changes = (
         (to_json_value(one.started_at), to_json_value(one.ended_at), f"{one.first_revision} to {one.last_revision}")
-        for one in list_restorable_ranges(backups)
+        for one in backups.restorable
     )
-    gaps = [
-        (before.ended_at, after.started_at, _GAP_DESCRIPTIONS[after.start_reason])
-        for before, after in pairwise(merge_overlapping_ranges(list_recorded_ranges(backups)))
-    ]
-    gaps += [
-        (one.started_at, one.ended_at, f"no good backup for revisions {one.first_revision} to {one.last_revision}")
-        for one in list_parts_without_backup(backups)
-    ]
-    gap_rows = ((to_json_value(start), to_json_value(end), reason) for start, end, reason in sorted(gaps))
-    failed = ((drill.tested_data, drill.failure) for drill in list_failed_revision_drills(backups))
+    gaps = ((to_json_value(gap.started_at), to_json_value(gap.ended_at), _describe_gap(gap)) for gap in backups.gaps)
+    failed = ((drill.tested_data, drill.failure) for drill in backups.failed_drills)
     tables = (
         ReportTable("backups", columns, rows, right_aligned=["AGE", "SIZE"]),
         ReportTable("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes),
-        ReportTable("gaps", ("GAP FROM", "TO", "REASON"), gap_rows),
+        ReportTable("gaps", ("GAP FROM", "TO", "REASON"), gaps),
         ReportTable("failed test restores", ("NOT RESTORABLE", "REASON"), failed),
     )
-    return PrintableReport("Backups", tuple(table for table in tables if table.rows))
+    blocks: list[ReportBlock] = [table for table in tables if table.rows]
+    if backups.unchecked_files:
+        files = format_count(backups.unchecked_files, "old or encrypted change file")
+        blocks.append(FieldList([("not checked", f"{files} (pass --read-all, and --identity for encrypted ones)")]))
+    damage = (file.message + ("; other files have its changes" if file.has_copy else "") for file in backups.damaged)
+    return PrintableReport("Backups", tuple(blocks), tuple(damage))
+
+
+def _describe_gap(gap: models.RecordingGap) -> str:
+    revisions = gap.revisions and "revisions {} to {}".format(*gap.revisions)
+    if gap.reason == "no-backup":
+        return f"no good backup for {revisions}"
+    return _GAP_DESCRIPTIONS[gap.reason] + (f" ({revisions})" if revisions else "")
 
 
 def _format_backup_notes(backup: models.StoredBackup, last_drill: models.DrillResult | None) -> str:
@@ -206,7 +206,7 @@ def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport
         *([("files with changes", f"{report.change_files} ({fate})")] if report.change_files else []),
     ]
     table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
-    return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)))
+    return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)), report.warnings)
 
 
 @build_printable_report.register

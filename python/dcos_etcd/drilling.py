@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import check_integer, convert_snapshot_path, read_identities
 from dcos_etcd._calls.tasks import make_model_task
-from dcos_etcd._drill.choice import NOT_STORED, choose, choose_drill_source  # noqa: F401
+from dcos_etcd._drill.choice import NOT_STORED, choose
 from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: F401
 from dcos_etcd._drill.leftovers import delete_directories_of_killed_drills  # noqa: F401
 from dcos_etcd._drill.runner import Drill, run_blocking

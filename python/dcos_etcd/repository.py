@@ -10,7 +10,7 @@
 from __future__ import annotations
 
 import inspect
-from datetime import datetime, timedelta, timezone
+from datetime import timedelta
 from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -25,22 +25,20 @@ from dcos_etcd._calls.arguments import (
     convert_snapshot_path,
     convert_timeout_to_seconds,
     convert_to_string_list,
+    read_identities,
 )
 from dcos_etcd._calls.tasks import StartableTask, get_task_creator, make_blocking, make_model_task
-from dcos_etcd._output.formats import format_age
 from dcos_etcd._paths import clean_repository_path
 from dcos_etcd.drilling import drill_backup_and_store_result
-from dcos_etcd.models import BackupList, PruneReport, RepositoryAlarm, RepositoryCheck
-from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._restorable import find_end_of_last_range, list_failed_revision_drills
+from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
     from typing import Concatenate, ParamSpec
 
-    from dcos_etcd._calls.arguments import ProgressArgument, StrPath
-    from dcos_etcd.models import StoredBackup, Tls
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd.models import Tls
 
     P = ParamSpec("P")
 
@@ -48,30 +46,8 @@ __all__ = ["Repository"]
 
 R = TypeVar("R")
 
-_MESSAGES_BY_PROBLEM = {
-    "from-future": (
-        "{name} is from the future: correct the clock of the machine that backs up, or of this one, or delete this "
-        "backup if its time is wrong"
-    ),
-    "not-restorable": "{name} can't be restored: {failure}",
-    "incomplete": "the archive or the manifest of {name} is incomplete: copy both again, or delete this backup",
-    "unreadable": "{name} can't be read: {failure}",
-}
-
-_MAX_RECORDING_DELAY = timedelta(minutes=10)
-"""The time after which a change must be recorded. It is long, because the clocks of the machines can differ."""
-
-_MAX_FIRST_BACKUP_TIME = timedelta(minutes=10)
-"""The time after which the first backup of a new history must be complete."""
-
-_MAX_TIME_WITHOUT_BACKUP = timedelta(days=1)
-"""The time for which recorded changes count instead of a new backup. They contain no users and roles."""
-
 _MAX_AGE_SECONDS = 10**12
-"""An age that no backup reaches. Longer limits mean the same, but do not fit into a `timedelta`."""
-
-_RECORDING_STATUS_FILE = "changes/recording-status.json"
-"""The file in a repository that a recorder replaces every minute."""
+"""An age that no backup reaches. Longer limits mean the same, but may not fit into the integers of the core."""
 
 
 class RepositoryPath:
@@ -106,16 +82,34 @@ def make_repository_method(
 
 
 @make_blocking
-def list_backups(path: StrPath) -> StartableTask[BackupList]:
-    """List all complete backups. Interrupted backups and unknown files are ignored."""
-    return make_model_task(BackupList, _core.list_backups_drills_and_changes(convert_snapshot_path(path)))
+def list_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath, *, identity: IdentityFiles = None, read_all: bool = False
+) -> StartableTask[BackupList]:
+    """List all complete backups, and the revisions and times that can be restored from the recorded changes.
+
+    Interrupted backups and unknown files are ignored. The newest change files are read to find damage: up to 1,000
+    files and 64 MiB. `BackupList.unchecked_files` counts the others.
+
+    Args:
+        identity: The file with the private key. Without it, encrypted change files are not read.
+        read_all: Read all change files.
+    """
+    identities = read_identities(identity)
+    return make_model_task(
+        BackupList, _core.list_repository(convert_snapshot_path(path), identities=identities, read_all=read_all)
+    )
 
 
 @make_blocking
 def check_backups(  # noqa: D417 - the method of `Repository` has no path
-    path: StrPath, *, max_age: float | timedelta | None = None, max_drill_age: float | timedelta | None = None
+    path: StrPath,
+    *,
+    max_age: float | timedelta | None = None,
+    max_drill_age: float | timedelta | None = None,
+    identity: IdentityFiles = None,
+    read_all: bool = False,
 ) -> StartableTask[RepositoryCheck]:
-    """Check the age of the backups, the results of test restores, and whether changes are still recorded.
+    """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
 
     The data in the backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
 
@@ -123,123 +117,21 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_age: The maximum age of the newest saved data, in seconds or as `timedelta`. This data is the newest good
             backup, with the changes that were recorded after it without a gap. `None` means no limit.
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
+        identity: As in `list`.
+        read_all: As in `list`.
     """
-    max_ages = [
-        None if age is None else timedelta(seconds=min(convert_timeout_to_seconds(name, age), _MAX_AGE_SECONDS))
+    data_age, drill_age = (
+        None if age is None else int(min(convert_timeout_to_seconds(name, age), _MAX_AGE_SECONDS))
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
-    ]
-
-    def check_listed_backups(core_result: object) -> RepositoryCheck:
-        listed, now = build_model(BackupList, core_result), datetime.now(timezone.utc)
-        return _build_repository_check(listed, now, *max_ages, recording_status_file=f"{path}{_RECORDING_STATUS_FILE}")
-
-    return StartableTask(_core.list_backups_drills_and_changes(convert_snapshot_path(path)), check_listed_backups)
-
-
-def _find_alarms_about_unrestorable_revisions(listed: BackupList) -> list[RepositoryAlarm]:
-    """Return an alarm for each revision whose last test restore has failed, if its changes were not deleted."""
-    return [
-        RepositoryAlarm(
-            id="changes-not-restorable",
-            message=f"revision {drill.revision} can't be restored from the recorded changes: {drill.failure}",
-        )
-        for drill in list_failed_revision_drills(listed)
-    ]
-
-
-def _find_alarms_about_changes_without_backup(
-    listed: BackupList, newest: StoredBackup | None, now: datetime
-) -> list[RepositoryAlarm]:
-    """Return an alarm if the newest changes can't be added to a backup, and the newest backup does not contain them."""
-    if newest is None or not listed.spans:
-        return []
-    last = listed.spans[-1]
-    is_backup_expected = last.start_reason != "files-deleted" and now - last.started_at <= _MAX_FIRST_BACKUP_TIME
-    if last.backup_names or newest.created_at > last.ended_at or is_backup_expected:
-        return []
-    message = (
-        f"the recorded revisions {last.first_revision} to {last.last_revision} can't be restored, because their backup "
-        "or earlier changes are missing: run 'dcos-etcdctl backup REPO/'"
     )
-    return [RepositoryAlarm(id="changes-without-backup", message=message)]
-
-
-def _find_time_of_newest_saved_data(listed: BackupList, backup: StoredBackup) -> datetime:
-    """Return the time of a backup, or the time until which all changes after it are recorded."""
-    last_range = listed.spans[-1] if listed.spans else None
-    if last_range and backup.name in last_range.backup_names:
-        saved_until = find_end_of_last_range(listed)
-    elif last_range and last_range.ended_at > backup.created_at:
-        saved_until = backup.created_at
-    else:
-        # No change was recorded after the backup. So the cluster was idle from the backup to `changes_saved_until`.
-        saved_until = listed.changes_saved_until or backup.created_at
-    return min(max(backup.created_at, saved_until), backup.created_at + _MAX_TIME_WITHOUT_BACKUP)
-
-
-def _list_unchecked_properties(
-    listed: BackupList, newest: StoredBackup | None, max_age: timedelta | None, max_drill_age: timedelta | None
-) -> tuple[str, ...]:
-    """Return the value of `RepositoryCheck.not_checked`."""
-    tested = {drill.backup for drill in listed.drills if not drill.failure}
-    is_unchecked = {
-        "age": max_age is None,
-        "drill-age": max_drill_age is None,
-        "backup-data": newest is not None and newest.name not in tested,
-        "change-data": bool(listed.spans),
-        "recording": bool(listed.spans) and listed.changes_saved_until is None,
-    }
-    return tuple(name for name, applies in is_unchecked.items() if applies)
-
-
-def _build_repository_check(
-    listed: BackupList,
-    now: datetime,
-    max_age: timedelta | None,
-    max_drill_age: timedelta | None,
-    *,
-    recording_status_file: str,
-) -> RepositoryCheck:
-    newest = next((backup for backup in reversed(listed.snapshots) if backup.problem is None), None)
-    last_drill = next((drill for drill in reversed(listed.drills) if not drill.failure), None)
-    last_failures = {drill.backup: drill.failure for drill in listed.drills}
-    alarms: list[RepositoryAlarm] = []
-    for backup in listed.snapshots:
-        # Only the newest backup gets the alarm for a time in the future, because a wrong clock can affect many backups.
-        if backup.problem and (backup.problem != "from-future" or backup is listed.snapshots[-1]):
-            message = _MESSAGES_BY_PROBLEM[backup.problem]
-            message = message.format(name=backup.name, failure=backup.read_error or last_failures.get(backup.name))
-            alarms.append(RepositoryAlarm(id=f"backup-{backup.problem}", message=message))
-    if newest is None:
-        alarms.append(
-            RepositoryAlarm(id="no-backup", message="there is no good backup: run 'dcos-etcdctl backup REPO/'")
-        )
-    elif max_age is not None and now - _find_time_of_newest_saved_data(listed, newest) > max_age:
-        message = f"the newest good backup is {format_age(now - newest.created_at)} old: check the job that backs up"
-        alarms.append(RepositoryAlarm(id="backup-too-old", message=message))
-    if max_drill_age is not None and (last_drill is None or now - last_drill.finished_at > max_drill_age):
-        last = f"for {format_age(now - last_drill.finished_at)}" if last_drill else "yet"
-        message = f"no test restore was successful {last}: run 'dcos-etcdctl drill REPO'"
-        alarms.append(RepositoryAlarm(id="drill-too-old", message=message))
-    alarms += _find_alarms_about_unrestorable_revisions(listed)
-    alarms += _find_alarms_about_changes_without_backup(listed, newest, now)
-    saved_until = listed.changes_saved_until
-    if saved_until and now - saved_until > _MAX_RECORDING_DELAY:
-        message = (
-            f"the changes of the last {format_age(now - saved_until)} are not recorded: check the service that runs "
-            f"'dcos-etcdctl record', or delete {recording_status_file} if you have stopped it on purpose"
-        )
-        alarms.append(RepositoryAlarm(id="changes-not-recorded", message=message))
-    return RepositoryCheck(
-        healthy=not alarms,
-        alarms=tuple(alarms),
-        backups=len(listed.snapshots),
-        total_size=sum(backup.size for backup in listed.snapshots),
-        newest=newest,
-        last_drill=last_drill,
-        changes_saved_until=saved_until,
-        not_checked=_list_unchecked_properties(listed, newest, max_age, max_drill_age),
+    core_task = _core.check_repository(
+        convert_snapshot_path(path),
+        identities=read_identities(identity),
+        read_all=read_all,
+        max_age=data_age,
+        max_drill_age=drill_age,
     )
+    return make_model_task(RepositoryCheck, core_task)
 
 
 @make_blocking
@@ -253,6 +145,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     keep_monthly: int = 0,
     keep_within: float | timedelta = 0,
     dry_run: bool = False,
+    identity: IdentityFiles = None,
 ) -> StartableTask[PruneReport]:
     """Delete the backups that no rule keeps, and old manifests without an archive.
 
@@ -260,6 +153,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
     exception: another program may still copy an incomplete archive, so it is not deleted if a rule would keep the
     complete archive. If the repository can't be listed completely, nothing is deleted.
+
+    Before older backups are deleted, the newest good one is read. If it is damaged, the one before it is kept.
 
     Args:
         keep_last: Keep so many of the newest backups.
@@ -271,6 +166,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
         keep_monthly: Keep the newest backup of each month, for so many months. Months without a backup are not counted.
         keep_within: Keep all backups that are at most so much older than the newest one, in seconds or as `timedelta`.
         dry_run: Delete nothing. The report shows which backups would be deleted.
+        identity: The file with the private key. Without it, an encrypted backup is checked only by its size, and small
+            encrypted change files stay until their backup is deleted.
 
     Raises:
         InvalidArgumentError: No rule is set.
@@ -285,7 +182,9 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
     within = convert_timeout_to_seconds("keep_within", keep_within) if keep_within else 0
     rules["within_seconds"] = min(int(within), _MAX_AGE_SECONDS)
-    return make_model_task(PruneReport, _core.prune_backups(convert_snapshot_path(path), rules, dry_run=dry_run))
+    identities = read_identities(identity)
+    core_task = _core.prune_backups(convert_snapshot_path(path), rules, identities=identities, dry_run=dry_run)
+    return make_model_task(PruneReport, core_task)
 
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
@@ -378,8 +277,10 @@ With the changes that `record` has saved, `at` and `revision` restore the data o
 pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
 
 Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
-the oldest backup that has this revision. After a restore of the cluster, `revision` searches only the backups since the
-restore. To search the older ones, also pass `at` with a time before the restore.
+the oldest backup that has this revision.
+
+A restored cluster uses old revisions again. `revision` selects the newest history that has the revision. If another
+history has it too, the report has a warning with the value of `at` that selects the other one.
 """
 
 RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.

@@ -37,6 +37,17 @@ pub fn parse_file_name_timestamp(text: &str) -> Option<u64> {
     NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%SZ").ok()?.and_utc().timestamp().try_into().ok()
 }
 
+/// Formats an age in seconds in its largest unit, for example `3 hours`.
+#[must_use]
+pub fn format_age(seconds: u64) -> String {
+    let unit = [("day", 86_400), ("hour", 3600), ("minute", 60)].into_iter().find(|(_, len)| seconds >= *len);
+    match unit {
+        Some((name, len)) => format!("{} {name}{}", seconds / len, if seconds / len == 1 { "" } else { "s" }),
+        None if seconds == 0 => "now".to_owned(),
+        None => format!("{seconds} s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -98,6 +98,15 @@ pub enum Error {
         message: String,
     },
 
+    /// A file is encrypted, and no private key fits.
+    #[error("{message}")]
+    NoKey {
+        /// The file.
+        path: PathBuf,
+        /// The error message. It names the option for the key.
+        message: String,
+    },
+
     /// The options of the new cluster, such as `--initial-cluster`, contradict each other. etcd makes the same checks
     /// in `VerifyBootstrap`.
     #[error("{message}")]
@@ -312,6 +321,38 @@ impl Error {
         match self {
             Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },
             other => other,
+        }
+    }
+
+    /// Returns whether the error proves that a file is damaged, or does not fit to another one.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            // A newer release may have written the manifest, and the backup may be good.
+            Self::Corrupt { defects, .. } => defects.iter().all(|defect| defect.code != "manifest-version"),
+            Self::RevisionNotRestorable { cause, .. } => cause.is_damage(),
+            other => matches!(other, Self::NotASnapshot { .. } | Self::MissingHash { .. }),
+        }
+    }
+
+    /// Copies an error about a file. An error of the operating system can't be cloned, so only its kind and its text
+    /// are kept.
+    pub(crate) fn duplicate(&self) -> Self {
+        match self {
+            Self::Io { action, path, source } => {
+                let copy = || io::Error::new(source.kind(), source.to_string());
+                Self::Io {
+                    action,
+                    path: path.clone(),
+                    source: source.raw_os_error().map_or_else(copy, io::Error::from_raw_os_error),
+                }
+            }
+            Self::Corrupt { path, defects } => Self::Corrupt { path: path.clone(), defects: defects.clone() },
+            Self::NotASnapshot { path, reason } => Self::NotASnapshot { path: path.clone(), reason: reason.clone() },
+            Self::MissingHash { path } => Self::MissingHash { path: path.clone() },
+            Self::NoKey { path, message } => Self::NoKey { path: path.clone(), message: message.clone() },
+            &Self::Compacted { revision, compact_revision } => Self::Compacted { revision, compact_revision },
+            other => Self::invalid_argument(other.to_string()),
         }
     }
 

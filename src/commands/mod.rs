@@ -2,14 +2,18 @@
 
 #[cfg(feature = "client")]
 pub mod backup;
+pub mod check;
 #[cfg(feature = "client")]
 pub mod compare;
 #[cfg(feature = "client")]
 pub mod diagnose;
+pub mod drill;
+pub mod list;
 #[cfg(feature = "client")]
 pub mod open;
 #[cfg(feature = "client")]
 pub mod ping;
+pub mod prune;
 #[cfg(feature = "client")]
 pub mod put_back;
 #[cfg(feature = "client")]

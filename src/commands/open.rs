@@ -6,9 +6,7 @@ use crate::base::error::Result;
 use crate::base::facts::{Alarm, Member};
 use crate::base::progress::Progress;
 use crate::client::ClusterMetadata;
-use crate::repository::{
-    LATEST, Repository, Selection, SnapshotFileAtRevision, find_or_build_snapshot, warn_about_newer_changes,
-};
+use crate::repository::{Selection, open_reader};
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::StoredAlarm;
 use crate::storage::Location;
@@ -25,7 +23,7 @@ pub enum Input {
         location: Location,
         /// See [`Selection::at`].
         at: Option<u64>,
-        /// See [`Selection::keep_history`].
+        /// True if versions are kept that the cluster has compacted after the backup.
         keep_history: bool,
         /// Private keys for encrypted files.
         identities: Identities,
@@ -44,38 +42,20 @@ pub struct Opened {
 }
 
 impl Input {
-    /// Opens the snapshot. In a repository, `revision` can be any recorded revision. `flag` is its name in warnings.
+    /// Opens the snapshot. In a repository, `revision` can be any recorded revision. See [`Selection::flag_suffix`].
     ///
     /// # Errors
-    /// The errors of the search in a repository, of [`SnapshotReader::open_snapshot`] and of
-    /// [`SnapshotReader::resolve_revision`].
-    pub fn open(self, revision: Option<i64>, flag: &str, progress: &dyn Progress) -> Result<Opened> {
-        let (location, selection, identities) = match self {
-            Self::Open(reader) => return Ok(Opened { reader, revision, warnings: Vec::new() }),
+    /// Those of [`open_reader`].
+    pub fn open(self, revision: Option<i64>, flag_suffix: &'static str, progress: &dyn Progress) -> Result<Opened> {
+        match self {
+            Self::Open(reader) => Ok(Opened { reader, revision, warnings: Vec::new() }),
             Self::Stored { location, at, keep_history, identities } => {
-                (location, Selection { at, revision, keep_history }, identities)
+                let selection = Selection { at, revision, flag_suffix };
+                let (reader, revision) = open_reader(&location, selection, keep_history, &identities, progress)?;
+                Ok(Opened { warnings: reader.warnings().to_vec(), reader: Arc::new(reader), revision })
             }
-        };
-        let snapshot = find_or_build_snapshot(&location, selection, &identities, progress)?;
-        let reader = SnapshotReader::open_snapshot(&snapshot.location, &identities, progress)?;
-        let mut warnings = snapshot.warnings;
-        if snapshot.backup.is_some() && revision.is_none() && selection.at.is_none_or(|at| at == LATEST) {
-            let changes = Repository::open(&location).find_newer_changes(None);
-            warnings.extend(warn_about_newer_changes(changes, reader.current_revision(), &format!("pass {flag}")));
         }
-        let reader = Arc::new(reader.with_warnings(warnings));
-        reader.resolve_revision(snapshot.revision)?;
-        Ok(Opened { warnings: reader.warnings().to_vec(), reader, revision: snapshot.revision })
     }
-}
-
-/// Returns the newest backup of a repository, or the file at `location` itself.
-pub(super) fn find_newest(
-    location: &Location,
-    identities: &Identities,
-    progress: &dyn Progress,
-) -> Result<SnapshotFileAtRevision> {
-    find_or_build_snapshot(location, Selection::default(), identities, progress)
 }
 
 /// Reads the members, alarms, users, roles and versions of a snapshot. The leases are left out, because finding their

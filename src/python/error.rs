@@ -40,7 +40,7 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::NoSpace { path, needed, free } => {
             ("NoDiskSpaceError", dict!(py, path: path.as_os_str(), needed: needed, free: free))
         }
-        Error::InvalidArgument { message: _ } => ("InvalidArgumentError", dict!(py)),
+        Error::InvalidArgument { .. } | Error::NoKey { .. } => ("InvalidArgumentError", dict!(py)),
         Error::Bootstrap { message: _ } => ("InitialClusterError", dict!(py)),
         Error::NotASnapshot { path, reason } => {
             ("NotASnapshotError", dict!(py, path: path.as_os_str(), reason: reason))
@@ -91,6 +91,9 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     };
     let class = import_exceptions_module(py)?.getattr(class)?;
     let exception = PyErr::from_value(class.call((error.to_string(),), Some(&attributes))?);
+    if error.is_damage() {
+        exception.value(py).setattr("_is_damage", true)?;
+    }
     if let Error::PutBackStopped { cause, .. } = error {
         exception.set_cause(py, Some(build_exception(py, cause)?));
     }

@@ -46,12 +46,12 @@ mod _core {
     use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
     #[pymodule_export]
     use super::repository::{
-        add_drill_result, find_approximate_revision_at, list_backups_drills_and_changes, prune_backups,
+        add_drill_result, check_repository, find_backup, list_repository, plan_drill, prune_backups,
     };
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
-    use super::rules::{file_name_timestamp, format_size, kind_of_extension, read_recipients};
+    use super::rules::{file_name_timestamp, format_age, format_size, kind_of_extension, read_recipients};
     #[pymodule_export]
     use super::snapshot::{
         PyKeyCursor, PySnapshotReader, check_database_and_get_status, make_snapshot_and_get_last_revision,

@@ -1,39 +1,48 @@
 //! The Python functions for repositories, which are directories or buckets with all backups of a cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
-use crate::base::clock::{current_unix_seconds, format_rfc3339};
-use crate::repository::{
-    DrillResult, KeepRules, RecordedRevisionRange, Repository, StoredBackup, find_end_of_saved_data,
-};
+use crate::base::clock::current_unix_seconds;
+use crate::base::error::Result;
+use crate::commands::check::{MaxAges, check};
+use crate::commands::drill;
+use crate::commands::list::{ListOptions, list};
+use crate::commands::prune::{KeepRules, PruneOptions, prune};
+use crate::repository::{DrillResult, Repository, Selection};
 use crate::storage::Location;
 
-/// The backups of a repository, the results of its test restores, and its recorded changes.
-#[derive(IntoPyObject)]
-struct RepositoryContents {
-    snapshots: Vec<StoredBackup>,
-    drills: Vec<DrillResult>,
-    spans: Vec<RecordedRevisionRange>,
-    changes_saved_until: Option<String>,
+fn open(path: &Path) -> Result<Repository> {
+    Ok(Repository::open(&Location::parse(path)?))
 }
 
-/// Creates a task that lists the complete backups of a repository, the results of test restores, and the recorded
-/// changes.
+/// Creates a task that lists a repository.
 #[pyfunction]
-pub(super) fn list_backups_drills_and_changes(path: PathBuf) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |_| {
-        let repository = Repository::open(&Location::parse(&path)?);
-        // The status is read first, because it is written after the files to which it refers.
-        let status = repository.changes().read_status()?;
-        let (snapshots, drills) = repository.list_backups_and_drill_results()?;
-        let spans = repository.list_recorded_revision_ranges(&snapshots)?;
-        let changes_saved_until =
-            status.map(|status| format_rfc3339(find_end_of_saved_data(status, &spans, &snapshots)));
-        Ok(RepositoryContents { snapshots, drills, spans, changes_saved_until })
+#[pyo3(signature = (path, *, identities, read_all))]
+pub(super) fn list_repository(path: PathBuf, identities: PyIdentities, read_all: bool) -> PyStartableTask {
+    let options = ListOptions { identities: identities.0, read_all };
+    PyStartableTask::from_blocking_function(move |progress| {
+        list(&open(&path)?, &options, current_unix_seconds(), progress)
+    })
+}
+
+/// Creates a task that checks a repository. The ages are in seconds.
+#[pyfunction]
+#[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age))]
+pub(super) fn check_repository(
+    path: PathBuf,
+    identities: PyIdentities,
+    read_all: bool,
+    max_age: Option<u64>,
+    max_drill_age: Option<u64>,
+) -> PyStartableTask {
+    let options = ListOptions { identities: identities.0, read_all };
+    let max_ages = MaxAges { data: max_age, drill: max_drill_age };
+    PyStartableTask::from_blocking_function(move |progress| {
+        check(&open(&path)?, &options, max_ages, current_unix_seconds(), progress)
     })
 }
 
@@ -51,11 +60,19 @@ pub(super) struct KeepRulesFromPython {
 
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
-#[pyo3(signature = (path, rules, *, dry_run))]
-pub(super) fn prune_backups(path: PathBuf, rules: KeepRulesFromPython, dry_run: bool) -> PyStartableTask {
+#[pyo3(signature = (path, rules, *, identities, dry_run))]
+pub(super) fn prune_backups(
+    path: PathBuf,
+    rules: KeepRulesFromPython,
+    identities: PyIdentities,
+    dry_run: bool,
+) -> PyStartableTask {
     let KeepRulesFromPython { last, hourly, daily, weekly, monthly, within_seconds } = rules;
     let rules = KeepRules { last, hourly, daily, weekly, monthly, within_seconds };
-    PyStartableTask::from_blocking_function(move |_| Repository::open(&Location::parse(&path)?).prune(&rules, dry_run))
+    let options = PruneOptions { rules, identities: identities.0, dry_run };
+    PyStartableTask::from_blocking_function(move |progress| {
+        prune(&open(&path)?, &options, current_unix_seconds(), progress)
+    })
 }
 
 /// Creates a task that stores the result of a test restore that has just ended.
@@ -72,20 +89,30 @@ pub(super) fn add_drill_result(
 ) -> PyStartableTask {
     let result =
         DrillResult { backup, revision, finished_at: current_unix_seconds(), seconds, members, failure, warnings };
-    PyStartableTask::from_blocking_function(move |_| {
-        Repository::open(&Location::parse(&path)?).add_drill_result(&result).map(|()| result)
+    PyStartableTask::from_blocking_function(move |_| open(&path)?.add_drill_result(&result).map(|()| result))
+}
+
+/// Creates a task that chooses the data for a drill of a repository.
+#[pyfunction]
+#[pyo3(signature = (path, *, at, revision, is_random, identities))]
+pub(super) fn plan_drill(
+    path: PathBuf,
+    at: Option<u64>,
+    revision: Option<i64>,
+    is_random: bool,
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let selection = Selection { at, revision, flag_suffix: "" };
+    PyStartableTask::from_blocking_function(move |progress| {
+        drill::plan(&open(&path)?, selection, is_random, &identities.0, progress)
     })
 }
 
-/// Creates a task that finds the last recorded revision that a cluster had at a time.
+/// Creates a task that finds the repository that lists an archive, and its backup.
 #[pyfunction]
-#[pyo3(signature = (path, *, unix_seconds, identities))]
-pub(super) fn find_approximate_revision_at(
-    path: PathBuf,
-    unix_seconds: u64,
-    identities: PyIdentities,
-) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |_| {
-        Repository::open(&Location::parse(&path)?).find_approximate_revision_at(unix_seconds, &identities.0)
+pub(super) fn find_backup(archive: PathBuf) -> PyStartableTask {
+    PyStartableTask::from_blocking_function(move |progress| {
+        let found = drill::find_backup(&Location::parse(&archive)?, progress)?;
+        Ok(found.map(|(repository, backup)| (repository.to_path().into_os_string(), backup)))
     })
 }

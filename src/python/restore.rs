@@ -8,10 +8,9 @@ use super::access::PyIdentities;
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::{Error, Result};
 use crate::commands::restore::{
-    AuthAndLeaseOptions, MoveHooks, NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions,
+    AuthAndLeaseOptions, MoveHooks, NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions, restore,
 };
 use crate::member::raft::BootstrapConfig;
-use crate::repository::restore_from_file_or_repository;
 use crate::storage::Location;
 
 /// Options of a restore, from a Python dictionary.
@@ -20,6 +19,7 @@ use crate::storage::Location;
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(super) struct RestoreOptionsFromPython {
     at: Option<u64>,
+    is_age: bool,
     data_dir: PathBuf,
     wal_dir: Option<PathBuf>,
     existing: String,
@@ -51,6 +51,8 @@ impl RestoreOptionsFromPython {
             None => BootstrapConfig::listed_urls(&self.name, &self.initial_cluster)?,
         };
         Ok(RestoreOptions {
+            at: self.at,
+            is_age: self.is_age,
             data_dir: self.data_dir,
             existing: parse_non_empty_data_dir_policy(&self.existing)?,
             copy_entries: self.copy_entries,
@@ -112,11 +114,10 @@ pub(super) fn restore_snapshot(
     options: RestoreOptionsFromPython,
     calls_hooks_around_move: bool,
 ) -> Result<PyStartableTask> {
-    let at = options.at;
     let options = options.into_restore_options()?;
     let work = move |reporter: &TaskReporter| {
         let hooks: &dyn MoveHooks = if calls_hooks_around_move { &MoveHooksInPython(reporter) } else { &NoMoveHooks };
-        restore_from_file_or_repository(&Location::parse(&path)?, at, &options, reporter, hooks)
+        restore(&Location::parse(&path)?, &options, reporter, hooks)
     };
     Ok(PyStartableTask::from_blocking_function(work))
 }

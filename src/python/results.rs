@@ -9,16 +9,22 @@ use pyo3::types::PyDict;
 use pythonize::pythonize;
 use serde::Serialize;
 
+use crate::base::clock::format_rfc3339;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList};
 use crate::client::ClusterMetadata;
 use crate::commands::backup::BackupReport;
+use crate::commands::check::Check;
 use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
 use crate::commands::diagnose::Diagnosis;
+use crate::commands::drill::DrillPlan;
+use crate::commands::list::Listing;
+use crate::commands::prune::{PruneDecision, PruneReport};
 use crate::commands::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
 use crate::commands::record::RecordingReport;
 use crate::commands::restore::RestoreReport;
 use crate::member::{MemberInspection, MemberLockHolder};
-use crate::repository::{DrillResult, PruneDecision, PruneReport, RecordedRevisionRange, StoredBackup};
+use crate::repository::timeline::{DamagedFile, Gap, Range, Span};
+use crate::repository::{DrillResult, StoredBackup};
 use crate::snapshot::read::{
     KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey,
 };
@@ -83,15 +89,47 @@ into_python!(MemberInspection, |py, found| {
 
 // Results for repositories.
 
-into_python!(DrillResult, RecordedRevisionRange);
+into_python!(DamagedFile, DrillResult, Gap, Range, Span);
+into_python!(Listing, |py, listing| {
+    dict!(
+        py,
+        snapshots: listing.snapshots,
+        drills: listing.drills,
+        spans: listing.spans,
+        changes_saved_until: listing.changes_saved_until.map(format_rfc3339),
+        restorable: listing.restorable,
+        gaps: listing.gaps,
+        damaged: listing.damaged,
+        failed_drills: listing.failed_drills,
+        unchecked_files: listing.unchecked_files,
+    )
+});
+into_python!(Check, |py, check| {
+    dict!(
+        py,
+        healthy: check.alarms.is_empty(),
+        alarms: pythonize(py, &check.alarms)?,
+        backups: check.backups,
+        total_size: check.total_size,
+        newest: check.newest,
+        last_drill: check.last_drill,
+        changes_saved_until: check.changes_saved_until.map(format_rfc3339),
+        not_checked: check.not_checked,
+    )
+});
+into_python!(DrillPlan, |py, plan| {
+    let DrillPlan { location, backup, at, revision, likely_revision, is_recorded } = plan;
+    let (path, at) = (location.to_path().into_os_string(), at.map(format_rfc3339));
+    dict!(py, path: path, backup: backup, at: at, revision: revision, likely_revision: likely_revision, is_recorded: is_recorded)
+});
 into_python!(StoredBackup, |py, backup| serialize_to_dict(
     &backup,
     dict!(py, path: backup.location.to_path().into_os_string())
 )?);
 into_python!(PruneDecision, |py, decision| dict!(py, backup: decision.backup, keep: decision.keep));
 into_python!(PruneReport, |py, report| {
-    let PruneReport { decisions, incomplete, change_files, dry_run } = report;
-    dict!(py, decisions: decisions, incomplete: incomplete, change_files: change_files, dry_run: dry_run)
+    let PruneReport { decisions, incomplete, change_files, dry_run, warnings } = report;
+    dict!(py, decisions: decisions, incomplete: incomplete, change_files: change_files, dry_run: dry_run, warnings: warnings)
 });
 
 // Members, alarms, leases, users and roles.

@@ -15,6 +15,12 @@ pub(super) fn format_size(byte_count: i128) -> String {
     crate::base::size::format_size(byte_count.min(u64::MAX.into()))
 }
 
+/// Formats an age in seconds, for example `3 hours`.
+#[pyfunction]
+pub(super) fn format_age(seconds: u64) -> String {
+    crate::base::clock::format_age(seconds)
+}
+
 /// Returns the current time for the name of a file, for example `20261122T230000Z`.
 #[pyfunction]
 pub(super) fn file_name_timestamp() -> String {

@@ -166,7 +166,7 @@ pub(super) fn open_snapshot(
     PyStartableTask::from_blocking_function(move |reporter| {
         let location = Location::parse(&path)?;
         let input = Input::Stored { location, at: at_unix_seconds, keep_history, identities: identities.0 };
-        let Opened { reader, revision, .. } = input.open(revision, "--revision", reporter)?;
+        let Opened { reader, revision, .. } = input.open(revision, "", reporter)?;
         let path = reader.path().to_owned();
         Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
     })

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 
-use super::BackupProblem;
+use super::timeline::BackupProblem;
 use crate::base::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
 use crate::base::hex::generate_random_hex;
 use crate::repository::changes::parse_revision_in_file_name;
+use crate::storage::ListedFile;
 use crate::storage::Location;
-use crate::storage::cloud::ListedFile;
 
 /// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have
 /// different names, and no store must check whether a name exists.
@@ -54,7 +54,7 @@ pub(super) fn serialize_rfc3339<S: Serializer>(unix_seconds: &u64, serializer: S
 }
 
 /// Returns a new, unique name for a backup that starts at `created_at` (Unix time in seconds).
-pub(super) fn generate_backup_name(created_at: u64, revision: i64) -> String {
+pub(crate) fn generate_backup_name(created_at: u64, revision: i64) -> String {
     format!("{}-r{revision}-{}", format_file_name_timestamp(created_at), generate_random_hex(RANDOM_LEN))
 }
 
@@ -87,12 +87,12 @@ fn parse_backup_name(name: &str) -> Option<(u64, i64)> {
 
 /// The backups in a repository, and the manifests that have no archive.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct BackupsAndOrphanedManifests {
+pub(super) struct Catalog {
     /// All complete backups. The oldest backup is the first.
     pub(super) backups: Vec<StoredBackup>,
     /// Manifests without an archive, from interrupted deletions. Archives without a manifest are not listed, because
     /// they can be good backups: an archive appears only when it is complete.
-    pub(super) incomplete: Vec<ListedFile>,
+    pub(super) orphans: Vec<ListedFile>,
 }
 
 /// The files of one backup.
@@ -103,45 +103,49 @@ struct FilesOfOneBackup<'a> {
     is_encrypted: bool,
 }
 
-/// Finds the backups among the files of a repository, and each manifest whose archive is missing. Ignores other files.
-///
-/// `locate` returns the location of a file.
-pub(super) fn find_backups_and_orphaned_manifests(
-    files: &[ListedFile],
-    locate: impl Fn(&str) -> Location,
-) -> BackupsAndOrphanedManifests {
-    let mut files_by_backup: BTreeMap<_, FilesOfOneBackup<'_>> = BTreeMap::new();
-    for file in files {
-        let Some((name, extension)) = file.name.split_once('.') else { continue };
-        let Some((created_at, revision)) = parse_backup_name(name) else { continue };
-        let archive_extension = extension.strip_suffix(ENCRYPTED_EXTENSION).unwrap_or(extension);
-        // Backups of the same second are sorted by their revision.
-        let key = (created_at, revision, name);
-        if extension == MANIFEST_EXTENSION {
-            files_by_backup.entry(key).or_default().manifest = Some(file);
-        } else if ARCHIVE_EXTENSIONS.contains(&archive_extension) {
-            let found = files_by_backup.entry(key).or_default();
-            (found.archive, found.is_encrypted) = (Some(file), extension != archive_extension);
+impl Catalog {
+    /// Finds the backups among the files of a repository, and each manifest whose archive is missing. Ignores other files.
+    ///
+    /// `locate` returns the location of a file.
+    pub(super) fn new(files: &[ListedFile], locate: impl Fn(&str) -> Location) -> Catalog {
+        let mut files_by_backup: BTreeMap<_, FilesOfOneBackup<'_>> = BTreeMap::new();
+        for file in files {
+            let Some((name, extension)) = file.name.split_once('.') else { continue };
+            let Some((created_at, revision)) = parse_backup_name(name) else { continue };
+            let archive_extension = extension.strip_suffix(ENCRYPTED_EXTENSION).unwrap_or(extension);
+            // Backups of the same second are sorted by their revision.
+            let key = (created_at, revision, name);
+            if extension == MANIFEST_EXTENSION {
+                files_by_backup.entry(key).or_default().manifest = Some(file);
+            } else if ARCHIVE_EXTENSIONS.contains(&archive_extension) {
+                let found = files_by_backup.entry(key).or_default();
+                (found.archive, found.is_encrypted) = (Some(file), extension != archive_extension);
+            }
         }
-    }
-    let mut catalog = BackupsAndOrphanedManifests::default();
-    for ((created_at, revision, name), FilesOfOneBackup { manifest, archive, is_encrypted }) in files_by_backup {
-        if let (Some(_), Some(archive)) = (manifest, archive) {
-            catalog.backups.push(StoredBackup {
-                name: name.to_owned(),
-                location: locate(&archive.name),
-                created_at,
-                revision,
-                size: archive.size,
-                encrypted: is_encrypted,
-                problem: None,
-                read_error: None,
-            });
-        } else {
-            catalog.incomplete.extend(manifest.cloned());
+        let mut catalog = Catalog::default();
+        for ((created_at, revision, name), FilesOfOneBackup { manifest, archive, is_encrypted }) in files_by_backup {
+            if let (Some(_), Some(archive)) = (manifest, archive) {
+                catalog.backups.push(StoredBackup {
+                    name: name.to_owned(),
+                    location: locate(&archive.name),
+                    created_at,
+                    revision,
+                    size: archive.size,
+                    encrypted: is_encrypted,
+                    problem: None,
+                    read_error: None,
+                });
+            } else {
+                catalog.orphans.extend(manifest.cloned());
+            }
         }
+        catalog
     }
-    catalog
+}
+
+/// Returns the revision in the file name of a backup.
+pub(super) fn revision_in_name(file_name: &str) -> Option<i64> {
+    Some(parse_backup_name(file_name.split_once('.')?.0)?.1)
 }
 
 #[cfg(test)]
@@ -176,8 +180,7 @@ mod tests {
         let files: Vec<_> =
             names.iter().map(|name| ListedFile { name: (*name).to_owned(), size: 7, modified }).collect();
 
-        let BackupsAndOrphanedManifests { backups: found, incomplete } =
-            find_backups_and_orphaned_manifests(&files, |name| Location::local(name));
+        let Catalog { backups: found, orphans: incomplete } = Catalog::new(&files, |name| Location::local(name));
 
         let summary: Vec<_> = found.iter().map(|backup| (backup.revision, backup.encrypted)).collect();
         assert_eq!(summary, [(999, true), (12345, false)]);

@@ -12,8 +12,9 @@ use std::net::IpAddr;
 use serde::Deserialize;
 
 use super::catalog::manifest_file_name;
-use super::problem::is_from_future;
+use super::timeline::is_future;
 use super::{Repository, StoredBackup};
+use crate::base::clock::current_unix_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
 use crate::snapshot::file::Manifest;
@@ -95,7 +96,7 @@ impl Repository {
     /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If
     /// the stored backups can't be read, there is only a warning, because this check must not prevent a backup.
     pub fn check_new_backup(&self, new: &ClusterIdAndMembers, allow_other_cluster: bool) -> Result<Vec<String>> {
-        let backups = match self.list_unchecked_backups() {
+        let backups = match self.catalog().map(|catalog| catalog.backups) {
             Ok(backups) => backups,
             Err(_) if allow_other_cluster => return Ok(Vec::new()),
             // The directory of a new repository does not exist yet.
@@ -107,7 +108,7 @@ impl Repository {
             Err(error) => return Ok(vec![format_skipped_check_warning(&error)]),
         };
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
-        let clock_warning = is_from_future(newest.created_at).then(|| {
+        let clock_warning = is_future(newest.created_at, current_unix_seconds()).then(|| {
             format!(
                 "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
                  correct the clock of this machine, or delete the other backup if its time is wrong",
@@ -139,7 +140,7 @@ impl Repository {
             return Ok(None);
         }
         // Backups from the future are skipped. They would stay the newest ones, even after the cluster was replaced.
-        let backups = backups.iter().rev().filter(|backup| !is_from_future(backup.created_at));
+        let backups = backups.iter().rev().filter(|backup| !is_future(backup.created_at, current_unix_seconds()));
         let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
         for backup in backups.take(MAX_COMPARED_BACKUPS) {
             match self.read_cluster_in_manifest(backup) {

@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 
-use super::cloud::ListedFile;
 use super::location::{Location, Place};
 use crate::base::error::{Error, Result};
 use crate::storage::disk::{
@@ -19,6 +18,17 @@ use crate::storage::disk::{
 /// Maximum size in bytes of a file that is read into memory. The largest valid file is a change file with a revision of
 /// 256 MiB.
 const MAX_READ_LEN: u64 = 600 << 20;
+
+/// An entry of a directory listing: the name, size and modification time of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedFile {
+    /// Name relative to the listed directory, with `/` between directories.
+    pub name: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// Time of the last write. For a local file, a later copy, rename or change of its attributes also counts.
+    pub modified: SystemTime,
+}
 
 /// A local directory, or all objects with a common prefix in an object store.
 ///
@@ -51,6 +61,7 @@ impl Dir {
     pub fn create_dir_if_missing(&self) -> Result<()> {
         match self.0.place() {
             Place::Local(path) => create_dir_and_missing_parents(path),
+            #[cfg(feature = "client")]
             Place::Remote(..) => Ok(()),
         }
     }
@@ -60,6 +71,7 @@ impl Dir {
     pub fn list(&self) -> Result<Vec<ListedFile>> {
         let mut files = match self.0.place() {
             Place::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.list()?,
         };
         files.sort_by(|a, b| a.name.cmp(&b.name));
@@ -74,6 +86,7 @@ impl Dir {
                 let file = open_regular_file_unless_untrusted_symlink(&path);
                 file.and_then(|file| read_at_most(&file, MAX_READ_LEN)).map_err(Error::io("reading", &path))
             }
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).read(MAX_READ_LEN),
         }
     }
@@ -81,10 +94,11 @@ impl Dir {
     /// Reads a file into memory. Returns `None` if it does not exist.
     ///
     /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
-    fn read_if_exists(&self, name: &str) -> Result<Option<Vec<u8>>> {
+    pub fn read_if_exists(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match self.read(name) {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => match self.0.place() {
                 // The object may have been created since the first read.
+                #[cfg(feature = "client")]
                 Place::Remote(dir) if dir.is_listed(name)? => match self.read(name) {
                     Err(Error::Io { action, path, source }) if source.kind() == io::ErrorKind::NotFound => {
                         let message = "the store lists the object, but does not find it; try again";
@@ -100,8 +114,13 @@ impl Dir {
 
     /// Checks that the `read_len` bytes from [`read`](Self::read) were the whole file. Call this before the content
     /// counts as damaged: a proxy can cut an answer, and then announce the shorter length.
+    #[cfg_attr(not(feature = "client"), expect(unused_variables))]
     pub fn confirm_len(&self, name: &str, read_len: usize) -> Result<()> {
-        self.join(name).as_remote().map_or(Ok(()), |object| object.confirm_len(read_len as u64))
+        match self.0.place() {
+            Place::Local(_) => Ok(()),
+            #[cfg(feature = "client")]
+            Place::Remote(dir) => dir.join(name).confirm_len(read_len as u64),
+        }
     }
 
     /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
@@ -122,6 +141,7 @@ impl Dir {
                 let file = open_regular_file_unless_untrusted_symlink(&path);
                 file.and_then(|mut file| file.read(&mut [0])).map(drop).map_err(Error::io("reading", &path))
             }
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).check_readable(),
         }
     }
@@ -140,6 +160,7 @@ impl Dir {
                 file.file().write_all(content).map_err(Error::io("writing", &path))?;
                 file.commit_without_overwriting()
             }
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(unique_name).write(content),
         }
     }
@@ -152,6 +173,7 @@ impl Dir {
                 self.create_dir_if_missing()?;
                 create_or_replace_file(&path.join(name), content, 0o600, None)
             }
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).write(content),
         }
     }
@@ -167,6 +189,7 @@ impl Dir {
                     Ok(dir) => sync_dir(&dir.proc_fd_path()),
                 }
             }
+            #[cfg(feature = "client")]
             Place::Remote(dir) => dir.delete(name),
         }
     }

@@ -103,16 +103,19 @@ impl Location {
         self.remote.as_deref()
     }
 
-    #[cfg(feature = "client")]
     pub(super) fn place(&self) -> Place<'_> {
-        self.remote.as_deref().map_or(Place::Local(&self.text), Place::Remote)
+        #[cfg(feature = "client")]
+        if let Some(remote) = &self.remote {
+            return Place::Remote(remote);
+        }
+        Place::Local(&self.text)
     }
 }
 
 /// The two kinds of a [`Location`].
-#[cfg(feature = "client")]
 pub(super) enum Place<'a> {
     Local(&'a Path),
+    #[cfg(feature = "client")]
     Remote(&'a Remote),
 }
 

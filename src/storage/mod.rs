@@ -11,7 +11,6 @@
 
 #[cfg(feature = "client")]
 pub mod cloud;
-#[cfg(feature = "client")]
 mod dir;
 pub mod disk;
 pub mod encryption;
@@ -19,6 +18,5 @@ mod location;
 #[cfg(feature = "client")]
 pub mod spelling;
 
-#[cfg(feature = "client")]
-pub use dir::Dir;
+pub use dir::{Dir, ListedFile};
 pub use location::Location;

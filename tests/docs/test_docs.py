@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import dcos_etcd
-from dcos_etcd import dcos, repository, testing
+from dcos_etcd import dcos, testing
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._help import COMMANDS
 from support.documents import (
@@ -128,8 +128,7 @@ def test_every_finding_is_listed() -> None:
 
 
 def test_every_alarm_is_listed() -> None:
-    ids = search_sources(r'RepositoryAlarm\(\s*id="(.+?)"', Path(repository.__file__))
-    ids |= {f"backup-{problem}" for problem in repository._MESSAGES_BY_PROBLEM}
+    ids = search_sources(r'Alarm \{\s*id: "(.+?)"', ROOT / "src/commands/check.rs")
 
     assert sorted(read_values("Alarms of `check`")) == sorted(ids)
 

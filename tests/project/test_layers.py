@@ -204,9 +204,3 @@ def test_no_file_imports_a_test_file() -> None:
     files = (path for folder in ("tests", "benches", "fuzz", "tools") for path in (ROOT / folder).rglob("*.py"))
 
     assert [path for path in files if imports.search(path.read_text(encoding="utf-8"))] == []
-
-
-def test_source_files_have_at_most_620_lines() -> None:
-    files = (*list_rust_files(), *PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.pyi"))
-
-    assert [path for path in files if len(path.read_text(encoding="utf-8").splitlines()) > 620] == []

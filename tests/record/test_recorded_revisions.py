@@ -81,7 +81,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)
     last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
     assert last_backup.revision < end
-    assert last_backup.warnings[-1].endswith(f"restore every member with --revision {end}")
+    assert f"restore every member with --revision {end} --at " in last_backup.warnings[-1]
     assert dcos_etcd.restore(repository, revision=end, **new.members[0].restore_arguments).revision == end
     with new:
         assert connect(new).read_keys() == keys
@@ -114,6 +114,7 @@ def is_compaction_recorded(recorder: Recorder, gateway: Gateway, compact_revisio
         return snapshot.compact_revision == compact_revision
 
 
+@pytest.mark.filterwarnings("ignore:revision .* exists in 2 histories")
 def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
     """The restored cluster has the same cluster id, and accepts a watch that starts after its last revision."""
     repository = scratch / "backups"

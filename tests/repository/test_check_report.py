@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import timedelta
 from pathlib import Path
 
 import dcos_etcd
-from dcos_etcd.models import DrillResult
 from support.command_line import call_main
-from support.fake_backups import add_fake_backup
+from support.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
 from support.http_server import FixedAnswerServer
-from support.sample_models import RECORDED_CHANGES
 
 
 def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
@@ -33,12 +31,13 @@ def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
 
 def test_list_names_a_revision_whose_last_test_restore_has_failed(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
-    revision, now = RECORDED_CHANGES.last_revision, datetime.now(timezone.utc)
-    failed = DrillResult(backup=None, revision=revision, finished_at=now, seconds=1, members=1, failure="damaged")
-    listed = replace(dcos_etcd.Repository(tmp_path).list(), spans=(RECORDED_CHANGES,), drills=(failed,))
+    add_fake_changes(tmp_path, timedelta(minutes=50), "r2-r20")
+    add_drill_result(tmp_path, timedelta(minutes=20), None, "damaged", revision=20)
+    repository = dcos_etcd.Repository(tmp_path)
 
-    assert str(listed).split()[-6:] == ["NOT", "RESTORABLE", "REASON", "revision", str(revision), "damaged"]
-    assert "NOT RESTORABLE" not in str(replace(listed, drills=(failed, replace(failed, failure=None))))
+    assert "NOT RESTORABLE REASON revision 20 damaged" in " ".join(str(repository.list()).split())
+    add_drill_result(tmp_path, timedelta(minutes=10), None, None, revision=20)
+    assert "NOT RESTORABLE" not in str(repository.list())
 
 
 def test_prune_says_that_a_plan_deletes_nothing(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import tempfile
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
@@ -22,11 +22,9 @@ import dcos_etcd
 from dcos_etcd import _core
 from dcos_etcd._drill import verdict
 from dcos_etcd.drilling import (
-    choose_drill_source,
     delete_directories_of_killed_drills,
     drill_backup_and_store_result,
 )
-from dcos_etcd.models import BackupList, RecordedRevisionRange, StoredBackup
 from dcos_etcd.testing import Cluster, Member, ServerExitedError, make_snapshot
 from oracle import bbolt
 from support.command_line import run
@@ -310,48 +308,10 @@ def test_damaged_changes_are_an_alarm_but_no_problem_of_the_backup(
 
     assert (drilled.returncode, drilled.stdout) == (1, "")
     assert drilled.stderr.count("can't be restored") == 1
-    [alarm] = repository.check().alarms
-    assert alarm.id == "changes-not-restorable"
+    assert [alarm.id for alarm in repository.check().alarms] == ["changes-not-restorable", "changes-damaged"]
     assert [backup.problem for backup in repository.list().snapshots] == [None]
 
 
-def test_chooses_random_revision_after_backup() -> None:
-    start = datetime(2026, 12, 17, 6, tzinfo=timezone.utc)
-
-    def backup(hour: int, revision: int) -> StoredBackup:
-        path, created_at = Path(f"{hour}.tar.zst"), start + timedelta(hours=hour)
-        return StoredBackup(
-            name=str(hour), path=path, created_at=created_at, revision=revision, size=1, encrypted=False, problem=None
-        )
-
-    def changes(
-        first_hour: int, last_hour: int, first_revision: int, last_revision: int, *backup_names: str
-    ) -> RecordedRevisionRange:
-        started_at, ended_at = (start + timedelta(hours=hour) for hour in (first_hour, last_hour))
-        return RecordedRevisionRange(
-            start_reason="recorder-started",
-            first_revision=first_revision,
-            last_revision=last_revision,
-            started_at=started_at,
-            ended_at=ended_at,
-            backup_names=backup_names,
-        )
-
-    # The cluster was restored after four hours. It has used the revisions 30 to 50 again. The last range has no backup.
-    recorded = (changes(0, 4, 10, 60, "1", "3"), changes(5, 6, 30, 50, "5"), changes(7, 8, 70, 90))
-    listed = BackupList(
-        snapshots=(backup(1, 20), backup(3, 45), backup(5, 41)), drills=(), spans=recorded, changes_saved_until=None
-    )
-
-    moments = [choose_drill_source("repository", listed, "random", None) for _ in range(500)]
-
-    found = {(moment.revision, moment.at) for moment in moments}
-    old, new, _ = (changes.ended_at + timedelta(seconds=1) for changes in recorded)
-    assert found <= {*((revision, old) for revision in range(20, 61)), *((revision, new) for revision in range(41, 51))}
-    assert {at for _, at in found} == {old, new}
+def test_a_random_drill_refuses_a_revision():
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit --revision"):
         drill_backup_and_store_result("repository", at="random", revision=7)
-    without_changes = BackupList(snapshots=listed.snapshots, drills=(), spans=(), changes_saved_until=None)
-    assert choose_drill_source("repository", without_changes, "random", None).backup == "5"
-    assert choose_drill_source("repository", without_changes, start + timedelta(hours=4), None).backup == "3"
-    assert choose_drill_source("repository", listed, start + timedelta(hours=4), None).backup is None

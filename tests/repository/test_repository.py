@@ -18,7 +18,7 @@ import dcos_etcd
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.fake_backups import add_drill_result, add_fake_backup, format_time
+from support.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
 from support.object_stores import ObjectStore
 from support.paths import ROOT
 from support.small_disk import mount_tmpfs
@@ -132,13 +132,6 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     assert dcos_etcd.Repository(tmp_path).check().healthy
 
 
-def add_fake_changes(path: Path, age: datetime | timedelta, revisions: str, *, previous_id: int = 0) -> None:
-    """Adds an empty change file for revisions such as `r5-r9`."""
-    (path / "changes").mkdir(exist_ok=True)
-    time, file_id = format_time(age), len([*path.glob("changes/*.zst")]) + 1
-    (path / "changes" / f"{time}-{time}.{revisions}.{previous_id:016x}-{file_id:016x}.zst").touch()
-
-
 def add_current_recording_status(path: Path, last_revision: int = 20) -> None:
     (path / "changes").mkdir(exist_ok=True)
     status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": last_revision}
@@ -210,7 +203,7 @@ def test_finds_gap_before_a_history_without_changes(tmp_path: Path) -> None:
 
     listed = dcos_etcd.Repository(tmp_path).list()
     assert re.search(rf"{listed.spans[0].ended_at:%H:%M:%S}Z +11 to 15", str(listed))
-    assert list_ranges_and_gaps(tmp_path) == ["11 to 15", "20 to 20", "changes were not recorded"]
+    assert list_ranges_and_gaps(tmp_path) == ["11 to 15", "20 to 20", "changes were not recorded (revisions 16 to 19)"]
     assert list_alarms(tmp_path) == []
     add_drill_result(tmp_path, timedelta(0), new, "damaged")
     assert list_alarms(tmp_path) == ["backup-not-restorable", "backup-too-old"]
@@ -261,8 +254,8 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     # A second recorder has run for less than a second at 05:00.
     ranges = [("01", "04", "r2-r50"), ("05", "05", "r70-r71"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95")]
     for number, (start, end, revisions) in enumerate([*ranges, ("08", "09", "r60-r99")], 1):
-        name = f"20200101T{start}0000Z-20200101T{end}0000Z.{revisions}.{0:016x}-{number:016x}.zst"
-        (tmp_path / "changes" / name).touch()
+        name = f"20200101T{start}0000Z-20200101T{end}0000Z.{revisions}.{0:016x}-{number:016x}.zst.age"
+        (tmp_path / "changes" / name).write_bytes(bytes(500))
 
     backups = dcos_etcd.Repository(tmp_path).list()
 

@@ -20,8 +20,17 @@ def add_fake_backup(path: Path, age: datetime | timedelta, revision: int = 1) ->
     return name
 
 
-def add_drill_result(path: Path, age: timedelta, backup: str, failure: str | None) -> None:
+def add_drill_result(
+    path: Path, age: timedelta, backup: str | None, failure: str | None, revision: int | None = None
+) -> None:
     (path / "drills").mkdir(exist_ok=True)
-    result = {"backup": backup, "seconds": 1.5, "members": 3, "failure": failure}
+    result = {"backup": backup, "revision": revision, "seconds": 1.5, "members": 3, "failure": failure}
     file_name = f"{format_time(age)}-83d10e.json"
     (path / "drills" / file_name).write_text(json.dumps(result))
+
+
+def add_fake_changes(path: Path, age: datetime | timedelta, revisions: str, *, previous_id: int = 0) -> None:
+    """Adds a change file for revisions such as `r5-r9`. It seems encrypted, so only its name is used."""
+    (path / "changes").mkdir(exist_ok=True)
+    time, file_id = format_time(age), len([*path.glob("changes/*.age")]) + 1
+    (path / "changes" / f"{time}-{time}.{revisions}.{previous_id:016x}-{file_id:016x}.zst.age").write_bytes(bytes(500))

@@ -16,6 +16,10 @@ class AssumedUtc(datetime):
     """A time in UTC that was typed without a time zone on the command line."""
 
 
+class TimeAgo(datetime):
+    """A time that was typed as an age, such as `2h`, on the command line."""
+
+
 @dataclass(frozen=True)
 class Moment:
     """The data that the core reads from a snapshot or a repository.

@@ -8,7 +8,7 @@ from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_core_task_without_progress
 from dcos_etcd._drill.choice import find_backup
 from dcos_etcd._drill.runner import Drill, run_blocking
-from dcos_etcd.exceptions import CorruptSnapshotError, InvalidArgumentError, MissingHashError, NotASnapshotError
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.models import DrillResult
 
 if TYPE_CHECKING:
@@ -17,10 +17,7 @@ if TYPE_CHECKING:
 
 def shows_damage(error: Exception) -> bool:
     """Return whether an error of reading a snapshot proves that it is damaged."""
-    if isinstance(error, CorruptSnapshotError):
-        # A newer release of this program may have written the manifest, and the backup may be good.
-        return all(defect.code != "manifest-version" for defect in error.defects)
-    return isinstance(error, (MissingHashError, NotASnapshotError))
+    return isinstance(error, EtcdError) and error._is_damage
 
 
 def mark_backup_as_bad(archive: StrPath, failure: str) -> None:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import json
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from dcos_etcd._drill.attempt import try_restore
 from dcos_etcd._drill.checks import RestoredClusterError
-from dcos_etcd._drill.choice import Source, find_revision
+from dcos_etcd._drill.choice import Source
 from dcos_etcd._drill.damage import shows_damage
 from dcos_etcd._drill.runner import Drill
 from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
@@ -23,9 +22,6 @@ from dcos_etcd.exceptions import (
     NotASnapshotError,
     RestoredDataError,
 )
-
-if TYPE_CHECKING:
-    pass
 
 _SERVER_ATTEMPTS = 2
 """How often the servers must fail before the data counts as bad. A single failure can come from the machine."""
@@ -42,16 +38,13 @@ async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
         ServerExitedError,
         RestoredClusterError,
     ) as error:
-        if source == Source(drill.path):  # the repository is empty
+        if source == Source(source.path):  # the repository is empty
             raise
         if not isinstance(error, (ServerExitedError, RestoredClusterError)) and not shows_damage(error):
             raise
         if isinstance(error, ServerExitedError):
             await _fail_unless_empty_cluster_starts(drill, source.name)
-        revision = source.revision
-        if source.backup is None and revision is None:
-            revision = await find_revision(drill, source)
-        return revision, _summarize(error)
+        return source.revision or source.likely_revision, _summarize(error)
     except (CompactedError, FutureRevisionError) as error:
         if not source.is_recorded:
             raise

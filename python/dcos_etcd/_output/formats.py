@@ -83,11 +83,7 @@ def format_count(count: int, noun: str) -> str:
 
 def format_age(age: timedelta) -> str:
     """Format an age in its largest unit, for example `3 hours`."""
-    seconds = int(age.total_seconds())
-    for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
-        if seconds >= length:
-            return format_count(seconds // length, unit)
-    return "now" if seconds < 1 else f"{seconds} s"
+    return _core.format_age(max(0, int(age.total_seconds())))
 
 
 def dump_json(document: Any) -> str:  # noqa: ANN401 - any JSON value or model

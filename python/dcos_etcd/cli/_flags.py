@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Literal
 
-from dcos_etcd._calls.moments import AssumedUtc
+from dcos_etcd._calls.moments import AssumedUtc, TimeAgo
 from dcos_etcd.cli._output import UsageError
 
 _SECONDS_PER_UNIT = {
@@ -55,7 +55,8 @@ def parse_time_or_age(text: str) -> datetime | Literal["now"]:
     now = datetime.now(timezone.utc).replace(microsecond=0)
     try:
         if re.fullmatch(f"({_DURATION_PART})+", text, re.ASCII):
-            return now - timedelta(seconds=parse_duration_to_seconds(text))
+            time = now - timedelta(seconds=parse_duration_to_seconds(text))
+            return TimeAgo.combine(time, time.time(), timezone.utc)
         # Users can copy a time such as `20261217T060000Z` from the name of a backup. Before Python 3.11,
         # `datetime.fromisoformat` rejects this compact format. It also rejects the suffix `Z`.
         text_with_separators = re.sub(r"^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)", r"\1-\2-\3T\4:\5:\6", text)

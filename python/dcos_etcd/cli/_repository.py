@@ -6,14 +6,12 @@ from datetime import datetime
 from typing import Literal
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, print_failure_if_quiet, print_to_stderr
 from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
 from dcos_etcd.cli._report import print_report_or_json
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import RepositoryCheck
-from dcos_etcd.models._restorable import list_restorable_ranges
 from dcos_etcd.repository import Repository
 
 
@@ -21,18 +19,22 @@ def _add_repository_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="REPO", help="directory or URL that contains the backups")
 
 
+def _add_reading_flags(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--read-all", action="store_true", help="check all change files, and not only the newest 1,000 or 64 MiB"
+    )
+    _flags.add_identity_flag(parser)
+
+
 def add_arguments_of_list_command(parser: argparse.ArgumentParser) -> None:
     _add_repository_argument(parser)
+    _add_reading_flags(parser)
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_list(flags: argparse.Namespace) -> int:
-    listed = Repository(flags.path).list()
-    restorable = [
-        {name: getattr(part, name) for name in ("first_revision", "last_revision", "started_at", "ended_at")}
-        for part in list_restorable_ranges(listed)
-    ]
-    print_report_or_json(listed, flags.write_out, to_json_value(listed) | {"restorable": restorable})
+    listed = Repository(flags.path).list(identity=flags.identity, read_all=flags.read_all)
+    print_report_or_json(listed, flags.write_out)
     return DONE
 
 
@@ -55,12 +57,13 @@ def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
         default=0,
     )
     parser.add_argument("--yes", action="store_true", help="delete; without this flag, the plan is only printed")
+    _flags.add_identity_flag(parser)
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
 
 def run_prune(flags: argparse.Namespace) -> int:
     rules = {name: value for name, value in vars(flags).items() if name.startswith("keep_")}
-    report = Repository(flags.path).prune(**rules, dry_run=not flags.yes)
+    report = Repository(flags.path).prune(**rules, dry_run=not flags.yes, identity=flags.identity)
     print_report_or_json(report, flags.write_out)
     has_old_backups = not all(decision.keep for decision in report.decisions)
     if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):
@@ -76,6 +79,7 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
     )
+    _add_reading_flags(parser)
     add_ping_url_flag(parser)
     _flags.add_write_out_and_quiet_flags(parser, "table", "json")
 
@@ -84,7 +88,9 @@ def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
 def run_check(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
     try:
-        check = repository.check(max_age=flags.max_age, max_drill_age=flags.max_drill_age)
+        check = repository.check(
+            max_age=flags.max_age, max_drill_age=flags.max_drill_age, identity=flags.identity, read_all=flags.read_all
+        )
     except Exception:
         # A failed check writes metrics too. Otherwise the old metrics would still say that there is no problem.
         try:

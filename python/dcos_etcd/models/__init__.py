@@ -34,12 +34,15 @@ from dcos_etcd.models.put_back import (
 )
 from dcos_etcd.models.repository import (
     BackupList,
+    DamagedChangeFile,
     DrillResult,
     PruneDecision,
     PruneReport,
     RecordedRevisionRange,
+    RecordingGap,
     RepositoryAlarm,
     RepositoryCheck,
+    RestorableRange,
     StoredBackup,
 )
 from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
@@ -53,6 +56,7 @@ __all__ = [
     "ClusterStateDifference",
     "ComparedKeyCounts",
     "Comparison",
+    "DamagedChangeFile",
     "DataDefect",
     "DataDirInspection",
     "DataDirMoveHooks",
@@ -80,8 +84,10 @@ __all__ = [
     "PutBackPlanCounts",
     "PutBackReport",
     "RecordedRevisionRange",
+    "RecordingGap",
     "RepositoryAlarm",
     "RepositoryCheck",
+    "RestorableRange",
     "RestoreReport",
     "RevisionRangeStats",
     "RewrittenDatabase",

@@ -19,8 +19,8 @@ class StoredBackup:
         size: The size of the archive in bytes.
         encrypted: True if the archive is encrypted.
         problem: The reason why the backup is not good: `from-future`, `not-restorable`, `incomplete` or `unreadable`.
-            `None` if no problem is known. `Repository.list` checks only the newest archives, until it finds a good
-            backup.
+            `None` if no problem is known. `Repository.list` checks only the newest archives and those that recorded
+            changes need.
         read_error: The message of the failed read, if the problem is `unreadable`.
     """
 
@@ -86,6 +86,61 @@ class RecordedRevisionRange:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class RestorableRange:
+    """Revisions and times of one cluster. Each revision and each whole second can be restored.
+
+    If a later range has the same revision, pass `at=ended_at` together with the revision.
+
+    Attributes:
+        first_revision: The first revision.
+        last_revision: The last revision.
+        started_at: The first second.
+        ended_at: The last second.
+        cluster_id: The id of the cluster in hex, or `None` if it is not known.
+    """
+
+    first_revision: int
+    last_revision: int
+    started_at: datetime
+    ended_at: datetime
+    cluster_id: str | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordingGap:
+    """A time that can't be restored from the recorded changes.
+
+    Attributes:
+        started_at: The last second before the gap.
+        ended_at: The first second after the gap.
+        reason: A value of `RecordedRevisionRange.start_reason`, or `received-late`, `clock-set-back`, `file-damaged`,
+            `no-backup` or `unknown`.
+        revisions: The first and the last revision that can't be restored. `None` if no revision is missing, or if the
+            cluster was restored.
+    """
+
+    started_at: datetime
+    ended_at: datetime
+    reason: str
+    revisions: tuple[int, int] | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DamagedChangeFile:
+    """A file with recorded changes that is damaged, or can't be read.
+
+    Attributes:
+        name: The name of the file in `changes/`.
+        message: What is wrong with it.
+        has_copy: True if good files have all its changes. They are used instead.
+    """
+
+    name: str
+    message: str
+    has_copy: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BackupList(ReportDisplay):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
@@ -95,14 +150,23 @@ class BackupList(ReportDisplay):
         spans: The recorded ranges of revisions. The oldest range is the first. Between two ranges, changes can be
             missing. After each restore of the cluster, a new range begins.
         changes_saved_until: The time until which all changes are recorded. `None` if changes were never recorded. While
-            `Repository.record` runs, the time is at most a few minutes old, even if the cluster does not
-            change.
+            `Repository.record` runs, the time is at most a few minutes old, even if the cluster does not change.
+        restorable: What can be restored from the recorded changes. The oldest range is the first.
+        gaps: What can't.
+        damaged: The change files that can't be used.
+        failed_drills: The last test restore of each recorded revision, if it has failed.
+        unchecked_files: The number of change files that were not read. They are assumed to be whole.
     """
 
     snapshots: tuple[StoredBackup, ...]
     drills: tuple[DrillResult, ...]
     spans: tuple[RecordedRevisionRange, ...]
     changes_saved_until: datetime | None
+    restorable: tuple[RestorableRange, ...] = ()
+    gaps: tuple[RecordingGap, ...] = ()
+    damaged: tuple[DamagedChangeFile, ...] = ()
+    failed_drills: tuple[DrillResult, ...] = ()
+    unchecked_files: int = 0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -133,8 +197,9 @@ class RepositoryCheck(ReportDisplay):
         changes_saved_until: As in `BackupList`.
         not_checked: What was not checked. `age`: the age of the newest data, because `max_age` was not given.
             `drill-age`: the same for `max_drill_age`. `backup-data`: the data in the newest good backup, which has had
-            no test restore. `change-data`: the data in the recorded changes. `recording`: whether changes are still
-            recorded, because the repository has no recording status.
+            no test restore. `change-data`: the data in the recorded changes. `change-files`: whether old or encrypted
+            change files are whole. `recording`: whether changes are still recorded, because the repository has no
+            recording status.
     """
 
     healthy: bool
@@ -155,7 +220,8 @@ class PruneDecision:
         backup: The backup.
         keep: The rules that keep the backup, such as `daily`. The backup is deleted if there is none. `newest` keeps
             the newest good backup and all later ones, whatever the rules are. `incomplete` keeps an incomplete archive,
-            because another program may still copy it.
+            because another program may still copy it. `changes` keeps the only backup to which the newest changes can
+            be added. `second-cluster` keeps the newest backup of each cluster, if two share the repository.
     """
 
     backup: StoredBackup
@@ -172,9 +238,11 @@ class PruneReport(ReportDisplay):
         change_files: The number of deleted files with recorded changes. The changes after a backup are deleted together
             with it. A small file is also deleted if a larger file contains its changes.
         dry_run: True if nothing was deleted.
+        warnings: Damage that was found, and files that could not be checked.
     """
 
     decisions: tuple[PruneDecision, ...]
     incomplete: tuple[str, ...]
     change_files: int
     dry_run: bool
+    warnings: tuple[str, ...] = ()

@@ -70,8 +70,8 @@ pub async fn compare(
     let newest_a = a.probe(range, options.revision_a).await?;
     let newest_b = b.probe(range, options.revision_b).await?;
     let mut warnings = Vec::new();
-    let a = a.open(options.revision_a, "--revision-a", &mut warnings, progress)?;
-    let b = b.open(options.revision_b, "--revision-b", &mut warnings, progress)?;
+    let a = a.open(options.revision_a, "-a", &mut warnings, progress)?;
+    let b = b.open(options.revision_b, "-b", &mut warnings, progress)?;
     let with_metadata = options.with_metadata
         && options.prefixes.iter().all(Vec::is_empty)
         && a.is_newest(newest_a)
@@ -113,13 +113,13 @@ impl Side {
     fn open(
         self,
         revision: Option<i64>,
-        flag: &str,
+        flag_suffix: &'static str,
         warnings: &mut Vec<String>,
         progress: &dyn Progress,
     ) -> Result<OpenSide> {
         match self {
             Self::Snapshot(input) => {
-                let Opened { reader, revision, warnings: found } = input.open(revision, flag, progress)?;
+                let Opened { reader, revision, warnings: found } = input.open(revision, flag_suffix, progress)?;
                 warnings.extend(found);
                 Ok(OpenSide::Snapshot(reader, revision))
             }

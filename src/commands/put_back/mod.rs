@@ -133,7 +133,7 @@ impl PutBackPlan {
     /// The errors of [`Input::open`], [`SnapshotReader::check_hash_trailer_if_uncompressed`],
     /// [`KeySource::from_snapshot`], [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
-        let Opened { reader: store, revision, warnings } = snapshot.open(options.revision, "--revision", progress)?;
+        let Opened { reader: store, revision, warnings } = snapshot.open(options.revision, "", progress)?;
         let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
         let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
         let revision = store.resolve_revision(revision)?;

@@ -1,9 +1,11 @@
 //! All questions that a recorder asks about its repository.
 
 use super::position::{Gap, Position};
+use crate::base::clock::current_unix_seconds;
 use crate::base::error::Result;
+use crate::base::progress::NoProgress;
 use crate::repository::changes::{ChangeFileName, ChangeLog, GapReason};
-use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup};
+use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, Survey};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -57,26 +59,27 @@ pub(super) fn resume(location: &Location, is_encrypted: bool) -> std::result::Re
 
 /// Lists the backups from which the end of a recording can be restored, oldest first.
 pub(super) fn bases(location: &Location, recording: &Recording) -> Result<Vec<Base>> {
-    let repository = Repository::open(location);
-    let (backups, _) = repository.list_backups_and_drill_results()?;
-    let ranges = repository.list_recorded_revision_ranges(&backups)?;
-    let range = recording.last_file.and_then(|last| {
-        ranges.iter().rfind(|range| (range.first_revision..=range.last_revision).contains(&last.last_revision))
-    });
-    // If the last file is missing, only a backup after it helps.
-    let first_usable =
-        range.map_or(recording.last_file.map_or(0, |last| last.last_revision), |range| range.first_revision - 1);
-    let is_base = |backup: &&StoredBackup| {
-        let is_own = recording.own.contains(&backup.name) && backup.revision >= first_usable;
-        backup.encrypted == recording.is_encrypted
-            && (is_own || range.is_some_and(|range| range.backup_names.contains(&backup.name)))
-    };
-    let to_base = |backup: &StoredBackup| Base {
-        name: backup.name.clone(),
-        created_at: backup.created_at,
-        is_good: backup.problem.is_none(),
-    };
-    Ok(backups.iter().filter(is_base).map(to_base).collect())
+    let identities = Identities::default();
+    let mut survey = Survey::new(&Repository::open(location), &identities, current_unix_seconds(), &NoProgress)?;
+    survey.ask(|timeline| {
+        let found = recording.last_file.and_then(|last| timeline.bases_of(last.id));
+        // If the last file is missing, only a backup after it helps.
+        let after_last = recording.last_file.map_or(0, |last| last.last_revision);
+        let first_usable = found.as_ref().map_or(after_last, |(first_revision, _)| first_revision - 1);
+        let is_base = |backup: &usize| {
+            let stored = timeline.stored(*backup);
+            let is_own = recording.own.contains(&stored.name) && stored.revision >= first_usable;
+            stored.encrypted == recording.is_encrypted
+                && (is_own || found.as_ref().is_some_and(|(_, bases)| bases.contains(backup)))
+        };
+        let bases: Vec<_> = timeline.positions().filter(is_base).collect();
+        bases.iter().rfind(|backup| timeline.is_good(**backup));
+        let to_base = |backup| {
+            let StoredBackup { name, created_at, problem, .. } = timeline.described(backup);
+            Base { name, created_at, is_good: problem.is_none() }
+        };
+        bases.into_iter().map(to_base).collect()
+    })
 }
 
 /// Returns an error if the repository contains backups of another cluster.

@@ -3,8 +3,9 @@
 use ring::digest::{SHA256, digest};
 
 use super::inputs::CheckedRestoreInputs;
-use super::options::{AuthAndLeaseOptions, RestoreOptions, RestoreSource, RewriteOptions};
+use super::options::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions};
 use crate::base::hex::hex;
+use crate::repository::Source;
 use crate::snapshot::verify::VerifiedSnapshot;
 
 /// Length in bytes of the options digest. The cluster token contains it as 16 hexadecimal digits.
@@ -18,7 +19,7 @@ pub(super) fn build_cluster_token(inputs: &CheckedRestoreInputs<'_>, snapshot: &
     if options.derive_token {
         let revision = contents.current_revision();
         token.push_str(&derive_token_suffix(options, &snapshot.database_sha256(), revision));
-        if matches!(inputs.source, RestoreSource::BackupWithChanges(_)) {
+        if matches!(inputs.source, Source::BackupWithChanges(_)) {
             // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
             token = format!("{token}-r{revision}-{:08x}", contents.hash);
         }

@@ -6,9 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::inputs::{CheckedRestoreInputs, WalDestination};
-use super::options::RestoreSource;
 use crate::base::error::{Error, Result};
 use crate::member::raft::SEGMENT_SIZE;
+use crate::repository::Source;
 use crate::snapshot::verify::temp_file_dirs;
 use crate::storage::disk::{create_unnamed_file, read_free_bytes};
 
@@ -29,7 +29,9 @@ const WAL_SIZE: u64 = 2 * SEGMENT_SIZE;
 /// caller must call [`check_space_for_member`] after it has built the database.
 pub(super) fn check_free_space(inputs: &CheckedRestoreInputs<'_>) -> Result<()> {
     let CheckedRestoreInputs { source, options, .. } = *inputs;
-    let RestoreSource::File(snapshot) = source else { return check_space_for_member(inputs, 0) };
+    let (Source::File { file: snapshot, .. } | Source::Backup { file: snapshot, .. }) = source else {
+        return check_space_for_member(inputs, 0);
+    };
     let database = snapshot.snapshot_len_or_lower_limit();
     let is_archive = snapshot.local_uncompressed_database_file().is_none();
     let is_rewritten = options.rewrite.needs_new_database();

@@ -7,11 +7,12 @@ use std::path::{Component, Path, PathBuf, absolute};
 use bbolt::Defect;
 
 use super::old_revisions::{SeenRevision, find_highest_local_revision};
-use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
+use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::member::raft::derive_membership;
 use crate::member::{MemberInspection, find_member_lock, inspect_member_dir};
+use crate::repository::Source;
 use crate::storage::disk::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 
 /// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with
@@ -19,7 +20,7 @@ use crate::storage::disk::{DirDestination, PinnedDir, is_in_restore_temp_dir, li
 pub(super) const DISABLED_SEGMENT: &str = ".restore-unfinished.wal";
 
 /// The data directory and the WAL directory of a restore, after they were checked.
-pub struct RestoreDestination {
+pub(super) struct RestoreDestination {
     pub(super) data_dir: DirDestination,
     pub(super) wal_dir: WalDestination,
 }
@@ -36,7 +37,7 @@ impl RestoreDestination {
     /// Checks the options, and the data and WAL directories. Changes nothing.
     ///
     /// Call it before a repository is searched for a revision, so that wrong options are reported early.
-    pub fn check_options_and_dirs(options: &RestoreOptions) -> Result<Self> {
+    pub(super) fn check_options_and_dirs(options: &RestoreOptions) -> Result<Self> {
         options.check_restore_options()?;
         let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
         derive_membership(&options.bootstrap)?;
@@ -74,7 +75,7 @@ impl RestoreDestination {
     }
 
     /// Returns an error if the restore would delete the snapshot file or the repository at `path`.
-    pub fn fail_if_restore_would_delete(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
+    pub(super) fn fail_if_restore_would_delete(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
         // The real path is empty for a URL.
         let real_path = path.canonicalize().unwrap_or_default();
         if is_in_restore_temp_dir(&real_path) {
@@ -105,7 +106,7 @@ impl RestoreDestination {
 
 /// The source, the destination and the options of a restore, after they were checked.
 pub(super) struct CheckedRestoreInputs<'o> {
-    pub(super) source: RestoreSource<'o>,
+    pub(super) source: &'o Source,
     pub(super) destination: &'o RestoreDestination,
     pub(super) options: &'o RestoreOptions,
     /// Path of the source relative to the old data directory, if the source is in this directory.
@@ -119,12 +120,12 @@ pub(super) struct CheckedRestoreInputs<'o> {
 impl<'o> CheckedRestoreInputs<'o> {
     /// Checks that the restore will not delete its own source. The source is not read, and nothing is changed.
     pub(super) fn check_that_source_is_kept(
-        source: RestoreSource<'o>,
+        source: &'o Source,
         destination: &'o RestoreDestination,
         options: &'o RestoreOptions,
     ) -> Result<Self> {
-        destination.fail_if_restore_would_delete(source.snapshot_file_path(), options)?;
-        let real_path = source.requested_path().canonicalize().unwrap_or_default();
+        destination.fail_if_restore_would_delete(&source.file_path(), options)?;
+        let real_path = source.path().canonicalize().unwrap_or_default();
         let snapshot_in_old_dir = real_path.strip_prefix(destination.data_dir.absolute_path()).ok().map(Path::to_owned);
         // Old data that can't be read must not prevent its replacement.
         let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();

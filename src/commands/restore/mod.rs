@@ -8,14 +8,16 @@
 //! | `member/snap/db` | the snapshot's database with a few changed pages ([`database_patch`]), or a new database with a part of the data ([`RewriteOptions`]) |
 //! | `member/snap/*.snap`, `member/wal/*.wal` | the same as etcd's own restore writes |
 //!
-//! The main function is in `run.rs`. The new directory is built in a temporary directory, verified, synced, and then
+//! `from.rs` chooses the source, and `run.rs` has the steps. The new directory is built in a temporary directory, verified, synced, and then
 //! moved to its destination. So a restore that fails or is killed doesn't prevent the next restore. An existing data
 //! directory is replaced only if the options allow it ([`NonEmptyDataDirPolicy`]) and no etcd is using the directory.
 
 mod cluster_token;
+mod database;
 pub mod database_patch;
 mod extras;
 mod free_space;
+mod from;
 mod inputs;
 mod live_versions;
 mod member_warnings;
@@ -25,14 +27,10 @@ mod plan;
 mod report;
 mod rewrite;
 mod run;
-mod source;
 mod staged_member;
 
-pub use inputs::RestoreDestination;
+pub use from::restore;
 pub use old_revisions::SeenRevision;
-pub use options::{
-    AuthAndLeaseOptions, DatabaseWithChanges, NonEmptyDataDirPolicy, RestoreOptions, RestoreSource, RewriteOptions,
-};
+pub use options::{AuthAndLeaseOptions, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions};
 pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
-pub use run::{restore, restore_to_destination};
 pub use staged_member::{MoveHooks, NoMoveHooks};

@@ -1,13 +1,11 @@
 //! Options of a restore.
 
-use std::fs::File;
 use std::path::{Component, Path, PathBuf};
 
 use super::old_revisions::SeenRevision;
 use crate::base::error::{Error, Result};
 use crate::member::raft::BootstrapConfig;
-use crate::snapshot::file::SnapshotFile;
-use crate::snapshot::verify::{DatabaseSummary, VerifiedSnapshot};
+use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::encryption::Identities;
 
 /// Default path of the WAL directory, relative to the data directory.
@@ -30,6 +28,10 @@ pub enum NonEmptyDataDirPolicy {
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct RestoreOptions {
+    /// `--at`: a Unix time in seconds, or [`LATEST`](crate::repository::LATEST).
+    pub at: Option<u64>,
+    /// True if `at` was given as an age, so that it differs each time the command runs.
+    pub is_age: bool,
     /// `--data-dir`: the new data directory. It must be missing or empty, unless the field `existing` allows to replace
     /// it.
     pub data_dir: PathBuf,
@@ -72,48 +74,13 @@ pub struct RestoreOptions {
     pub dry_run: bool,
 }
 
-/// The data that is restored.
-#[derive(Clone, Copy)]
-pub enum RestoreSource<'a> {
-    /// An open snapshot file, which is not verified yet.
-    File(&'a SnapshotFile),
-    /// A backup and the recorded changes after it.
-    BackupWithChanges(&'a DatabaseWithChanges<'a>),
-}
-
-/// A database that does not exist yet. The restore builds it from a backup and the recorded changes after it.
-pub struct DatabaseWithChanges<'a> {
-    /// Path or URL of the repository that contains the backup and the changes.
-    pub repository: &'a Path,
-    /// The verified backup.
-    pub backup: &'a VerifiedSnapshot,
-    /// Writes the database into an empty file.
-    pub write_database: &'a dyn Fn(&File) -> Result<()>,
-}
-
-impl<'a> RestoreSource<'a> {
-    /// Returns the path of the snapshot file or of the repository, as the caller wrote it.
-    pub(super) fn requested_path(self) -> &'a Path {
-        match self {
-            Self::File(file) => file.path(),
-            Self::BackupWithChanges(changes) => changes.repository,
-        }
-    }
-
-    /// Returns the path of the snapshot file, or of the backup in the repository.
-    pub(super) fn snapshot_file_path(self) -> &'a Path {
-        match self {
-            Self::File(file) => file.path(),
-            Self::BackupWithChanges(changes) => changes.backup.path(),
-        }
-    }
-}
-
 impl RestoreOptions {
     /// Returns the options that restore the whole snapshot unchanged into a missing or empty `data_dir`.
     #[must_use]
     pub fn new(data_dir: PathBuf, bootstrap: BootstrapConfig) -> Self {
         Self {
+            at: None,
+            is_age: false,
             data_dir,
             existing: NonEmptyDataDirPolicy::Refuse,
             copy_entries: Vec::new(),

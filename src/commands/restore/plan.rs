@@ -14,15 +14,19 @@ use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full
 use crate::storage::disk::run_while_repeatedly_syncing_file;
 
 use super::cluster_token::build_cluster_token;
+use super::database::Database;
 use super::database_patch;
 use super::inputs::CheckedRestoreInputs;
 use super::options::quote_prefixes_and_join_with_or;
 use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome};
+use crate::repository::changes::BuiltDatabaseFacts;
 
 /// The changes that turn a snapshot into the database of a restored member.
 pub(super) struct RestorePlan<'p> {
     pub(super) inputs: &'p CheckedRestoreInputs<'p>,
     pub(super) snapshot: &'p VerifiedSnapshot,
+    /// `Some` if recorded changes were added to the snapshot.
+    pub(super) built: Option<&'p BuiltDatabaseFacts>,
     /// Token of the new cluster.
     pub(super) cluster_token: String,
     /// Id and members of the new cluster, and the id of the restored member.
@@ -36,8 +40,8 @@ pub(super) struct RestorePlan<'p> {
 }
 
 impl<'p> RestorePlan<'p> {
-    pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, snapshot: &'p VerifiedSnapshot) -> Result<Self> {
-        let options = inputs.options;
+    pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, database: &'p Database) -> Result<Self> {
+        let (options, snapshot, built) = (inputs.options, &database.snapshot, database.built.as_ref());
         let cluster_token = build_cluster_token(inputs, snapshot);
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
@@ -51,8 +55,8 @@ impl<'p> RestorePlan<'p> {
             bumped_revision,
             options.rewrite.removals,
         )
-        .map_err(|error| convert_read_error(error, inputs.source.requested_path()))?;
-        Ok(Self { inputs, snapshot, cluster_token, membership, revision, bumped_revision, changes })
+        .map_err(|error| convert_read_error(error, &inputs.source.path()))?;
+        Ok(Self { inputs, snapshot, built, cluster_token, membership, revision, bumped_revision, changes })
     }
 
     /// Writes the database of the restored member to `copy_or_empty_file`, and syncs the file.
@@ -98,7 +102,7 @@ impl<'p> RestorePlan<'p> {
         let inputs = DatabaseRewriteInputs {
             database: self.snapshot.database(),
             hash: self.snapshot.contents().hash,
-            from: self.inputs.source.requested_path(),
+            from: &self.inputs.source.path(),
             rewrite: options,
             revision: self.revision,
             is_history_compacted: self.bumped_revision.is_some(),
@@ -135,7 +139,7 @@ impl<'p> RestorePlan<'p> {
         Err(Error::invalid_argument(format!(
             "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
             quote_prefixes_and_join_with_or(&options.prefixes),
-            self.inputs.source.requested_path().display(),
+            self.inputs.source.path().display(),
             self.revision
         )))
     }
@@ -148,7 +152,7 @@ impl<'p> RestorePlan<'p> {
         let pages = self
             .changes
             .create_pages_to_write(database)
-            .map_err(|error| convert_read_error(error, self.inputs.source.requested_path()))?;
+            .map_err(|error| convert_read_error(error, &self.inputs.source.path()))?;
         let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
         let write = || -> io::Result<()> {
             // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot

@@ -7,13 +7,13 @@ use serde::Serialize;
 use crate::base::hex::hex_id;
 use crate::base::size::format_size;
 use crate::member::raft::snap;
+use crate::repository::Source;
+use crate::repository::changes::BuiltDatabaseFacts;
 use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember, USUAL_BUMP};
 
 use super::member_warnings::warn_about_members;
 use super::old_revisions::{warn_about_bump, warn_about_missing_bump};
-use super::options::{
-    NonEmptyDataDirPolicy, RestoreSource, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or,
-};
+use super::options::{NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or};
 use super::plan::RestorePlan;
 use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
 
@@ -133,8 +133,12 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
     warnings.extend(warn_about_missing_bump(plan, rewritten.map_or(snapshot.contents(), |outcome| &outcome.contents)));
     warnings.extend(rewritten.and_then(warn_about_old_versions));
     warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
+    if let (Source::BackupWithChanges(composite), Some(built)) = (inputs.source, plan.built) {
+        warnings.extend(built.warnings(options.rewrite.removals.drop_leases));
+        warnings.extend(composite.warn_if_unproven(built));
+    }
     RestoreReport {
-        path: inputs.source.requested_path().to_owned(),
+        path: inputs.source.path(),
         data_dir: options.data_dir.clone(),
         wal_dir: options.wal_dir_or_default(),
         name: options.bootstrap.name.clone(),
@@ -151,9 +155,9 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
         replaced: None,
         dry_run: options.dry_run,
         steps: describe_restore_steps(plan, rewritten),
-        changes: describe_content_changes(plan, rewritten),
+        changes: describe_origin(inputs.source).into_iter().chain(describe_content_changes(plan, rewritten)).collect(),
         warnings,
-        has_recorded_changes: matches!(inputs.source, RestoreSource::BackupWithChanges(_)),
+        has_recorded_changes: plan.built.is_some(),
     }
 }
 
@@ -237,24 +241,24 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
     let snap_dir = options.data_dir.join("member").join("snap");
     let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
     let file = match inputs.source {
-        RestoreSource::File(_) => snapshot,
-        RestoreSource::BackupWithChanges(changes) => changes.backup,
+        Source::File { .. } | Source::Backup { .. } => snapshot,
+        Source::BackupWithChanges(composite) => &composite.backup,
     };
-    let mut steps = vec![
-        format!(
-            "verify {}: {} of database, sha256 {}, revision {}",
-            file.path().display(),
-            format_size(file.database_size()),
-            file.database_sha256(),
-            file.contents().current_revision()
-        ),
-        format!(
-            "write {}: replace the {} members of the snapshot by the {} new ones",
-            snap_dir.join("db").display(),
-            snapshot.contents().members,
-            membership.members.len()
-        ),
-    ];
+    let mut steps = vec![format!(
+        "verify {}: {} of database, sha256 {}, revision {}",
+        file.path().display(),
+        format_size(file.database_size()),
+        file.database_sha256(),
+        file.contents().current_revision()
+    )];
+    steps.extend(describe_origin(inputs.source));
+    steps.extend(plan.built.map(BuiltDatabaseFacts::describe_hash_comparison));
+    steps.push(format!(
+        "write {}: replace the {} members of the snapshot by the {} new ones",
+        snap_dir.join("db").display(),
+        snapshot.contents().members,
+        membership.members.len()
+    ));
     steps.extend(describe_content_changes(plan, rewritten));
     steps.extend(rewritten.map(describe_written_database));
     steps.push(format!("write {}", snap_dir.join(snap_name).display()));
@@ -275,6 +279,23 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
         });
     }
     steps
+}
+
+/// Says how the data of a revision was made from a backup, and which data is not that of the revision.
+fn describe_origin(source: &Source) -> Option<String> {
+    let origin = match source {
+        Source::Backup { stored, revision: Some(revision), .. } => {
+            format!("read revision {revision} from {}, which was taken at revision {}", stored.name, stored.revision)
+        }
+        Source::BackupWithChanges(composite) => {
+            format!("add the recorded changes after {} up to revision {}", composite.stored.name, composite.revision)
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "{origin}; users and roles are those of this backup; alarms are removed and members are replaced, as in every \
+         restore"
+    ))
 }
 
 pub(super) fn describe_copied_entry(name: &str) -> String {

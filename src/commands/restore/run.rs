@@ -1,36 +1,24 @@
 //! Runs the steps of a restore. Most steps need the result of the step before, so that no check can be left out.
 
+use super::database::{Database, stage_database, verify_database};
 use super::free_space::check_free_space;
 use super::inputs::{CheckedRestoreInputs, RestoreDestination};
-use super::options::{NonEmptyDataDirPolicy, RestoreOptions, RestoreSource};
+use super::options::{NonEmptyDataDirPolicy, RestoreOptions};
 use super::plan::RestorePlan;
 use super::report::{RestoreReport, build_restore_report, describe_copied_entry};
 use super::rewrite::RewriteOutcome;
-use super::source::{verify_snapshot_and_copy_if_needed, verify_snapshot_without_copy};
-use super::staged_member::{MoveHooks, NoMoveHooks, StagedMember};
+use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::member::raft::{snap, wal};
 use crate::member::{find_member_lock, verify_raft_files_and_membership};
-use crate::snapshot::file::SnapshotFile;
-use crate::snapshot::verify::VerifiedSnapshot;
-use crate::storage::Location;
+use crate::repository::Source;
 use crate::storage::disk::{OldDirDeletionError, StagedDir};
-
-/// Restores the snapshot at `location` as one member of a new cluster.
-///
-/// To restore a cluster, call `restore` once for each member. Pass the same snapshot, `initial_cluster` and token each
-/// time, and the name of the member to restore.
-pub fn restore(location: &Location, options: &RestoreOptions, progress: &dyn Progress) -> Result<RestoreReport> {
-    let destination = RestoreDestination::check_options_and_dirs(options)?;
-    let snapshot_file = SnapshotFile::open(location, &options.identities)?;
-    restore_to_destination(RestoreSource::File(&snapshot_file), &destination, options, progress, &NoMoveHooks)
-}
 
 /// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
 /// `move_hooks` before and after the new directory is moved into place.
-pub fn restore_to_destination(
-    source: RestoreSource<'_>,
+pub(super) fn restore_source(
+    source: &Source,
     destination: &RestoreDestination,
     options: &RestoreOptions,
     progress: &dyn Progress,
@@ -42,17 +30,17 @@ pub fn restore_to_destination(
         return simulate_restore(&inputs, progress);
     }
     let staged = StagedMember::create(&inputs)?;
-    let snapshot = verify_snapshot_and_copy_if_needed(&staged, progress)?;
-    let written = write_member_files(staged, &snapshot, progress)?;
+    let database = stage_database(&staged, progress)?;
+    let written = write_member_files(staged, &database, progress)?;
     let checked = verify_new_member_files(written)?;
     move_member_and_handle_old_dir(checked, move_hooks, progress)
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
 fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
-    let snapshot = verify_snapshot_without_copy(inputs, progress)?;
-    let plan = RestorePlan::new(inputs, &snapshot)?;
-    let rewritten = snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
+    let database = verify_database(inputs, progress)?;
+    let plan = RestorePlan::new(inputs, &database)?;
+    let rewritten = database.snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
     Ok(build_restore_report(&plan, rewritten.as_ref()))
 }
 
@@ -67,13 +55,13 @@ struct UnverifiedStagedMember<'p> {
 /// Replaces the members of the old cluster in the database, and writes the `.snap` file and the WAL.
 fn write_member_files<'p>(
     staged: StagedMember<'p>,
-    snapshot: &'p VerifiedSnapshot,
+    database: &'p Database,
     progress: &dyn Progress,
 ) -> Result<UnverifiedStagedMember<'p>> {
-    let plan = RestorePlan::new(staged.inputs, snapshot)?;
+    let plan = RestorePlan::new(staged.inputs, database)?;
     let snap_dir = staged.new_data_dir_proc_fd_path().join("member/snap");
     let written = plan.patch_or_rewrite_database(&staged.database_file, &snap_dir.join("db"), progress);
-    let rewritten = snapshot.result_if_database_unchanged(written)?;
+    let rewritten = database.snapshot.result_if_database_unchanged(written)?;
     snap::write_restored_snap_file(&snap_dir, &plan.membership)?;
     wal::write_restored_wal(&staged.wal_path, &plan.membership)?;
     Ok(UnverifiedStagedMember { staged, plan, rewritten })
@@ -160,9 +148,11 @@ mod tests {
 
     use std::path::Path;
 
+    use super::super::{NoMoveHooks, restore};
     use super::*;
     use crate::member::raft::fixture::create_single_member_config;
     use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::storage::Location;
 
     /// Progress callback that cancels after `accepted_calls` calls, counted from the moment when the member is in
     /// place.
@@ -200,7 +190,7 @@ mod tests {
         };
         let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
 
-        let report = restore(&Location::local(&snapshot), &options, &progress).unwrap();
+        let report = restore(&Location::local(&snapshot), &options, &progress, &NoMoveHooks).unwrap();
 
         let names = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let mut names: Vec<_> = names.filter(|name| name.contains("data")).collect();

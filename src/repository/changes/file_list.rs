@@ -119,6 +119,12 @@ impl ChangeFileName {
         (parsed.to_string() == name && parsed.first_revision <= parsed.last_revision).then_some(parsed)
     }
 
+    /// Returns a pattern for the name of the file before this one.
+    #[must_use]
+    pub fn previous_pattern(&self) -> String {
+        format!("*-r{}.*-{:016x}.{EXTENSION}*", self.first_revision - 1, self.previous_id.0)
+    }
+
     /// Returns whether the file contains a revision.
     #[must_use]
     pub fn contains_revision(&self, revision: i64) -> bool {
@@ -184,30 +190,18 @@ impl ChangeFileList {
         self.superseded_files.iter()
     }
 
-    /// Removes all files whose first revision was received at `unix_seconds` or later. A file that starts before this
-    /// time is kept, even if it ends later.
+    /// Returns whether the changes of a file are also in a merged file, or the file is not in the list.
     #[must_use]
-    pub fn keep_files_started_before(mut self, unix_seconds: u64) -> Self {
-        self.files.retain(|_, file| file.first_arrival < unix_seconds);
-        self
+    pub fn is_superseded(&self, file: &ChangeFileName) -> bool {
+        self.files.get(&file.id) != Some(file)
     }
 
-    /// Returns the file with the most recently received change.
+    /// Returns the file with the most recently received change. A file always counts as newer than the file that it
+    /// continues, even if it has an earlier time because the clock was set back.
     #[must_use]
     pub fn find_newest_file(&self) -> Option<ChangeFileName> {
-        self.find_newest_file_started_before(u64::MAX)
-    }
-
-    /// Returns the newest file whose first revision was received before a time (Unix time in seconds).
-    ///
-    /// A file always counts as newer than the file that it continues, even if it has an earlier time because the clock
-    /// was set back.
-    #[must_use]
-    pub fn find_newest_file_started_before(&self, unix_seconds: u64) -> Option<ChangeFileName> {
         let next_files = self.find_next_files();
-        let is_started = |file: &ChangeFileName| file.first_arrival < unix_seconds;
-        let newest_by_time = self.files.values().copied().filter(is_started).max();
-        std::iter::successors(newest_by_time, |file| next_files.get(&file.id).copied()).filter(is_started).last()
+        std::iter::successors(self.files.values().copied().max(), |file| next_files.get(&file.id).copied()).last()
     }
 
     /// Returns a map from the id of a change file to the file that continues it. If several files continue the same
@@ -219,27 +213,6 @@ impl ChangeFileList {
             *newest = (*newest).max(*file);
         }
         next_files
-    }
-
-    /// Returns the file that contains a revision. After a restore, a cluster uses old revisions again for other
-    /// changes. Then the file with the changes since the restore is returned.
-    ///
-    /// Of several files, the one whose sequence of files without a gap began last is chosen. The time of the file
-    /// itself is not used, because the clock may have been ahead before the cluster was restored.
-    #[must_use]
-    pub fn find_newest_file_with_revision(&self, revision: i64) -> Option<ChangeFileName> {
-        let files_with_revision = self.files.values().filter(|file| file.contains_revision(revision)).copied();
-        files_with_revision.max_by_key(|file| {
-            let first_file = self.list_files_back_to_gap(*file).last().unwrap_or(*file);
-            (first_file.first_arrival, *file)
-        })
-    }
-
-    /// Returns the first file whose first revision was received at `unix_seconds` or later.
-    #[must_use]
-    pub fn find_first_file_started_since(&self, unix_seconds: u64) -> Option<ChangeFileName> {
-        let later_files = self.files.values().filter(|file| file.first_arrival >= unix_seconds);
-        later_files.min_by_key(|file| (file.first_arrival, file.first_revision)).copied()
     }
 
     /// Returns why `first_file` is the first file of a sequence.
@@ -320,7 +293,7 @@ mod tests {
         let list: ChangeFileList = files.into_iter().collect();
 
         let find = |revision| {
-            let newest = list.find_newest_file_with_revision(revision)?;
+            let newest = *list.iter().filter(|file| file.contains_revision(revision)).max()?;
             Some(list.list_files_back_to_gap(newest).collect())
         };
 
@@ -342,15 +315,6 @@ mod tests {
 
         assert_eq!(list.find_newest_file(), Some(files[3]));
         assert_eq!(list.split_at_gaps_newest_first(), [[files[3], files[2], files[1], files[0]]]);
-    }
-
-    #[test]
-    fn finds_newest_changes_despite_wrong_clock() {
-        // The second file was written while the clock was ahead. The cluster was restored at revision 5.
-        let list: ChangeFileList = [name(2, 5, 0, 1), name(6, 9, 1, 100), name(6, 8, 0, 7)].into_iter().collect();
-
-        assert_eq!(list.find_newest_file_with_revision(7), Some(name(6, 8, 0, 7)));
-        assert_eq!(list.find_newest_file_with_revision(9), Some(name(6, 9, 1, 100)));
     }
 
     #[test]

@@ -25,13 +25,12 @@ mod file_list;
 mod key_states;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread;
-use std::time::SystemTime;
+use std::time::UNIX_EPOCH;
 
 use bbolt::ReadAt;
 use serde::{Deserialize, Serialize};
@@ -44,18 +43,20 @@ use self::compression::corrupt_file_error;
 pub use self::compression::{CompressedChangeFile, MergedChangeFile};
 pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
-use crate::base::clock::{current_unix_millis, format_rfc3339};
 pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
 use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
-use crate::storage::{Dir, Location};
+use crate::storage::{Dir, ListedFile, Location};
 
 /// Directory of the change files in a repository.
 const CHANGES_DIR: &str = "changes";
 
 /// File in this directory with the [`RecordingStatus`].
 const STATUS_FILE: &str = "recording-status.json";
+
+/// No change file has fewer bytes, because its header contains a hash of 32 bytes.
+const MIN_FILE_SIZE: u64 = 32;
 
 /// Number of revisions that are compared to find out if two histories are the same. With a single revision, a restored
 /// cluster could have the same change by chance.
@@ -71,13 +72,26 @@ pub struct RecordingStatus {
     pub last_revision: i64,
 }
 
-/// The last known revision of a cluster at a time.
+/// A change file in a listing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RevisionAtTime {
-    /// The revision.
-    pub revision: i64,
-    /// True if the recording shows that the next revision was written after the time.
-    pub is_proven: bool,
+pub struct ListedChangeFile {
+    /// The name.
+    pub name: ChangeFileName,
+    /// Size in bytes.
+    pub size: u64,
+    /// Time at which the file was written or copied, as Unix time in seconds.
+    pub modified: u64,
+}
+
+impl ListedChangeFile {
+    /// Returns an error if the file is too short for any header, as after a copy to a full disk.
+    pub(super) fn check_size(&self, repository: &Location) -> Result<()> {
+        if self.size >= MIN_FILE_SIZE {
+            return Ok(());
+        }
+        let path = ChangeLog::open(repository).path_or_url_of(&self.name);
+        Err(corrupt_file_error(&path, format!("it has only {} bytes", self.size)))
+    }
 }
 
 /// The change files of a repository.
@@ -94,16 +108,23 @@ impl ChangeLog {
     }
 
     /// Lists all change files. Other files are ignored.
-    pub fn list_files(&self) -> Result<ChangeFileList> {
-        Ok(self.dir.list()?.iter().filter_map(|file| ChangeFileName::parse_name(&file.name)).collect())
+    pub fn list(&self) -> Result<Vec<ListedChangeFile>> {
+        let parse = |file: &ListedFile| {
+            let modified = file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+            Some(ListedChangeFile { name: ChangeFileName::parse_name(&file.name)?, size: file.size, modified })
+        };
+        Ok(self.dir.list()?.iter().filter_map(parse).collect())
     }
 
-    /// Lists the change files that were written before a time, by the modification time in the storage. Other files are
-    /// ignored.
-    pub fn list_files_modified_before(&self, time: SystemTime) -> Result<ChangeFileList> {
-        let files = self.dir.list()?;
-        let old_files = files.iter().filter(|file| file.modified < time);
-        Ok(old_files.filter_map(|file| ChangeFileName::parse_name(&file.name)).collect())
+    /// Lists all change files, and links them by their names.
+    pub fn list_files(&self) -> Result<ChangeFileList> {
+        Ok(self.list()?.into_iter().map(|file| file.name).collect())
+    }
+
+    /// Returns the location of the [`RecordingStatus`].
+    #[must_use]
+    pub fn status_file(&self) -> Location {
+        self.dir.join(STATUS_FILE)
     }
 
     /// Returns the path or URL of a change file.
@@ -115,10 +136,30 @@ impl ChangeLog {
     /// Reads and checks a change file.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::InvalidArgument`] if no identity
+    /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::NoKey`] if no identity
     /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
-        let content = self.dir.read(&name.to_string())?;
+        self.parse_file(name, self.dir.read(&name.to_string())?, identities)
+    }
+
+    /// Does the same as [`Self::read_file`], but returns `None` if the file was deleted.
+    pub fn read_file_if_exists(
+        &self,
+        name: &ChangeFileName,
+        identities: &Identities,
+    ) -> Result<Option<CompressedChangeFile>> {
+        self.dir
+            .read_if_exists(&name.to_string())?
+            .map(|content| self.parse_file(name, content, identities))
+            .transpose()
+    }
+
+    fn parse_file(
+        &self,
+        name: &ChangeFileName,
+        content: Vec<u8>,
+        identities: &Identities,
+    ) -> Result<CompressedChangeFile> {
         let (path, len) = (self.path_or_url_of(name), content.len());
         let file = decrypt_if_encrypted(content, &path, identities)
             .and_then(|content| CompressedChangeFile::parse_and_check(&path, content))
@@ -167,99 +208,6 @@ impl ChangeLog {
         Ok(self.dir.read_json(STATUS_FILE)?.map(serde_json::Result::unwrap_or_default))
     }
 
-    /// Returns whether two recorders have recorded the same changes. Compares only the last [`COMPARED_REVISIONS`]
-    /// revisions up to `revision`, and skips those that one recorder lacks. Each list of files must be sorted newest
-    /// first, and have no gap.
-    pub fn have_same_last_changes(
-        &self,
-        files_of_recorders: [&[ChangeFileName]; 2],
-        revision: i64,
-        identities: &Identities,
-    ) -> Result<bool> {
-        let first_compared = revision + 1 - COMPARED_REVISIONS;
-        let read_hashes = |files: &[ChangeFileName]| {
-            let mut hashes = BTreeMap::new();
-            for name in files.iter().take_while(|file| file.last_revision >= first_compared) {
-                self.read_file(name, identities)?.visit_revisions(revision, |recorded| {
-                    if recorded.revision >= first_compared {
-                        hashes.insert(recorded.revision, blake3::hash(recorded.encoded));
-                    }
-                    Ok(())
-                })?;
-            }
-            Ok::<_, Error>(hashes)
-        };
-        let [first, second] = files_of_recorders.map(read_hashes);
-        let (first, second) = (first?, second?);
-        Ok(first.iter().all(|(revision, hash)| second.get(revision).is_none_or(|other| other == hash)))
-    }
-
-    /// Returns the last revision that the cluster had at a time (Unix time in seconds). `last_file` is the newest
-    /// file whose first change was received before this time.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] if the revision is uncertain. Either the next change was received late or never, and
-    /// may be older than `unix_seconds`. Or the clock was set back, and may have shown this time twice.
-    pub fn find_last_revision_at(
-        &self,
-        unix_seconds: u64,
-        last_file: &ChangeFileName,
-        files: &ChangeFileList,
-        identities: &Identities,
-    ) -> Result<RevisionAtTime> {
-        let header = self.read_file(last_file, identities)?.header;
-        let unix_millis = unix_seconds.saturating_mul(1000);
-        let revision = header.find_last_revision_at(unix_millis);
-        // An arrival time in the future is ignored, because it is certainly wrong.
-        let is_later = |arrival: u64| arrival > unix_millis && arrival <= current_unix_millis();
-        let was_clock_set_back =
-            header.arrivals.iter().any(|(received, arrival)| *received <= revision && is_later(*arrival))
-                || files.list_files_back_to_gap(*last_file).skip(1).any(|file| is_later(file.last_arrival * 1000));
-        if was_clock_set_back {
-            return Err(Error::invalid_argument(format!(
-                "--at: the clock was set back while the changes were recorded, so it is not certain which revision the \
-                 cluster had at {}: pass --revision {revision} if the clock has been right since then, or a lower one",
-                format_rfc3339(unix_seconds)
-            )));
-        }
-        if revision >= header.last_revision {
-            return self.check_revision_with_next_file(unix_seconds, revision, files, identities);
-        }
-        if header.can_have_been_written_by(unix_millis, revision + 1) {
-            return Err(unrecorded_time_error(unix_seconds, revision));
-        }
-        Ok(RevisionAtTime { revision, is_proven: true })
-    }
-
-    /// Checks that the cluster still had `revision` at a time (Unix time in seconds), with the first change file after
-    /// this time. Nothing is proven if there is no such file, or if it does not continue the revision.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] if the next change was received late or never, and may be older than `unix_seconds`.
-    pub fn check_revision_with_next_file(
-        &self,
-        unix_seconds: u64,
-        revision: i64,
-        files: &ChangeFileList,
-        identities: &Identities,
-    ) -> Result<RevisionAtTime> {
-        // The revisions of a restored cluster show nothing about the cluster before the restore.
-        let is_same_history =
-            |file: &ChangeFileName| files.find_reason_for_gap_before(file) != GapReason::ClusterRestored;
-        let Some(next_file) = files.find_first_file_started_since(unix_seconds).filter(is_same_history) else {
-            return Ok(RevisionAtTime { revision, is_proven: false });
-        };
-        let (next, unix_millis) = (revision + 1, unix_seconds.saturating_mul(1000));
-        let was_never_recorded = next_file.first_revision > next;
-        // After a connection, the header names all revisions that were written before it, also those in later files.
-        if was_never_recorded
-            || self.read_file(&next_file, identities)?.header.can_have_been_written_by(unix_millis, next)
-        {
-            return Err(unrecorded_time_error(unix_seconds, revision));
-        }
-        Ok(RevisionAtTime { revision, is_proven: next_file.first_revision == next })
-    }
-
     /// Deletes a change file. Does nothing if it does not exist.
     pub fn delete_file(&self, name: &ChangeFileName) -> Result<()> {
         self.dir.delete_if_exists(&name.to_string())
@@ -286,15 +234,6 @@ impl ChangeLog {
         }
         Ok(content.len() as u64)
     }
-}
-
-/// Returns the error for a time at which the cluster may have had a later revision than `last_known_revision`.
-fn unrecorded_time_error(unix_seconds: u64, last_known_revision: i64) -> Error {
-    Error::invalid_argument(format!(
-        "--at: changes were not recorded at {}, so the data of this time is not known: pass --revision \
-         {last_known_revision} for the last known data before this time, or a later time",
-        format_rfc3339(unix_seconds)
-    ))
 }
 
 /// Decrypts the content of a change file. If it is not encrypted, returns it without a copy, because it can be large.

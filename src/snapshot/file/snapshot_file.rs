@@ -198,6 +198,20 @@ impl SnapshotFile {
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
     }
 
+    /// Compares each block with its hash, without writing a file. Returns false if the file has no block hashes.
+    pub fn check_blocks(&self, progress: &dyn Progress) -> Result<bool> {
+        let Some((_, index)) = &self.blocks else { return Ok(false) };
+        let source = &*self.source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
+        let (mut decompressor, mut block, mut done) = (BlockDecompressor::default(), Vec::new(), 0);
+        for number in 0..index.block_count() {
+            let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
+            read.map_err(|error| convert_read_error(error, &self.path))?;
+            done = index.snapshot_len().min(done + block.len() as u64);
+            progress.report_progress(ProgressStage::Read, done, Some(index.snapshot_len()))?;
+        }
+        Ok(true)
+    }
+
     /// Extracts the database into `target`, an empty file that is open for reading and writing.
     ///
     /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other

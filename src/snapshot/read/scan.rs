@@ -59,6 +59,12 @@ impl RevisionScan {
         Ok(Self { entries: Some(entries), ..Self::create_scan_of_all_revisions(store, range) })
     }
 
+    /// Lets a scan of all revisions skip those before `first_revision`.
+    #[must_use]
+    pub fn starting_at(self, first_revision: i64) -> Self {
+        Self { next_key: Some(first_revision.max(0).to_be_bytes().to_vec()), ..self }
+    }
+
     /// Returns the same scan, but the new scan ends after the entries with main revision `last_revision`.
     #[must_use]
     pub fn limit_to_revision(self, last_revision: i64) -> Self {

@@ -114,7 +114,8 @@ impl SnapshotReader {
         Self::from_snapshot_file(SnapshotFile::from_file(file, name, &Identities::default())?, progress)
     }
 
-    fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
+    /// Opens a snapshot file for reading, as [`Self::open_snapshot`] does.
+    pub fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
         let OpenedStorage { storage, has_hash_trailer, mut warnings } =
             DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;

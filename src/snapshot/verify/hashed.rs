@@ -35,6 +35,14 @@ pub fn extract_to_temp_file_checking_hash(
     })
 }
 
+/// Checks that an archive has the bytes that its backup has written. The pages of the database are not checked.
+pub fn check_archive(archive: &SnapshotFile, progress: &dyn Progress) -> Result<()> {
+    if archive.check_blocks(progress)? {
+        return Ok(());
+    }
+    extract_to_temp_file_checking_hash(archive, progress).map(drop)
+}
+
 /// Compares the SHA-256 of the uncompressed database `file` with the hash at the end of the file. If there is no hash,
 /// checks only that the file length is a multiple of 512 bytes, like the length of every database.
 ///

@@ -29,7 +29,7 @@ mod verified_snapshot;
 pub(crate) use bare_database::{warn_if_meta_page_is_damaged, warn_if_not_a_snapshot};
 pub(crate) use content::misnamed_bucket_defect;
 pub use content::{DatabaseSummary, NO_KEYS_WARNING};
-pub use hashed::{check_hash_or_length_alignment, extract_to_temp_file_checking_hash};
+pub use hashed::{check_archive, check_hash_or_length_alignment, extract_to_temp_file_checking_hash};
 pub(crate) use live_key_counter::count_matching_live_keys;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use status::{StatusAndWarnings, check_database_and_get_status};

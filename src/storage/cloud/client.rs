@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -25,6 +25,7 @@ use super::http::HttpsClient;
 use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::{Error, Result, innermost_message};
 use crate::base::threads::is_this_thread_cancelled;
+use crate::storage::ListedFile;
 
 /// Number of threads that send and receive data.
 const WORKER_THREADS: usize = 2;
@@ -53,17 +54,6 @@ const MAX_ATTEMPTS: &str = "AWS_MAX_ATTEMPTS";
 pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
     let body = Bytes::from(body);
     body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
-}
-
-/// An entry of a directory listing: the name, size and modification time of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListedFile {
-    /// Name relative to the listed directory, with `/` between directories.
-    pub name: String,
-    /// Size in bytes.
-    pub size: u64,
-    /// Time of the last write. For a local file, a later copy, rename or change of its attributes also counts.
-    pub modified: SystemTime,
 }
 
 /// Client for one bucket of an object store. Its functions wait until a request is finished.

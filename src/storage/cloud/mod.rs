@@ -14,7 +14,6 @@ mod remote;
 mod upload;
 mod url;
 
-pub use client::ListedFile;
 pub use failure::has_expired_credentials;
 pub use object::ObjectSource;
 pub use remote::Remote;

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::client::{ListedFile, ObjectClient};
+use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length_error};
 use super::url::ObjectUrl;
 use crate::base::error::Result;
+use crate::storage::ListedFile;
 
 /// The URL of an object or a prefix, with the client of its bucket.
 #[derive(Debug, Clone)]

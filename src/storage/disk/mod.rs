@@ -42,7 +42,6 @@ pub use private_dir::create_dir_and_missing_parents;
 pub(crate) use proc_tables::find_exclusive_flock_holder_pid;
 #[cfg(test)]
 pub(crate) use proc_tables::tests::rerun_test_with_mounted_dir;
-#[cfg(feature = "client")]
 pub(crate) use small_file::read_at_most;
 pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
 pub use staged_dir::{OldDirDeletionError, StagedDir, is_old_dir_name};

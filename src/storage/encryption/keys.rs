@@ -134,7 +134,7 @@ impl Identities {
     }
 
     /// Returns whether there is no private key.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 

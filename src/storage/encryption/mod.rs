@@ -158,7 +158,7 @@ impl DecryptedSource {
     /// messages.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if no private key fits; [`Error::Corrupt`] if the start or the end is damaged;
+    /// [`Error::NoKey`] if no private key fits; [`Error::Corrupt`] if the start or the end is damaged;
     /// [`Error::Io`].
     pub fn open_if_encrypted(path: &Path, source: &Arc<dyn ReadAt>, identities: &Identities) -> Result<Option<Self>> {
         let mut start = vec![0; usize::try_from(source.len().min(MAX_HEADER_LEN)).unwrap_or_default()];
@@ -229,12 +229,13 @@ impl ReadAt for DecryptedSource {
 }
 
 fn explain_missing_key(path: &Path, identities: &Identities) -> Error {
-    let path = path.display();
-    Error::invalid_argument(if identities.is_empty() {
+    let (file, path) = (path.to_owned(), path.display());
+    let message = if identities.is_empty() {
         format!("{path} is encrypted; give the file with the private key: --identity FILE")
     } else {
         format!("{path} is encrypted for other keys; give the file with a matching private key: --identity FILE")
-    })
+    };
+    Error::NoKey { path: file, message }
 }
 
 fn new_damage_defect(offset: u64) -> Defect {

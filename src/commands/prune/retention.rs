@@ -2,8 +2,8 @@
 
 use chrono::{DateTime, Datelike, Utc};
 
-use super::StoredBackup;
 use crate::base::error::{Error, Result};
+use crate::repository::StoredBackup;
 
 /// The `--keep-*` flags of `prune`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,20 +31,22 @@ type PeriodFunction = fn(DateTime<Utc>) -> i64;
 const NEWEST: &str = "newest";
 
 impl KeepRules {
-    /// Returns the rules that keep each backup, for example `daily`. A backup without a rule can be deleted.
-    ///
-    /// `backups` must be sorted by time, with the oldest backup first. Backups with a problem do not count for any
-    /// rule. They are deleted only if there is a newer good backup.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] if no rule is set.
-    pub fn find_rules_for_backups(&self, backups: &[StoredBackup]) -> Result<Vec<Vec<&'static str>>> {
+    /// Returns an error if no rule is set.
+    pub(super) fn check(&self) -> Result<()> {
         if *self == Self::default() {
             return Err(Error::invalid_argument(
                 "no rule says which backups to keep: pass at least one of --keep-last, --keep-hourly, --keep-daily, \
                  --keep-weekly, --keep-monthly and --keep-within",
             ));
         }
+        Ok(())
+    }
+
+    /// Returns the rules that keep each backup, for example `daily`. A backup without a rule can be deleted.
+    ///
+    /// `backups` must be sorted by time, with the oldest backup first. Backups with a problem do not count for any
+    /// rule. They are deleted only if there is a newer good backup.
+    pub(super) fn find_rules_for_backups(&self, backups: &[StoredBackup]) -> Vec<Vec<&'static str>> {
         let mut good: Vec<_> = backups.iter().enumerate().filter(|(_, backup)| backup.problem.is_none()).collect();
         good.reverse();
         let (newest_good, newest_time) = good.first().map_or((0, 0), |(number, backup)| (*number, backup.created_at));
@@ -70,7 +72,7 @@ impl KeepRules {
         good.iter()
             .filter(|(_, backup)| self.within_seconds > 0 && is_within(backup))
             .for_each(|(number, _)| keep(*number, "within"));
-        Ok(rules)
+        rules
     }
 }
 
@@ -80,8 +82,8 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::super::BackupProblem;
     use super::*;
+    use crate::repository::timeline::BackupProblem;
     use crate::storage::Location;
 
     const HOUR: u64 = 3600;
@@ -117,7 +119,7 @@ mod tests {
             (KeepRules { monthly: 9, ..none }, vec![MONDAY - 40 * DAY, newest]),
             (KeepRules { within_seconds: HOUR + 60, ..none }, vec![MONDAY, MONDAY + HOUR, newest]),
         ] {
-            let found = rules.find_rules_for_backups(&make_backups(times)).unwrap();
+            let found = rules.find_rules_for_backups(&make_backups(times));
             let found: Vec<u64> =
                 times.into_iter().zip(found).filter(|(_, rules)| !rules.is_empty()).map(|(time, _)| time).collect();
             assert_eq!(found, kept, "{rules:?}");
@@ -126,7 +128,7 @@ mod tests {
 
     #[test]
     fn rejects_missing_rules() {
-        let error = KeepRules::default().find_rules_for_backups(&make_backups([1])).unwrap_err();
+        let error = KeepRules::default().check().unwrap_err();
         assert!(error.to_string().contains("--keep-last"), "{error}");
     }
 
@@ -150,7 +152,7 @@ mod tests {
             let [last, hourly, daily, weekly, monthly] = counts;
             let rules = KeepRules { last: last + 1, hourly, daily, weekly, monthly, within_seconds };
 
-            let found = rules.find_rules_for_backups(&all).unwrap();
+            let found = rules.find_rules_for_backups(&all);
 
             let kept = all.iter().zip(&found).filter(|(_, rules)| !rules.is_empty());
             let kept: BTreeSet<u64> = kept.map(|(backup, _)| backup.created_at).collect();

@@ -1,16 +1,17 @@
-//! Tests of finding and building snapshots.
+//! Tests of the data that a repository gives for a revision or a time.
 
 use std::fs;
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
-use super::super::catalog::generate_backup_name;
-use super::super::restore_from_file_or_repository;
+pub(crate) use super::catalog::generate_backup_name;
 use super::*;
 use crate::base::progress::NoProgress;
+use crate::commands::list::{ListOptions, Listing};
 use crate::commands::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::member::raft::fixture::create_single_member_config;
+use crate::repository::changes::ChangeFileName;
 use crate::repository::changes::{
     ChangeFile, ChangeFileId, GapReason, LateRevisions, MemberHash, MergedChangeFile, RecordedChange,
     RecordedCompaction, RecordingStatus, encode_revision,
@@ -18,7 +19,8 @@ use crate::repository::changes::{
 use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
-use crate::storage::encryption::Recipients;
+use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions};
+use crate::storage::encryption::{Identities, Recipients};
 
 /// 2020-12-14T00:00:00Z.
 const START: u64 = 1_607_904_000;
@@ -46,11 +48,17 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     let revision = file.header.last_revision;
     file.header.compactions.push(RecordedCompaction { revision, found_at: revision - 1 });
     add_change_file(dir.path(), START, ChangeFileId::NONE, file);
-    let compacted = find(dir.path(), None, Some(revision)).unwrap();
+    let (location, identities) = (Location::local(dir.path()), Identities::default());
+    let selection = Selection { revision: Some(revision), ..Selection::default() };
+    let mut search = Search::new(&location, selection, &identities, &NoProgress).unwrap();
+    search.plan().unwrap();
+    let Source::BackupWithChanges(composite) = search.open().unwrap() else { panic!() };
+    let compacted = tempfile::NamedTempFile::new().unwrap();
+    composite.write(compacted.as_file(), false, &NoProgress).unwrap();
     let snapshots = repository.join("snapshots");
     fs::create_dir_all(&snapshots).unwrap();
     let backup = snapshots.join(generate_backup_name(created_at, revision));
-    let database = fs::read(compacted.location.to_path()).unwrap();
+    let database = fs::read(compacted.path()).unwrap();
     fs::write(backup.with_extension("tar.zst"), [&database, &Sha256::digest(&database)[..]].concat()).unwrap();
     fs::write(backup.with_extension("json"), r#"{"archive_size": 0}"#).unwrap();
 }
@@ -106,19 +114,30 @@ fn record_changes(repository: &Path, received_at: u64, first_revision: i64, all_
     add_change_file(repository, received_at, ChangeFileId::NONE, make_change_file(first_revision, all_changes));
 }
 
-fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<SnapshotFileAtRevision> {
-    find_or_build_snapshot(
-        &Location::local(repository),
-        Selection { at, revision, keep_history: false },
-        &Identities::default(),
-        &NoProgress,
-    )
+/// The data that was found, and the backup that it comes from.
+#[derive(Debug)]
+struct Found {
+    reader: SnapshotReader,
+    revision: Option<i64>,
+    backup: Option<StoredBackup>,
+}
+
+fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<Found> {
+    let selection = Selection { at, revision, flag_suffix: "" };
+    let (reader, revision) =
+        open_reader(&Location::local(repository), selection, false, &Identities::default(), &NoProgress)?;
+    let backup = list(repository).snapshots.into_iter().find(|backup| backup.location.to_path() == reader.path());
+    Ok(Found { reader, revision, backup })
+}
+
+fn list(repository: &Path) -> Listing {
+    let repository = Repository::open(&Location::local(repository));
+    crate::commands::list::list(&repository, &ListOptions::default(), current_unix_seconds(), &NoProgress).unwrap()
 }
 
 /// Returns the last revision of a snapshot, and the value that was written with this revision.
-fn read_last_value(snapshot: &SnapshotFileAtRevision) -> (i64, String) {
-    let reader = SnapshotReader::open_snapshot(&snapshot.location, &Identities::default(), &NoProgress).unwrap();
-    let revision = reader.resolve_revision(snapshot.revision).unwrap();
+fn read_last_value(Found { reader, revision, .. }: &Found) -> (i64, String) {
+    let revision = reader.resolve_revision(*revision).unwrap();
     let found = reader.get_key(revision.to_string().as_bytes(), Some(revision), &NoProgress).unwrap().unwrap();
     (revision, String::from_utf8(found.value).unwrap())
 }
@@ -213,15 +232,13 @@ fn uses_an_older_backup_if_the_newest_is_damaged_or_incomplete() {
     // This server had lost the last revisions, so its backup ends at revision 15.
     add_backup(dir.path(), START + 60, 25, &changes[..14]);
     add_backup(dir.path(), START + 60, 30, &changes);
-    let repository = Repository::open(&Location::local(dir.path()));
-    fs::write(repository.list_unchecked_backups().unwrap().pop().unwrap().location.to_path(), "damaged").unwrap();
+    fs::write(list(dir.path()).snapshots.pop().unwrap().location.to_path(), "damaged").unwrap();
 
     let found = find(dir.path(), None, Some(85)).unwrap();
 
     assert_eq!(read_last_value(&found), (85, "value".to_owned()));
     assert_eq!(found.backup.unwrap().revision, 20);
-    assert_eq!(repository.find_newest_range_if_restorable(None).unwrap().unwrap().last_revision, 90);
-    assert_eq!(repository.find_newest_range_if_restorable(Some(START)).unwrap(), None);
+    assert_eq!(list(dir.path()).restorable.last().unwrap().last_revision, 90);
 }
 
 #[test]
@@ -238,13 +255,12 @@ fn lists_the_backups_of_each_range() {
     add_file(20, first_id, 31, 40);
     add_file(30, first_id, 31, 60);
     // The cluster was restored twice. It was backed up only after the first restore.
-    add_backup(dir.path(), START + 3600, 35, &changes[..34]);
-    add_file(3600, ChangeFileId::NONE, 15, 50);
-    add_file(7200, ChangeFileId::NONE, 15, 45);
-    let repository = Repository::open(&Location::local(dir.path()));
-    let backups = repository.list_unchecked_backups().unwrap();
+    add_backup(dir.path(), START + 3600, 35, &make_changes("second", 35));
+    record_changes(dir.path(), START + 3600, 15, &make_changes("second", 50));
+    record_changes(dir.path(), START + 7200, 15, &make_changes("third", 45));
+    let backups = list(dir.path()).snapshots;
 
-    let ranges = repository.list_recorded_revision_ranges(&backups).unwrap();
+    let ranges = list(dir.path()).spans;
 
     let found: Vec<_> = ranges.into_iter().map(|range| (range.last_revision, range.backup_names)).collect();
     let (old, new) = (vec![backups[0].name.clone()], vec![backups[1].name.clone()]);
@@ -266,7 +282,7 @@ fn prefers_changes_that_continue_a_backup() {
     add_backup(dir.path(), START + 62, 90, &changes);
     record_changes(dir.path(), START + 5000, 50, &make_changes("new", 90));
     let error = find(dir.path(), None, Some(85)).unwrap_err().to_string();
-    assert!(error.contains("revision 54: the backup has another change with this revision"), "{error}");
+    assert!(error.contains("there is no backup of the same cluster and history before it"), "{error}");
 }
 
 #[test]
@@ -344,13 +360,11 @@ fn names_nearest_revisions_if_file_missing() {
     add_change_file(dir.path(), START + 120, missing_id, make_change_file(61, &changes));
 
     let error = find(dir.path(), None, Some(85)).unwrap_err().to_string();
-    assert_eq!(
-        error,
-        "revision 85 can't be restored: not all changes up to it were recorded; use --revision 50 \
-         (2020-12-14T00:01:00Z)"
-    );
+    assert!(error.starts_with("revision 85 can't be restored: not all changes up to it were recorded"), "{error}");
+    assert!(error.contains("(the change file *-r60.*-") && error.contains(".zst* is missing)"), "{error}");
+    assert!(error.ends_with("; use --revision 50 (2020-12-14T00:01:00Z)"), "{error}");
     let error = find(dir.path(), Some(START + 130), None).unwrap_err().to_string();
-    assert!(error.ends_with("recorded; use --revision 50 (2020-12-14T00:01:00Z)"), "{error}");
+    assert!(error.ends_with("is missing); use --revision 50 (2020-12-14T00:01:00Z)"), "{error}");
     // The first time is before all changes.
     for (at, time) in [(START + 30, "00:00:30"), (START + 90, "00:01:30")] {
         let error = find(dir.path(), Some(at), Some(85)).unwrap_err().to_string();
@@ -378,7 +392,7 @@ fn restores_changes_with_expired_leases() {
     let found = find(dir.path(), None, Some(22)).unwrap();
 
     assert_eq!(read_last_value(&found), (22, "value".to_owned()));
-    let reader = SnapshotReader::open_snapshot(&found.location, &Identities::default(), &NoProgress).unwrap();
+    let reader = found.reader;
     let [lease] = &reader.leases(&NoProgress).unwrap()[..] else { panic!() };
     assert_eq!((lease.lease.id, lease.lease.ttl, &lease.keys[..]), (7, 1, &[b"22".to_vec()][..]));
     assert!(reader.get_key(b"20", None, &NoProgress).unwrap().is_none());
@@ -403,12 +417,12 @@ fn rejects_changes_of_another_history() {
         let dir = tempfile::tempdir().unwrap();
         add_backup(dir.path(), START, 20, backup);
         let last_revision = file.header.last_revision;
-        add_change_file(dir.path(), START + 60, ChangeFileId::NONE, file);
+        add_change_file(dir.path(), START, ChangeFileId::NONE, file);
 
         let error = find(dir.path(), None, Some(last_revision)).unwrap_err().to_string();
 
         assert!(error.contains(message), "{error}");
-        assert!(error.ends_with("; use --revision 20 (2020-12-14T00:00:00Z)"), "{error}");
+        assert!(error.contains("; use ") && error.contains("--revision 20"), "{error}");
     }
 }
 
@@ -426,9 +440,9 @@ fn restores_changes_despite_wrong_clock() {
     add_backup(dir.path(), START + 3760, 60, &changes[..59]);
 
     let found = find(dir.path(), None, Some(85)).unwrap();
-    assert_eq!((read_last_value(&found).0, found.backup.unwrap().revision), (85, 60));
+    assert_eq!((read_last_value(&found).0, found.backup.unwrap().revision), (85, 20));
     assert_eq!(read_last_value(&find(dir.path(), Some(START + 4000), None).unwrap()).0, 90);
-    for (at, message) in [(100, "pass --revision 40 for the last known"), (1000, "pass --revision 90 if the clock")] {
+    for (at, message) in [(100, "the clock was set back"), (1000, "pass --revision 40 for the last known")] {
         let error = find(dir.path(), Some(START + at), None).unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
     }
@@ -443,8 +457,8 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
         dry_run: true,
         ..RestoreOptions::new(dir.path().join("data"), create_single_member_config())
     };
-    let at = seconds.map(|seconds| START + seconds);
-    restore_from_file_or_repository(&Location::local(repository), at, &options, &NoProgress, &NoMoveHooks)
+    let options = RestoreOptions { at: seconds.map(|seconds| START + seconds), ..options };
+    crate::commands::restore::restore(&Location::local(repository), &options, &NoProgress, &NoMoveHooks)
 }
 
 /// Restores a time (seconds after `START`). Returns the revision, and the time of day in the warning that the data is
@@ -557,7 +571,7 @@ fn does_not_discard_the_backup_to_which_changes_are_added() {
     };
 
     let error =
-        restore_from_file_or_repository(&Location::local(repository.path()), None, &options, &NoProgress, &NoMoveHooks);
+        crate::commands::restore::restore(&Location::local(repository.path()), &options, &NoProgress, &NoMoveHooks);
 
     assert!(error.unwrap_err().to_string().contains("which --discard-old would delete"));
 }
@@ -601,4 +615,98 @@ fn reads_only_the_needed_change_files() {
 
     assert_eq!(read_last_value(&find(dir.path(), None, Some(90)).unwrap()).0, 90);
     assert!(find(dir.path(), None, Some(91)).is_err());
+}
+
+#[test]
+fn takes_the_newest_complete_backup_up_to_a_time() {
+    let (dir, changes) = (tempfile::tempdir().unwrap(), make_changes("value", 30));
+    add_backup(dir.path(), START, 10, &changes[..9]);
+    add_backup(dir.path(), START + 60, 20, &changes[..19]);
+    add_backup(dir.path(), START + 120, 30, &changes);
+    fs::remove_file(list(dir.path()).snapshots[2].location.to_path().with_extension("").with_extension("json"))
+        .unwrap();
+    let find_backup = |seconds: Option<u64>, revision| {
+        find(dir.path(), seconds.map(|seconds| START + seconds), revision).unwrap().backup.unwrap().revision
+    };
+
+    assert_eq!([None, Some(0), Some(59), Some(60)].map(|seconds| find_backup(seconds, None)), [20, 10, 10, 20]);
+    assert_eq!([9, 10, 11].map(|revision| find_backup(None, Some(revision))), [10, 10, 20]);
+    let error = find(dir.path(), Some(START - 1), None).unwrap_err().to_string();
+    assert!(error.contains("no backup from 2020-12-13T23:59:59Z or earlier; the oldest one is 2020"), "{error}");
+}
+
+#[test]
+fn offers_a_revision_that_only_the_backups_before_a_restore_have() {
+    let (dir, old, new) = (tempfile::tempdir().unwrap(), make_changes("old", 20), make_changes("new", 15));
+    add_backup(dir.path(), START, 20, &old);
+    add_backup(dir.path(), START + 60, 15, &[&old[..4], &new[4..]].concat());
+
+    let found = find(dir.path(), None, Some(8)).unwrap();
+    assert_eq!(read_last_value(&found), (8, "new".to_owned()));
+    assert!(found.reader.warnings()[0].ends_with("pass --revision 8 --at 2020-12-14T00:00:00Z"), "{found:?}");
+    let error = find(dir.path(), None, Some(18)).unwrap_err().to_string();
+    assert!(error.ends_with("pass --revision 18 --at 2020-12-14T00:00:00Z"), "{error}");
+    for revision in [8, 18] {
+        assert_eq!(read_last_value(&find(dir.path(), Some(START), Some(revision)).unwrap()).1, "old");
+    }
+}
+
+#[test]
+fn adds_changes_to_a_backup_that_is_named_by_its_path() {
+    let (dir, _, _) = make_recording_up_to_revision_30();
+    let archive = list(dir.path()).snapshots[0].location.clone();
+    let open = |at, revision| {
+        let selection = Selection { at, revision, flag_suffix: "" };
+        open_reader(&archive, selection, false, &Identities::default(), &NoProgress)
+    };
+
+    assert_eq!(open(None, Some(25)).unwrap().0.current_revision(), 25);
+    assert!(open(None, Some(31)).unwrap_err().to_string().contains("revision 31 can't be restored"));
+    assert!(open(Some(START), None).unwrap_err().to_string().contains("is a single file"));
+}
+
+#[test]
+fn refuses_a_newest_backup_from_the_future() {
+    let (dir, changes) = (tempfile::tempdir().unwrap(), make_changes("value", 10));
+    add_backup(dir.path(), START, 10, &changes);
+    add_backup(dir.path(), 100 * START, 10, &changes);
+    let cluster = ClusterIdAndMembers { cluster_id: "a1".to_owned(), members: Vec::new() };
+
+    let error = find(dir.path(), None, None).unwrap_err().to_string();
+    let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&cluster, false).unwrap();
+
+    assert!(error.contains("is from the future"), "{error}");
+    assert!(warnings.iter().any(|warning| warning.contains("correct the clock of this machine")), "{warnings:?}");
+}
+
+#[test]
+fn explains_missing_and_empty_repositories() {
+    let dir = tempfile::tempdir().unwrap();
+
+    let error = find(dir.path(), None, None).unwrap_err().to_string();
+    assert!(error.contains("without a complete backup"), "{error}");
+    let error = find(&dir.path().join("absent/"), None, None).unwrap_err().to_string();
+    assert!(error.starts_with("opening") && error.contains("absent"), "{error}");
+}
+
+#[test]
+fn a_random_drill_takes_a_restorable_revision_with_its_history() {
+    let (dir, _, old) = make_recording_up_to_revision_30();
+    // The cluster was restored at revision 25. The last recording has no backup.
+    let new = [&old[..24], &make_changes("new", 28)[24..]].concat();
+    add_backup(dir.path(), START + 3600, 25, &new[..24]);
+    record_changes(dir.path(), START + 3610, 26, &new);
+    record_changes(dir.path(), START + 7200, 50, &old);
+    let repository = Repository::open(&Location::local(dir.path()));
+
+    for _ in 0..30 {
+        let plan =
+            crate::commands::drill::plan(&repository, Selection::default(), true, &Identities::default(), &NoProgress)
+                .unwrap();
+
+        let (revision, value) = read_last_value(&find(dir.path(), plan.at, plan.revision).unwrap());
+        let is_new = plan.at.unwrap() > START + 3600;
+        assert!((20..=if is_new { 28 } else { 30 }).contains(&revision), "{plan:?}");
+        assert_eq!(value, if is_new && revision > 25 { "new" } else { "value" });
+    }
 }

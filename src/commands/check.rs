@@ -1,0 +1,218 @@
+//! Checks that a repository has a recent good backup, and that its changes are recorded and can be restored.
+
+use serde::Serialize;
+
+use super::list::{ListOptions, survey};
+use crate::base::clock::{format_age, format_rfc3339};
+use crate::base::error::Result;
+use crate::base::progress::Progress;
+use crate::repository::changes::GapReason;
+use crate::repository::timeline::{BackupProblem, Rivals, Timeline};
+use crate::repository::{DrillResult, Repository, StoredBackup};
+
+/// Seconds after which a change must be recorded. It is long, because the clocks of the machines can differ.
+const MAX_RECORDING_DELAY: u64 = 10 * 60;
+
+/// Seconds after which the first backup of a new recording must be complete.
+const MAX_FIRST_BACKUP_TIME: u64 = 10 * 60;
+
+/// Seconds for which recorded changes count instead of a new backup. They contain no users and roles.
+const MAX_TIME_WITHOUT_BACKUP: u64 = 24 * 60 * 60;
+
+/// The highest ages in seconds. `None` means that an age is not checked.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MaxAges {
+    /// Age of the newest saved data.
+    pub data: Option<u64>,
+    /// Age of the last successful drill.
+    pub drill: Option<u64>,
+}
+
+/// A problem of a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Alarm {
+    /// Stable name of the problem.
+    pub id: &'static str,
+    /// The problem, and what to do.
+    pub message: String,
+}
+
+/// The result of [`check`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct Check {
+    /// All problems. The repository is healthy if there are none.
+    pub alarms: Vec<Alarm>,
+    /// Number of backups, including bad ones.
+    pub backups: usize,
+    /// Size of all archives in bytes.
+    pub total_size: u64,
+    /// The newest good backup.
+    pub newest: Option<StoredBackup>,
+    /// The last successful drill.
+    pub last_drill: Option<DrillResult>,
+    /// See [`Timeline::saved_until`].
+    pub changes_saved_until: Option<u64>,
+    /// Names of the properties that were not checked.
+    pub not_checked: Vec<&'static str>,
+}
+
+/// Checks a repository. `now` is a Unix time in seconds.
+pub fn check(
+    repository: &Repository,
+    options: &ListOptions,
+    max_ages: MaxAges,
+    now: u64,
+    progress: &dyn Progress,
+) -> Result<Check> {
+    survey(repository, options, now, progress)?.ask(|timeline| judge(timeline, max_ages, repository))
+}
+
+fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Check {
+    let (newest, drills) = (timeline.newest_good(), timeline.drills());
+    let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
+    let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
+    alarms.extend(age_alarm(timeline, newest, max_ages.data));
+    alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline.now(), last_drill, max_age)));
+    alarms.extend(change_alarms(timeline, repository));
+    alarms.extend(timeline.rivals().map(cluster_alarm));
+    let is_tested = |backup| {
+        let name = Some(&timeline.stored(backup).name);
+        drills.iter().any(|drill| drill.failure.is_none() && drill.backup.as_ref() == name)
+    };
+    let has_changes = timeline.has_changes_before(u64::MAX);
+    let unchecked = [
+        ("age", max_ages.data.is_none()),
+        ("drill-age", max_ages.drill.is_none()),
+        ("backup-data", newest.is_some_and(|backup| !is_tested(backup))),
+        ("change-data", has_changes),
+        ("change-files", timeline.unchecked_files() > 0),
+        ("recording", has_changes && timeline.saved_until().is_none()),
+    ];
+    Check {
+        alarms,
+        backups: timeline.positions().len(),
+        total_size: timeline.positions().map(|backup| timeline.stored(backup).size).sum(),
+        newest: newest.map(|backup| timeline.described(backup)),
+        last_drill: last_drill.cloned(),
+        changes_saved_until: timeline.saved_until(),
+        not_checked: unchecked.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect(),
+    }
+}
+
+fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
+    let StoredBackup { name, problem, read_error, .. } = timeline.described(backup);
+    Some(match problem? {
+        // Only the newest backup gets this alarm, because a wrong clock can affect many backups.
+        BackupProblem::FromFuture if backup + 1 < timeline.positions().len() => return None,
+        BackupProblem::FromFuture => Alarm {
+            id: "backup-from-future",
+            message: format!(
+                "{name} is from the future: correct the clock of the machine that backs up, or of this one, or delete \
+                 this backup if its time is wrong"
+            ),
+        },
+        BackupProblem::NotRestorable => Alarm {
+            id: "backup-not-restorable",
+            message: format!("{name} can't be restored: {}", timeline.failure(backup).unwrap_or_default()),
+        },
+        BackupProblem::Incomplete => Alarm {
+            id: "backup-incomplete",
+            message: format!(
+                "the archive or the manifest of {name} is incomplete: copy both again, or delete this backup"
+            ),
+        },
+        BackupProblem::Unreadable => Alarm {
+            id: "backup-unreadable",
+            message: format!("{name} can't be read: {}", read_error.unwrap_or_default()),
+        },
+    })
+}
+
+fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -> Option<Alarm> {
+    let Some(backup) = newest else {
+        let message = "there is no good backup: run 'dcos-etcdctl backup REPO/'".to_owned();
+        return Some(Alarm { id: "no-backup", message });
+    };
+    let (max_age, created_at) = (max_age?, timeline.stored(backup).created_at);
+    let saved_until = timeline.covered_until(backup).min(created_at + MAX_TIME_WITHOUT_BACKUP);
+    is_older(saved_until, max_age, timeline.now()).then(|| {
+        let age = format_age(timeline.now().saturating_sub(created_at));
+        let message = format!("the newest good backup is {age} old: check the job that backs up");
+        Alarm { id: "backup-too-old", message }
+    })
+}
+
+/// Returns whether a time is more than `max_age` seconds ago. `now` is rounded down.
+fn is_older(time: u64, max_age: u64, now: u64) -> bool {
+    now.saturating_sub(time) >= max_age
+}
+
+fn drill_alarm(now: u64, last_success: Option<&DrillResult>, max_age: u64) -> Option<Alarm> {
+    let since = match last_success {
+        Some(drill) if !is_older(drill.finished_at, max_age, now) => return None,
+        Some(drill) => format!("for {}", format_age(now.saturating_sub(drill.finished_at))),
+        None => "yet".to_owned(),
+    };
+    let message = format!("no test restore was successful {since}: run 'dcos-etcdctl drill REPO'");
+    Some(Alarm { id: "drill-too-old", message })
+}
+
+fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
+    let (now, mut alarms) = (timeline.now(), Vec::new());
+    for DrillResult { revision, failure, .. } in timeline.failed_drills() {
+        let (revision, failure) = (revision.unwrap_or_default(), failure.unwrap_or_default());
+        let message = format!("revision {revision} can't be restored from the recorded changes: {failure}");
+        alarms.push(Alarm { id: "changes-not-restorable", message });
+    }
+    let damaged = timeline.damaged_files();
+    if let Some(worst) = damaged.iter().rfind(|file| !file.has_copy).or(damaged.last()) {
+        let advice = if worst.has_copy {
+            "Other files have its changes: copy it again, or delete it"
+        } else {
+            "Copy it again, or delete it and run 'dcos-etcdctl backup REPO/'"
+        };
+        let more =
+            if damaged.len() > 1 { format!(". 'list' shows all {} files", damaged.len()) } else { String::new() };
+        alarms.push(Alarm { id: "changes-damaged", message: format!("{}. {advice}{more}", worst.message) });
+    }
+    let is_backup_expected = |reason, started_at: u64| {
+        reason != GapReason::FilesDeleted && now.saturating_sub(started_at) <= MAX_FIRST_BACKUP_TIME
+    };
+    if let Some(span) =
+        timeline.newest_baseless().filter(|span| !is_backup_expected(span.start_reason, span.started_at))
+    {
+        let message = format!(
+            "the recorded revisions {} to {} can't be restored, because their backup or earlier changes are missing: \
+             run 'dcos-etcdctl backup REPO/'",
+            span.first_revision, span.last_revision
+        );
+        alarms.push(Alarm { id: "changes-without-backup", message });
+    }
+    if let Some(time) = timeline.saved_until().filter(|time| is_older(*time, MAX_RECORDING_DELAY, now)) {
+        let message = format!(
+            "the changes of the last {} are not recorded: check the service that runs 'dcos-etcdctl record' and the \
+             clock of its machine, or delete {} if you have stopped it on purpose",
+            format_age(now - time),
+            repository.changes().status_file()
+        );
+        alarms.push(Alarm { id: "changes-not-recorded", message });
+    }
+    if let Some(time) = timeline.future_end() {
+        let message = format!(
+            "changes were recorded at {}, which is in the future, so --at can choose wrong data: correct the clock of \
+             the machine that runs 'dcos-etcdctl record', or of this one",
+            format_rfc3339(time)
+        );
+        alarms.push(Alarm { id: "changes-from-future", message });
+    }
+    alarms
+}
+
+fn cluster_alarm(Rivals { first, second, at }: Rivals) -> Alarm {
+    let message = format!(
+        "two clusters used this repository at {}: {first} and {second}. Give each its own repository. This alarm ends \
+         when the backups of that time are pruned, or after 16 newer ones",
+        format_rfc3339(at)
+    );
+    Alarm { id: "second-cluster", message }
+}

@@ -1,0 +1,105 @@
+//! Chooses the data that a drill tests. The drill itself is in the Python package, which starts the servers.
+
+use crate::base::clock::current_unix_seconds;
+use crate::base::error::{Error, Result};
+use crate::base::hex::generate_random_hex;
+use crate::base::progress::Progress;
+use crate::repository::timeline::{BackupProblem, Range, Timeline};
+use crate::repository::{Repository, Selection, StoredBackup, Survey};
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// The data of a drill. Each restore with these arguments gives the same data, even if the repository grows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrillPlan {
+    /// A snapshot file, or the repository.
+    pub location: Location,
+    /// Name of the tested backup. `None` if the data of a moment is tested.
+    pub backup: Option<String>,
+    /// Unix time of this moment in seconds.
+    pub at: Option<u64>,
+    /// Revision of this moment.
+    pub revision: Option<i64>,
+    /// The revision that is named if the data of `at` can't be restored.
+    pub likely_revision: Option<i64>,
+    /// True if the revision was recorded. Then the drill fails if the restore does not find it.
+    pub is_recorded: bool,
+}
+
+impl DrillPlan {
+    fn of(location: &Location) -> Self {
+        let location = location.clone();
+        Self { location, backup: None, at: None, revision: None, likely_revision: None, is_recorded: false }
+    }
+}
+
+/// Plans the drill of a repository. With `is_random`, a random revision that can be restored is chosen.
+pub fn plan(
+    repository: &Repository,
+    selection: Selection,
+    is_random: bool,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<DrillPlan> {
+    let random = is_random.then(|| u64::from_str_radix(&generate_random_hex(16), 16).unwrap_or_default());
+    let mut survey = Survey::new(repository, identities, current_unix_seconds(), progress)?;
+    survey.ask(|timeline| choose(timeline, repository.location(), selection, random))?
+}
+
+/// Returns the repository that lists an archive, and its backup. Returns `None` for other files.
+pub fn find_backup(archive: &Location, progress: &dyn Progress) -> Result<Option<(Location, StoredBackup)>> {
+    let Some((repository, name)) = Repository::containing(archive) else { return Ok(None) };
+    let identities = Identities::default();
+    let mut survey = Survey::of_backups(&repository, &identities, current_unix_seconds(), progress)?;
+    let Some(backup) = survey.timeline().find_archive(&name) else { return Ok(None) };
+    survey.ask(|timeline| timeline.is_good(backup))?;
+    Ok(Some((repository.location().clone(), survey.timeline().described(backup))))
+}
+
+fn choose(timeline: &Timeline, repository: &Location, selection: Selection, random: Option<u64>) -> Result<DrillPlan> {
+    let (moment, at) = (DrillPlan::of(repository), selection.time());
+    if let Some((revision, end)) = random.and_then(|random| pick(&timeline.restorable(), random)) {
+        // The end of a range chooses its history. Revisions that were received late can be later than it.
+        let at = Some(end).filter(|end| timeline.plan_revision(revision, Some(*end), None).is_ok());
+        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, ..moment });
+    }
+    if let Some(revision) = selection.revision {
+        // With a time, a recorded revision can also be missing because it is later.
+        let is_recorded = at.is_none() && timeline.is_recorded(revision);
+        return Ok(DrillPlan { at, revision: Some(revision), is_recorded, ..moment });
+    }
+    if selection.is_latest()
+        && let Some((revision, at)) = timeline.newest_recorded()
+    {
+        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, ..moment });
+    }
+    if let Some(at) = at.filter(|at| timeline.has_changes_before(*at)) {
+        return Ok(DrillPlan { at: Some(at), likely_revision: timeline.guess_revision(at), ..moment });
+    }
+    let is_testable = |backup: &usize| {
+        at.is_none_or(|at| timeline.stored(*backup).created_at <= at)
+            && (timeline.is_good(*backup)
+                || !matches!(timeline.problem(*backup), Some(BackupProblem::FromFuture | BackupProblem::Incomplete)))
+    };
+    // Without a backup, the restore fails with an error that explains why.
+    let Some(backup) = timeline.positions().rfind(is_testable) else { return Ok(DrillPlan { at, ..moment }) };
+    let stored = timeline.stored(backup);
+    if let Some(error) = timeline.read_error(backup) {
+        let source = std::io::Error::other(format!("it was not tested, and no result was stored: {error}"));
+        return Err(Error::io("testing", &stored.location.to_path())(source));
+    }
+    Ok(DrillPlan { backup: Some(stored.name.clone()), ..DrillPlan::of(&stored.location) })
+}
+
+/// Returns the revision at a random position in all ranges, and the end of its range.
+fn pick(ranges: &[Range], random: u64) -> Option<(i64, u64)> {
+    let len = |range: &Range| range.last_revision.abs_diff(range.first_revision) + 1;
+    let mut position = random.checked_rem(ranges.iter().map(len).fold(0, u64::saturating_add))?;
+    for range in ranges {
+        match position.checked_sub(len(range)) {
+            Some(rest) => position = rest,
+            None => return Some((range.first_revision.saturating_add_unsigned(position), range.ended_at)),
+        }
+    }
+    None
+}

@@ -1,0 +1,180 @@
+//! Deletes the backups that no rule keeps, and the files that only they need.
+//!
+//! A file is deleted only after the file that replaces it was read: the newest backup, or a merged change file.
+
+mod retention;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::UNIX_EPOCH;
+
+pub use self::retention::KeepRules;
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::repository::changes::ChangeFileName;
+use crate::repository::timeline::{BackupProblem, Fact, Timeline};
+use crate::repository::{DrillResult, Repository, StoredBackup, Survey};
+use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::verify::check_archive;
+use crate::storage::encryption::Identities;
+
+/// Minimum age in seconds of a manifest without an archive before it is deleted. Another program may still copy the
+/// archive.
+const MIN_ORPHAN_AGE: u64 = 24 * 60 * 60;
+
+/// Options of [`prune`].
+#[derive(Debug, Clone, Default)]
+pub struct PruneOptions {
+    /// The `--keep-*` flags.
+    pub rules: KeepRules,
+    /// Private keys, with which encrypted files are checked.
+    pub identities: Identities,
+    /// True if nothing is deleted.
+    pub dry_run: bool,
+}
+
+/// A backup, and the rules that keep it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PruneDecision {
+    /// The backup.
+    pub backup: StoredBackup,
+    /// Rules that keep the backup, for example `daily`. The backup is deleted if there is none.
+    pub keep: Vec<&'static str>,
+}
+
+/// Backups that `prune` has kept and deleted, or would keep and delete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PruneReport {
+    /// All backups. The oldest backup is the first.
+    pub decisions: Vec<PruneDecision>,
+    /// Names of old manifests without an archive, which are deleted too.
+    pub incomplete: Vec<String>,
+    /// Number of change files that are deleted, because the backup before them is deleted, or because their changes
+    /// are also in a larger file.
+    pub change_files: usize,
+    /// True if nothing was deleted.
+    pub dry_run: bool,
+    /// Damage that was found, and files that could not be checked.
+    pub warnings: Vec<String>,
+}
+
+/// Prunes a repository. `now` is a Unix time in seconds.
+///
+/// # Errors
+/// [`Error::InvalidArgument`] if no rule is set. Nothing is deleted if a file that decides about it can't be read.
+pub fn prune(
+    repository: &Repository,
+    options: &PruneOptions,
+    now: u64,
+    progress: &dyn Progress,
+) -> Result<PruneReport> {
+    options.rules.check()?;
+    let mut survey = Survey::of_backups(repository, &options.identities, now, progress)?;
+    survey.add_changes()?;
+    let mut warnings = check_newest(&mut survey, options, progress)?;
+    let decisions = survey.ask(|timeline| decide(timeline, &options.rules))??;
+    let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
+    let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
+    let (files, locked) = survey.ask(|timeline| deletable_files(timeline, &kept))?;
+    survey.timeline().check_all_readable()?;
+    warnings.extend(survey.timeline().damaged_files().into_iter().map(|file| file.message));
+    if locked > 0 {
+        warnings.push(format!(
+            "{locked} small change files are kept until their backup is deleted, because the encrypted files that \
+             replace them can't be checked. To delete them earlier, pass --identity"
+        ));
+    }
+    let age = |modified: std::time::SystemTime| {
+        now.saturating_sub(modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
+    };
+    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
+    let report = PruneReport {
+        decisions,
+        incomplete: orphans.map(|file| file.name.clone()).collect(),
+        change_files: files.len(),
+        dry_run: options.dry_run,
+        warnings,
+    };
+    if !options.dry_run {
+        delete(&survey, &report, &files)?;
+    }
+    Ok(report)
+}
+
+/// Reads the newest good backup, if older ones would be deleted. If it is damaged, the next one is read. Returns
+/// warnings.
+fn check_newest(survey: &mut Survey<'_>, options: &PruneOptions, progress: &dyn Progress) -> Result<Vec<String>> {
+    let decisions = survey.ask(|timeline| decide(timeline, &options.rules))??;
+    if decisions.iter().all(|decision| !decision.keep.is_empty() || decision.backup.problem.is_some()) {
+        return Ok(Vec::new());
+    }
+    let mut damaged = Vec::new();
+    for backup in survey.timeline().positions().rev() {
+        if survey.ask(|timeline| timeline.problem(backup))?.is_some() {
+            continue;
+        }
+        let file = SnapshotFile::open(&survey.timeline().stored(backup).location, &options.identities);
+        match file.and_then(|file| check_archive(&file, progress)) {
+            Err(error) if error.is_damage() => damaged.push((backup, error)),
+            // Without the private key, the size in the manifest is all that can be checked.
+            Ok(()) | Err(Error::NoKey { .. }) => {
+                let warnings = damaged.iter().map(|(_, error)| format!("{error}; an older backup is kept")).collect();
+                survey.timeline_mut().learn(damaged.into_iter().map(|(backup, error)| Fact::Flaw(backup, error)));
+                return Ok(warnings);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    // No backup is better than another one, so the rules alone decide.
+    Ok(Vec::from_iter(damaged.first().map(|(_, error)| format!("no backup is whole: {error}"))))
+}
+
+fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> {
+    let _wanted = timeline.drills();
+    let backups: Vec<_> = timeline.positions().map(|backup| timeline.described(backup)).collect();
+    let mut keep = rules.find_rules_for_backups(&backups);
+    // Only the manifests of kept backups are read. If one of them is incomplete, the rules keep another backup.
+    let kept: BTreeSet<_> =
+        keep.iter().enumerate().filter(|(_, rules)| !rules.is_empty()).map(|(one, _)| one).collect();
+    for backup in &kept {
+        let _wanted = timeline.problem(*backup);
+    }
+    let mut add = |backup: usize, reason| {
+        keep.get_mut(backup).filter(|rules| rules.is_empty()).into_iter().for_each(|rules| rules.push(reason));
+    };
+    timeline.needed_base(&kept).into_iter().for_each(|backup| add(backup, "changes"));
+    timeline.newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
+    // Another program may still copy an incomplete archive.
+    for (backup, _) in backups.iter().enumerate().filter(|(_, one)| one.problem == Some(BackupProblem::Incomplete)) {
+        add(backup, "incomplete");
+    }
+    timeline.check_all_readable()?;
+    Ok(backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect())
+}
+
+/// Returns the change files in the order in which they are deleted, and how many more could be deleted with a key.
+fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>) -> (Vec<ChangeFileName>, usize) {
+    let (superseded, locked) = timeline.superseded_files();
+    let mut files = timeline.unneeded_files(kept);
+    files.extend(superseded);
+    // A superseded file is found only through the one after it, so the older one must go first.
+    files.sort_by_key(|file| (file.last_revision, std::cmp::Reverse(file.first_revision), *file));
+    files.dedup();
+    (files, locked)
+}
+
+fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -> Result<()> {
+    let (repository, timeline) = (survey.repository(), survey.timeline());
+    for decision in report.decisions.iter().filter(|decision| decision.keep.is_empty()) {
+        repository.delete_backup(&decision.backup)?;
+    }
+    report.incomplete.iter().try_for_each(|name| repository.delete_orphan(name))?;
+    files.iter().try_for_each(|name| repository.changes().delete_file(name))?;
+    // The results for data that was deleted just now are deleted next time.
+    let is_stored = |drill: &DrillResult| match (&drill.backup, drill.revision) {
+        (Some(name), _) => report.decisions.iter().any(|decision| decision.backup.name == *name),
+        (None, revision) => revision.is_some_and(|revision| timeline.has_file_with(revision)),
+    };
+    survey.drill_files().delete_unneeded(repository, timeline.now(), is_stored)
+}

@@ -1,0 +1,85 @@
+//! Gets the verified database that is restored: from a snapshot file, or from a backup and recorded changes.
+
+use std::fs::File;
+use std::io::ErrorKind;
+
+use super::free_space::check_space_for_member;
+use super::inputs::CheckedRestoreInputs;
+use super::staged_member::StagedMember;
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::repository::changes::BuiltDatabaseFacts;
+use crate::repository::{Composite, Source};
+use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
+use crate::storage::disk::run_while_repeatedly_syncing_file;
+
+/// The verified database of a source.
+pub(super) struct Database {
+    pub(super) snapshot: VerifiedSnapshot,
+    /// `Some` if recorded changes were added.
+    pub(super) built: Option<BuiltDatabaseFacts>,
+}
+
+impl From<VerifiedSnapshot> for Database {
+    fn from(snapshot: VerifiedSnapshot) -> Self {
+        Self { snapshot, built: None }
+    }
+}
+
+/// Verifies the database, and writes it to the new member. It is not written if options such as `--prefix` need a new
+/// one.
+pub(super) fn stage_database(staged: &StagedMember<'_>, progress: &dyn Progress) -> Result<Database> {
+    let (inputs, target) = (staged.inputs, &staged.database_file);
+    if inputs.options.rewrite.needs_new_database() {
+        return verify_database(inputs, progress);
+    }
+    let composite = match inputs.source {
+        Source::File { file, .. } | Source::Backup { file, .. } => {
+            let skip_hash_check = inputs.options.skip_hash_check;
+            return Ok(VerifiedSnapshot::extract_database_and_verify(file, target, skip_hash_check, progress)?.into());
+        }
+        Source::BackupWithChanges(composite) => composite,
+    };
+    let (built, synced) = run_while_repeatedly_syncing_file(target, || build(inputs, composite, target, progress));
+    let data_dir = &inputs.options.data_dir;
+    synced.map_err(Error::io("syncing the database in", data_dir))?;
+    let database = built.map_err(|error| match error {
+        Error::Io { source, .. } if source.kind() == ErrorKind::StorageFull => {
+            Error::io("writing the database in", data_dir)(source)
+        }
+        error => error,
+    })?;
+    // The database is written, so only the other files need space.
+    check_space_for_member(inputs, 0)?;
+    Ok(database)
+}
+
+/// Verifies the database. Nothing is written to the new member.
+pub(super) fn verify_database(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<Database> {
+    let composite = match inputs.source {
+        Source::File { file, .. } | Source::Backup { file, .. } => {
+            return Ok(VerifiedSnapshot::verify_open_file(file, inputs.options.skip_hash_check, progress)?.into());
+        }
+        Source::BackupWithChanges(composite) => composite,
+    };
+    let database =
+        with_temp_file_elsewhere_if_full(composite.backup.path(), |file, _| build(inputs, composite, file, progress))?;
+    check_space_for_member(inputs, database.snapshot.database_size())?;
+    Ok(database)
+}
+
+fn build(
+    inputs: &CheckedRestoreInputs<'_>,
+    composite: &Composite,
+    empty_file: &File,
+    progress: &dyn Progress,
+) -> Result<Database> {
+    let built = Some(composite.write(empty_file, false, progress)?);
+    let snapshot =
+        composite.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
+            // The backup was verified before, so these defects are not its fault.
+            Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
+            error => error,
+        })?;
+    Ok(Database { snapshot, built })
+}

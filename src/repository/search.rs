@@ -1,0 +1,255 @@
+//! Finds the [`Source`] for a location and the flags `--at` and `--revision`.
+//!
+//! Some damage shows only when a file is used. Then the caller passes the error to [`Search::reject`], and asks for the
+//! next source. It has the same data from other files, or the search ends with an error that says what can be restored.
+
+use super::survey::{Budget, Survey};
+use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
+use super::{Repository, Source};
+use crate::base::clock::current_unix_seconds;
+use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result};
+use crate::base::progress::Progress;
+use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::read::SnapshotReader;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// The data that is wanted from a snapshot file or a repository. The default is the newest backup.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Selection {
+    /// Unix time in seconds, or [`LATEST`].
+    pub at: Option<u64>,
+    /// Revision.
+    pub revision: Option<i64>,
+    /// Follows the flags in advice, as in `--revision-a`.
+    pub flag_suffix: &'static str,
+}
+
+impl Selection {
+    /// Returns the time, unless it is [`LATEST`].
+    #[must_use]
+    pub fn time(self) -> Option<u64> {
+        self.at.filter(|at| *at != LATEST)
+    }
+
+    /// Returns whether the newest data is wanted, including recorded changes.
+    #[must_use]
+    pub fn is_latest(self) -> bool {
+        self.at == Some(LATEST) && self.revision.is_none()
+    }
+}
+
+/// A search for the wanted data.
+pub struct Search<'a> {
+    location: &'a Location,
+    selection: Selection,
+    identities: &'a Identities,
+    progress: &'a dyn Progress,
+    /// `None` for a snapshot file.
+    survey: Option<Survey<'a>>,
+    /// The backup that the user has named, to which recorded changes are added.
+    base: Option<usize>,
+    /// The plan of the last source.
+    plan: Option<Plan>,
+}
+
+impl<'a> Search<'a> {
+    /// Lists the repository, if `location` is one. A backup in a repository with a later revision means this backup and
+    /// the changes after it.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] for a time and a single file. [`Error::Io`].
+    pub fn new(
+        location: &'a Location,
+        selection: Selection,
+        identities: &'a Identities,
+        progress: &'a dyn Progress,
+    ) -> Result<Self> {
+        let mut search = Self { location, selection, identities, progress, survey: None, base: None, plan: None };
+        if let Some(repository) = Repository::detect(location) {
+            search.survey = Some(search.list(&repository)?);
+        } else if selection.time().is_some() {
+            return Err(Error::invalid_argument(format!(
+                "--at needs a repository, but {location} is a single file: omit --at, or pass the repository"
+            )));
+        } else if let Some((repository, name)) = search.find_repository_with_later_revision()? {
+            // The user may have the right to read only this file. Then the revision is simply not in it.
+            let survey = search.list(&repository).ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
+            search.base = survey.as_ref().and_then(|survey| survey.timeline().find_archive(&name));
+            search.survey = survey.filter(|_| search.base.is_some());
+        }
+        Ok(search)
+    }
+
+    fn list(&self, repository: &Repository) -> Result<Survey<'a>> {
+        let mut survey = Survey::of_backups(repository, self.identities, current_unix_seconds(), self.progress)?;
+        survey.timeline_mut().set_flag_suffix(self.selection.flag_suffix);
+        if self.selection.at.is_some() || self.selection.revision.is_some() {
+            survey.add_changes()?;
+        }
+        Ok(survey)
+    }
+
+    fn find_repository_with_later_revision(&self) -> Result<Option<(Repository, String)>> {
+        let Some((revision, found)) = self.selection.revision.zip(Repository::containing(self.location)) else {
+            return Ok(None);
+        };
+        if super::catalog::revision_in_name(&found.1).is_none_or(|named| named >= revision) {
+            return Ok(None);
+        }
+        let reader = SnapshotReader::open_snapshot(self.location, self.identities, self.progress)?;
+        Ok((reader.current_revision() < revision).then_some(found))
+    }
+
+    /// Returns the repository and the plan of the last source. Returns `None` for a snapshot file.
+    pub fn planned(&mut self) -> Option<(&mut Survey<'a>, &Plan)> {
+        self.survey.as_mut().zip(self.plan.as_ref())
+    }
+
+    /// Returns the repository. Returns `None` for a snapshot file.
+    pub fn survey(&mut self) -> Option<&mut Survey<'a>> {
+        self.survey.as_mut()
+    }
+
+    /// Chooses the best files that were not rejected.
+    pub fn plan(&mut self) -> Result<()> {
+        let Some(survey) = &mut self.survey else { return Ok(()) };
+        let (selection, base) = (self.selection, self.base);
+        let plan = |timeline: &Timeline| match (selection.revision, selection.at) {
+            (Some(revision), _) => timeline.plan_revision(revision, selection.time(), base),
+            (None, Some(LATEST)) => timeline.plan_latest(),
+            (None, Some(at)) => timeline.plan_time(at),
+            (None, None) => timeline.plan_backup(None),
+        };
+        survey.set_needs_keys(true);
+        let mut planned = survey.ask(plan)?;
+        if planned.is_err() {
+            // The error names data that can be restored instead, so its files are checked first.
+            survey.check_changes(0, Budget::USUAL)?;
+            planned = survey.ask(plan)?;
+        }
+        survey.set_needs_keys(false);
+        self.plan = Some(planned?);
+        Ok(())
+    }
+
+    /// Opens the files of the last [`Self::plan`].
+    pub fn open(&self) -> Result<Source> {
+        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
+            let file = SnapshotFile::open(self.location, self.identities)?;
+            return Ok(Source::File { file, revision: self.selection.revision });
+        };
+        let stored = survey.timeline().stored(plan.backup);
+        Source::open(plan, stored, survey.repository(), self.identities, self.progress)
+    }
+
+    /// Excludes the file that has caused an error with the last source, so that the next plan avoids it.
+    ///
+    /// # Errors
+    /// The same error, if other files would not help.
+    pub fn reject(&mut self, error: Error) -> Result<()> {
+        let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.take()) else { return Err(error) };
+        // Without a revision, another backup would have other data.
+        if plan.revision.is_none() {
+            return Err(error);
+        }
+        let (changes, archive) =
+            (survey.repository().changes(), survey.timeline().stored(plan.backup).location.to_path());
+        let files = plan.changes.as_ref().map_or(&[][..], |changes| &changes.files);
+        let mismatch = |error| match &plan.changes {
+            Some(changes) => Fact::Mismatch(plan.backup, changes.recording, error),
+            None => Fact::Flaw(plan.backup, error),
+        };
+        let fact = match &error {
+            Error::Corrupt { defects, .. }
+                if defects.iter().any(|defect| matches!(defect.code, OTHER_HISTORY | CHANGES_MISSING)) =>
+            {
+                mismatch(error)
+            }
+            Error::Compacted { .. } if plan.changes.is_some() => mismatch(error),
+            Error::Corrupt { path, .. } | Error::NotASnapshot { path, .. } | Error::NoKey { path, .. } => {
+                match files.iter().find(|file| changes.path_or_url_of(file) == *path) {
+                    Some(file) => Fact::File(*file, FileState::Flawed(error)),
+                    None if *path == archive => Fact::Flaw(plan.backup, error),
+                    None => return Err(error),
+                }
+            }
+            _ => return Err(error),
+        };
+        survey.timeline_mut().learn([fact]);
+        Ok(())
+    }
+
+    /// Reads what [`Self::warnings`] needs to name the changes that the last plan leaves out.
+    pub fn look_for_newer_changes(&mut self, budget: Budget) -> Result<()> {
+        let at = self.selection.time();
+        let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
+        if !Self::can_lack_changes(self.selection, plan) {
+            return Ok(());
+        }
+        let stored = survey.timeline().stored(plan.backup);
+        let (since, revision) = (stored.created_at, plan.revision.unwrap_or(stored.revision));
+        survey.add_changes()?;
+        survey.check_changes(since, if plan.revision.is_some() { Budget::SMALL } else { budget })?;
+        survey.ask(|timeline| timeline.warn_about_newer_changes(revision, at, "")).map(drop)
+    }
+
+    fn can_lack_changes(selection: Selection, plan: &Plan) -> bool {
+        selection.revision.is_none() && (selection.is_latest() || plan.revision.is_none())
+    }
+
+    /// Returns the warnings about the last source, which ends at `revision`. Reads nothing. `looked` is the result of
+    /// [`Self::look_for_newer_changes`]. `verb` begins advice, as in `restore every member with`.
+    #[must_use]
+    pub fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
+        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
+        let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
+        let mut warnings = match looked {
+            Err(error) => vec![format!("the recorded changes after this backup can't be listed: {error}")],
+            Ok(()) if Self::can_lack_changes(self.selection, plan) => {
+                timeline.warn_about_newer_changes(revision, self.selection.time(), verb)
+            }
+            Ok(()) => Vec::new(),
+        };
+        warnings.extend(plan.warnings.iter().cloned());
+        warnings.extend(timeline.warn_about_avoided_files(plan));
+        warnings
+    }
+}
+
+/// Opens the wanted data for reading. Also returns the revision at which it must be read, or `None` for its newest one.
+/// With `keep_history`, versions are kept that the cluster has compacted after the backup.
+pub fn open_reader(
+    location: &Location,
+    selection: Selection,
+    keep_history: bool,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<(SnapshotReader, Option<i64>)> {
+    let mut search = Search::new(location, selection, identities, progress)?;
+    loop {
+        search.plan()?;
+        let opened = search.open().and_then(|source| {
+            let revision = source.revision_in_file();
+            Ok((source.into_reader(keep_history, progress)?, revision))
+        });
+        match opened {
+            Ok((reader, revision)) => {
+                reader.resolve_revision(revision)?;
+                let looked = search.look_for_newer_changes(Budget::SMALL);
+                let warnings = search.warnings(&looked, reader.current_revision(), "pass");
+                return Ok((reader.with_warnings(warnings), revision));
+            }
+            Err(error) => search.reject(error)?,
+        }
+    }
+}
+
+/// Returns the archive of the newest backup in a repository, or `location` itself if it is a file.
+pub fn newest_archive(location: &Location, progress: &dyn Progress) -> Result<Location> {
+    let Some(repository) = Repository::detect(location) else { return Ok(location.clone()) };
+    let identities = Identities::default();
+    let survey = Survey::of_backups(&repository, &identities, current_unix_seconds(), progress)?;
+    let timeline = survey.timeline();
+    Ok(timeline.stored(timeline.plan_backup(None)?.backup).location.clone())
+}

@@ -1,0 +1,148 @@
+//! The data that a command reads or restores, as a value.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use super::changes::{BackupWithChanges, BuiltDatabaseFacts, COMPARED_REVISIONS, ChangeFileName};
+use super::timeline::Plan;
+use super::{Repository, StoredBackup};
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::storage::encryption::Identities;
+
+/// Open files with the wanted data. A `revision` of `None` means all data of the file.
+pub enum Source {
+    /// A snapshot file that the user has named. It is not verified yet.
+    File {
+        /// The file.
+        file: SnapshotFile,
+        /// The wanted revision.
+        revision: Option<i64>,
+    },
+    /// A backup that was chosen in a repository. It is not verified yet.
+    Backup {
+        /// The archive.
+        file: SnapshotFile,
+        /// The backup.
+        stored: StoredBackup,
+        /// The wanted revision.
+        revision: Option<i64>,
+    },
+    /// A backup, and recorded changes after it.
+    BackupWithChanges(Box<Composite>),
+}
+
+/// A database that does not exist yet: a verified backup, and the changes up to a later revision.
+#[derive(Debug)]
+pub struct Composite {
+    /// The backup.
+    pub stored: StoredBackup,
+    /// Its verified database.
+    pub backup: VerifiedSnapshot,
+    /// The revision of the new database.
+    pub revision: i64,
+    repository: Repository,
+    files: Vec<ChangeFileName>,
+    identities: Identities,
+    is_timely: bool,
+}
+
+impl Source {
+    /// Opens the files of a plan. A backup is verified if changes are added to it.
+    pub(super) fn open(
+        plan: &Plan,
+        stored: &StoredBackup,
+        repository: &Repository,
+        identities: &Identities,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let stored = stored.clone();
+        if let Some((changes, revision)) = plan.changes.as_ref().zip(plan.revision) {
+            let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
+            let backup = VerifiedSnapshot::open_and_verify(&stored.location, &options, progress)?;
+            // A backup can be newer than the revision in its name, or older if its server had lost writes.
+            let reached = backup.contents().current_revision();
+            if reached < revision {
+                let mut files = changes.files.clone();
+                files.retain(|file| file.last_revision > reached - COMPARED_REVISIONS);
+                let (repository, identities, is_timely) = (repository.clone(), identities.clone(), changes.is_timely);
+                let composite = Composite { stored, backup, revision, repository, files, identities, is_timely };
+                return Ok(Self::BackupWithChanges(Box::new(composite)));
+            }
+            if let Some(compact_revision) = backup.contents().meta.compact_revision().filter(|last| *last > revision) {
+                return Err(Error::Compacted { revision, compact_revision });
+            }
+        }
+        Ok(Self::Backup { file: SnapshotFile::open(&stored.location, identities)?, stored, revision: plan.revision })
+    }
+
+    /// Returns the revision at which the file must be read. A database with changes ends at the wanted revision.
+    #[must_use]
+    pub fn revision_in_file(&self) -> Option<i64> {
+        match self {
+            Self::File { revision, .. } | Self::Backup { revision, .. } => *revision,
+            Self::BackupWithChanges(_) => None,
+        }
+    }
+
+    /// Returns the path or URL that stands for this data in reports: that of the file, or else of the repository.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        match self {
+            Self::File { file, .. } | Self::Backup { file, .. } => file.path().to_owned(),
+            Self::BackupWithChanges(composite) => composite.repository.location.to_path(),
+        }
+    }
+
+    /// Returns the path or URL of the snapshot file or the backup.
+    #[must_use]
+    pub fn file_path(&self) -> PathBuf {
+        match self {
+            Self::File { file, .. } | Self::Backup { file, .. } => file.path().to_owned(),
+            Self::BackupWithChanges(composite) => composite.backup.path().to_owned(),
+        }
+    }
+
+    /// Opens the data for reading. Changes are added in a temporary file. With `keep_history`, compactions after the
+    /// backup are not applied.
+    pub fn into_reader(self, keep_history: bool, progress: &dyn Progress) -> Result<SnapshotReader> {
+        let composite = match self {
+            Self::File { file, .. } | Self::Backup { file, .. } => {
+                return SnapshotReader::from_snapshot_file(file, progress);
+            }
+            Self::BackupWithChanges(composite) => composite,
+        };
+        let path = composite.backup.path();
+        with_temp_file_elsewhere_if_full(path, |file, _| {
+            let facts = composite.write(file, keep_history, progress)?;
+            let warnings = Vec::from_iter(composite.warn_if_unproven(&facts));
+            Ok(SnapshotReader::from_file(file, path, progress)?.with_warnings(warnings))
+        })
+    }
+}
+
+impl Composite {
+    /// Writes the database into an empty file, see [`BackupWithChanges::write_database`].
+    pub fn write(&self, empty_file: &File, keep_history: bool, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
+        let Self { backup, revision, repository, files, identities, .. } = self;
+        let change_log = &repository.changes;
+        BackupWithChanges { backup, change_log, change_files: files, identities, revision: *revision, keep_history }
+            .write_database(empty_file, progress)
+    }
+
+    /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.
+    #[must_use]
+    pub fn warn_if_unproven(&self, facts: &BuiltDatabaseFacts) -> Option<String> {
+        (!self.is_timely && facts.hashed_revision.is_none()).then(|| {
+            format!(
+                "the time of the backup {} does not fit the recorded changes, although its last changes do. Either a \
+                 clock was wrong, or the backup is of a restored cluster with the same id. Then the keys that this \
+                 restore left out are missing",
+                self.stored.name
+            )
+        })
+    }
+}

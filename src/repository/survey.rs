@@ -1,0 +1,322 @@
+//! Lists a repository once, and reads the files that the answers of its [`Timeline`] depend on.
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+
+use serde::Deserialize;
+
+use super::catalog::manifest_file_name;
+use super::changes::ChangeFileName;
+use super::drill::DrillFiles;
+use super::tail::Tail;
+use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
+use super::{Repository, StoredBackup};
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::base::threads::{cancel_flag_of_this_thread, is_this_thread_cancelled, use_cancel_flag_for_this_thread};
+use crate::storage::ListedFile;
+use crate::storage::encryption::Identities;
+
+/// Number of files that are read from an object store at the same time.
+const PARALLEL_READS: usize = 8;
+
+/// A limit for reading change files only to check them. The newest files are read first.
+#[derive(Debug, Clone, Copy)]
+pub struct Budget {
+    /// Number of files.
+    pub files: usize,
+    /// Their size in bytes.
+    pub bytes: u64,
+}
+
+impl Budget {
+    /// For commands that a timer runs every few minutes.
+    pub const USUAL: Self = Self { files: 1000, bytes: 64 << 20 };
+    /// For a warning of a command that reads a few keys.
+    pub const SMALL: Self = Self { files: 16, bytes: 1 << 20 };
+    /// All files.
+    pub const ALL: Self = Self { files: usize::MAX, bytes: u64::MAX };
+}
+
+/// A repository that was listed.
+pub struct Survey<'a> {
+    repository: Repository,
+    identities: &'a Identities,
+    progress: &'a dyn Progress,
+    timeline: Timeline,
+    /// Manifests without an archive.
+    orphans: Vec<ListedFile>,
+    drills: DrillFiles,
+    has_changes: bool,
+    /// True if the data will be read, so that a file without a fitting private key is of no use.
+    needs_keys: bool,
+}
+
+/// The fields of a manifest file that the timeline needs.
+#[derive(Deserialize)]
+struct ManifestFile {
+    archive_size: u64,
+    #[serde(default)]
+    cluster_id: String,
+    #[serde(default)]
+    raft_index: u64,
+}
+
+impl<'a> Survey<'a> {
+    /// Lists the backups and the change files. `now` is a Unix time in seconds.
+    pub fn new(
+        repository: &Repository,
+        identities: &'a Identities,
+        now: u64,
+        progress: &'a dyn Progress,
+    ) -> Result<Self> {
+        // The status is read first, because it is written after the files to which it refers.
+        let status = repository.changes.read_status();
+        let mut survey = Self::of_backups(repository, identities, now, progress)?;
+        survey.timeline.add_changes(repository.changes.list()?, status?);
+        survey.has_changes = true;
+        Ok(survey)
+    }
+
+    /// Lists only the backups. They can be used even if the change files can't be listed.
+    pub fn of_backups(
+        repository: &Repository,
+        identities: &'a Identities,
+        now: u64,
+        progress: &'a dyn Progress,
+    ) -> Result<Self> {
+        let catalog = repository.catalog()?;
+        Ok(Self {
+            repository: repository.clone(),
+            identities,
+            progress,
+            timeline: Timeline::new(repository.location.clone(), catalog.backups, now),
+            orphans: catalog.orphans,
+            drills: DrillFiles::default(),
+            has_changes: false,
+            needs_keys: false,
+        })
+    }
+
+    /// Lists the change files, unless they are listed.
+    pub fn add_changes(&mut self) -> Result<()> {
+        if !self.has_changes {
+            // Without the status, more plans have a warning, but they choose the same data.
+            let status = self.repository.changes.read_status().ok().flatten();
+            self.timeline.add_changes(self.repository.changes.list()?, status);
+            self.has_changes = true;
+        }
+        Ok(())
+    }
+
+    /// Sets whether a change file is of no use if no private key fits it.
+    pub(super) fn set_needs_keys(&mut self, needs_keys: bool) {
+        self.needs_keys = needs_keys;
+    }
+
+    /// Returns the repository.
+    #[must_use]
+    pub fn repository(&self) -> &Repository {
+        &self.repository
+    }
+
+    /// Returns the timeline. Use [`Self::ask`] for an answer that can depend on unread files.
+    #[must_use]
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Returns the timeline, to add facts.
+    pub fn timeline_mut(&mut self) -> &mut Timeline {
+        &mut self.timeline
+    }
+
+    /// Returns the manifests without an archive.
+    #[must_use]
+    pub fn orphans(&self) -> &[ListedFile] {
+        &self.orphans
+    }
+
+    /// Returns the files with the results of drills.
+    #[must_use]
+    pub fn drill_files(&self) -> &DrillFiles {
+        &self.drills
+    }
+
+    /// Asks the timeline until its answer depends on no unread file.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if the store fails. A file that the store or the disk refuses is only a flaw of this file.
+    pub fn ask<T>(&mut self, question: impl Fn(&Timeline) -> T) -> Result<T> {
+        loop {
+            self.timeline.take_wants();
+            let answer = question(&self.timeline);
+            let wants = self.timeline.take_wants();
+            if wants.is_empty() {
+                return Ok(answer);
+            }
+            self.read(wants.into_iter().collect())?;
+        }
+    }
+
+    /// Reads the change files that end at `since` or later, to find damage and late changes.
+    pub fn check_changes(&mut self, since: u64, mut budget: Budget) -> Result<()> {
+        loop {
+            let mut wants = Vec::new();
+            for file in self.timeline.unread_files().into_iter().filter(|file| file.name.last_arrival >= since) {
+                if self.can_decrypt(&file.name) {
+                    let Some((files, bytes)) = budget.files.checked_sub(1).zip(budget.bytes.checked_sub(file.size))
+                    else {
+                        break;
+                    };
+                    budget = Budget { files, bytes };
+                    wants.push(Want::File(file.name));
+                }
+            }
+            if wants.is_empty() {
+                return Ok(());
+            }
+            // If a merged file is damaged, the next round reads the small files in its place.
+            self.read(wants)?;
+        }
+    }
+
+    fn can_decrypt(&self, file: &ChangeFileName) -> bool {
+        !file.is_encrypted || !self.identities.is_empty()
+    }
+
+    fn read(&mut self, wants: Vec<Want>) -> Result<()> {
+        let mut files = Vec::new();
+        let mut drills = None;
+        let mut failure = Ok(());
+        for want in wants {
+            match want {
+                Want::Drills(since) => drills = drills.or(Some(since)),
+                // These report progress, so they stay on this thread.
+                Want::Tail(holder, revision) => self.read_tail(holder, revision)?,
+                _ => files.push(want),
+            }
+        }
+        if let Some(since) = drills {
+            failure = self.drills.read_since(&self.repository.drills, since).map(|results| {
+                self.timeline.learn([Fact::Drills(since, results)]);
+            });
+        }
+        let (repository, identities, needs_keys) = (&self.repository, self.identities, self.needs_keys);
+        let backups: Vec<_> = self.timeline.positions().map(|backup| self.timeline.stored(backup)).collect();
+        let reader = Reader { repository, identities, needs_keys, backups: &backups };
+        let (facts, failed) = reader.read_all(&files);
+        // What was read is kept, so that a caller who goes on after the error knows as much as possible.
+        self.timeline.learn(facts);
+        failed.and(failure)
+    }
+
+    fn read_tail(&mut self, holder: Holder, revision: i64) -> Result<()> {
+        let tail = match &holder {
+            Holder::Backup(backup) => {
+                Tail::of_backup(&self.timeline.stored(*backup).location, revision, self.identities, self.progress)
+            }
+            Holder::Files(files) => Tail::of_files(&self.repository.changes, files, revision, self.identities),
+        };
+        let flaw = match (&holder, &tail) {
+            (Holder::Backup(backup), Err(error)) if error.is_damage() => Some(Fact::Flaw(*backup, error.duplicate())),
+            (_, Err(error @ Error::Io { .. })) if !is_refusal(error) => return tail.map(drop),
+            (_, Err(Error::Interrupted | Error::NoSpace { .. })) => return tail.map(drop),
+            _ => None,
+        };
+        self.timeline.learn(flaw.into_iter().chain([Fact::Tail(holder, revision, tail)]));
+        Ok(())
+    }
+}
+
+/// Reads manifests and change files.
+struct Reader<'a> {
+    repository: &'a Repository,
+    identities: &'a Identities,
+    needs_keys: bool,
+    backups: &'a [&'a StoredBackup],
+}
+
+impl Reader<'_> {
+    /// Reads files until the first failure. If no thread can be started, this thread reads all of them.
+    fn read_all(&self, wants: &[Want]) -> (Vec<Fact>, Result<()>) {
+        let (next, results) = (AtomicUsize::new(0), Mutex::new((Vec::new(), Ok(()))));
+        let work = || {
+            while let Some(want) = wants.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let read = if is_this_thread_cancelled() { Err(Error::Interrupted) } else { self.read(want) };
+                let (facts, failure) = &mut *results.lock().unwrap_or_else(PoisonError::into_inner);
+                match read {
+                    Ok(fact) => facts.extend(fact),
+                    Err(error) => {
+                        next.store(wants.len(), Ordering::Relaxed);
+                        *failure = std::mem::replace(failure, Ok(())).and(Err(error));
+                    }
+                }
+            }
+        };
+        let is_remote = self.repository.location.as_local().is_none();
+        let helpers = if is_remote { wants.len().div_ceil(4).min(PARALLEL_READS).saturating_sub(1) } else { 0 };
+        thread::scope(|scope| {
+            for _ in 0..helpers {
+                let cancel_flag = cancel_flag_of_this_thread();
+                let _ = thread::Builder::new().name("dcos-etcd-read".to_owned()).spawn_scoped(scope, || {
+                    use_cancel_flag_for_this_thread(cancel_flag);
+                    work();
+                });
+            }
+            work();
+        });
+        results.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn read(&self, want: &Want) -> Result<Option<Fact>> {
+        let snapshots = &self.repository.snapshots;
+        Ok(Some(match *want {
+            Want::Manifest(position) => {
+                let Some(backup) = self.backups.get(position) else { return Ok(None) };
+                let facts = match snapshots.read_json(&manifest_file_name(&backup.name)) {
+                    Ok(Some(Ok(ManifestFile { archive_size, cluster_id, raft_index }))) => {
+                        ManifestFacts::Read { archive_size, cluster_id, raft_index }
+                    }
+                    Ok(_) => ManifestFacts::Invalid,
+                    Err(error) if is_refusal(&error) => ManifestFacts::Refused(error),
+                    Err(error) => return Err(error),
+                };
+                Fact::Manifest(position, facts)
+            }
+            Want::Archive(position) => {
+                let Some(backup) = self.backups.get(position) else { return Ok(None) };
+                let name = backup.location.file_name().unwrap_or_default();
+                match if backup.size == 0 { Ok(()) } else { snapshots.check_readable(name) } {
+                    Err(error) if !is_refusal(&error) => return Err(error),
+                    readable => Fact::Archive(position, readable),
+                }
+            }
+            Want::File(name) => Fact::File(name, self.read_file(&name)?),
+            Want::Drills(_) | Want::Tail(..) => return Ok(None),
+        }))
+    }
+
+    fn read_file(&self, name: &ChangeFileName) -> Result<FileState> {
+        if name.is_encrypted && self.identities.is_empty() && !self.needs_keys {
+            return Ok(FileState::Locked);
+        }
+        match self.repository.changes.read_file_if_exists(name, self.identities) {
+            Ok(Some(file)) => Ok(FileState::Good(file.header.into())),
+            Ok(None) => Ok(FileState::Gone),
+            Err(Error::NoKey { .. }) if !self.needs_keys => Ok(FileState::Locked),
+            Err(error @ (Error::NoKey { .. } | Error::Corrupt { .. })) => Ok(FileState::Flawed(error)),
+            Err(error) if is_refusal(&error) => Ok(FileState::Flawed(error)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Returns whether an error concerns one file, so that other files may still be readable. After other errors, such as
+/// an outage of the store, each further read would fail too, and only after all its attempts.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Io { source, .. } if source.raw_os_error().is_some()
+        || matches!(source.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotFound))
+}

@@ -1,0 +1,111 @@
+//! The last changes up to a revision. They show whether two files have the same history.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::changes::{COMPARED_REVISIONS, ChangeFileName, ChangeLog};
+use crate::base::error::Result;
+use crate::base::progress::Progress;
+use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
+use crate::snapshot::schema::KeyValue;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// Hashes of the changes of up to [`COMPARED_REVISIONS`] revisions.
+#[derive(Debug, Default)]
+pub struct Tail {
+    changes: BTreeMap<i64, Vec<Change>>,
+    /// The first revision of which no change is missing.
+    complete_from: i64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Change {
+    /// Hash of everything but the lease.
+    hash: blake3::Hash,
+    lease: i64,
+}
+
+impl Tail {
+    /// Reads the tail of a backup.
+    ///
+    /// # Errors
+    /// Those of [`SnapshotReader::resolve_revision`], if the backup lacks the revision.
+    pub(super) fn of_backup(
+        archive: &Location,
+        revision: i64,
+        identities: &Identities,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let reader = SnapshotReader::open_snapshot(archive, identities, progress)?;
+        reader.resolve_revision(Some(revision))?;
+        let first = revision + 1 - COMPARED_REVISIONS;
+        let complete_from = first.max(reader.compact_revision().map_or(0, |compacted| compacted + 1));
+        let mut tail = Self { complete_from, ..Self::default() };
+        let scan = RevisionScan::create_scan_of_all_revisions(Arc::new(reader), KeyRange::with_prefix(b""));
+        scan.starting_at(first).limit_to_revision(revision).visit_remaining_entries_until_break(
+            progress,
+            &mut |entry| {
+                tail.add(entry.at.revision.main, &entry.kv);
+                ControlFlow::Continue(())
+            },
+        )?;
+        Ok(tail)
+    }
+
+    /// Reads the tail of a recording from the files that contain it.
+    pub(super) fn of_files(
+        changes: &ChangeLog,
+        files: &[ChangeFileName],
+        revision: i64,
+        identities: &Identities,
+    ) -> Result<Self> {
+        let first = (revision + 1 - COMPARED_REVISIONS).max(files.first().map_or(0, |file| file.first_revision));
+        let mut tail = Self { complete_from: first, ..Self::default() };
+        for name in files {
+            changes.read_file(name, identities)?.visit_revisions(revision, |recorded| {
+                for change in recorded.changes.iter().filter(|_| recorded.revision >= first) {
+                    // A restore reports a value that can't be parsed.
+                    if let Ok(kv) = KeyValue::parse_message(change.stored_value) {
+                        tail.add(recorded.revision, &kv);
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(tail)
+    }
+
+    fn add(&mut self, revision: i64, kv: &KeyValue<'_>) {
+        let mut encoded = Vec::new();
+        KeyValue { lease: 0, ..*kv }.encode(&mut encoded);
+        self.changes.entry(revision).or_default().push(Change { hash: blake3::hash(&encoded), lease: kv.lease });
+    }
+
+    /// Returns whether the tail of a backup has the same changes as that of a recording. Returns `None` if they have no
+    /// change in common.
+    pub(super) fn equals(&self, recorded: &Self) -> Option<bool> {
+        let mut has_common_change = false;
+        for (revision, expected) in &recorded.changes {
+            let found = self.changes.get(revision).map_or(&[][..], Vec::as_slice);
+            let is_compacted = *revision < self.complete_from;
+            if found != expected && !(is_compacted && found.iter().all(|change| expected.contains(change))) {
+                return Some(false);
+            }
+            has_common_change |= !found.is_empty();
+        }
+        has_common_change.then_some(true)
+    }
+
+    /// Returns whether two tails have different changes at one revision. Changes and leases that only one of them has
+    /// don't count, because a compaction or a restore can drop them.
+    pub(super) fn contradicts(&self, other: &Self) -> bool {
+        let includes = |all: &[Change], part: &[Change]| {
+            let hashes: std::collections::HashSet<_> = all.iter().map(|change| change.hash).collect();
+            part.iter().all(|change| hashes.contains(&change.hash))
+        };
+        let mut common = self.changes.iter().filter_map(|(revision, own)| Some((own, other.changes.get(revision)?)));
+        common.any(|(a, b)| !includes(a, b) && !includes(b, a))
+    }
+}

@@ -1,0 +1,354 @@
+//! Writes advice and refusals. Each flag that they name was tried on the timeline, so it gives the data that they name.
+
+use super::bases::Fit;
+use super::recording::Recording;
+use super::revision::{Claim, History, Query, Way};
+use super::{BackupProblem, Holder, Plan, Timeline};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::Error;
+use crate::repository::changes::{COMPARED_REVISIONS, GapReason};
+
+/// Number of revisions on each side of a refused one that are tried for advice.
+const MAX_TRIED: usize = 8;
+
+/// What a user types to get certain data, now and after any later restore of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Address {
+    /// Flags for the repository.
+    Flags(String),
+    /// The path of a backup, and the flags for it.
+    Backup(String),
+}
+
+impl Address {
+    pub(super) fn advice(&self) -> String {
+        self.advice_with("pass")
+    }
+
+    pub(super) fn advice_with(&self, verb: &str) -> String {
+        match self {
+            Self::Flags(flags) => format!("{verb} {flags}"),
+            Self::Backup(path) => format!("{verb} {path} instead of the repository"),
+        }
+    }
+}
+
+impl Timeline {
+    /// Returns the time at which the cluster had the revision, or at which its backup was taken.
+    fn time_of(&self, way: Way<'_>, revision: i64) -> u64 {
+        let stored = self.stored(way.backup);
+        let recording = way.recording.filter(|_| stored.revision < revision);
+        recording.map_or(stored.created_at, |recording| self.arrival_second(recording, revision))
+    }
+
+    pub(super) fn address(&self, way: Way<'_>, revision: i64) -> Address {
+        let (time, suffix) = (self.time_of(way, revision), self.flag_suffix);
+        let found = self.resolve(Query::new(revision, Some(time))).filter(|_| !self.is_future(time));
+        if found.is_some_and(|(found, _)| found.backup == way.backup) {
+            Address::Flags(format!("--revision{suffix} {revision} --at{suffix} {}", format_rfc3339(time)))
+        } else {
+            Address::Backup(format!("{} --revision{suffix} {revision}", self.stored(way.backup).location))
+        }
+    }
+
+    /// Returns how to get the data of a plan again at any later time. `verb` begins the text.
+    #[must_use]
+    pub fn advise_fixed(&self, plan: &Plan, verb: &str) -> String {
+        let id = plan.changes.as_ref().map(|changes| changes.recording);
+        let recording = self.recordings.iter().find(|recording| Some(recording.last.id) == id);
+        let address = plan.revision.map_or_else(
+            || Address::Backup(self.stored(plan.backup).location.to_string()),
+            |revision| self.address(Way { backup: plan.backup, recording }, revision),
+        );
+        address.advice_with(verb)
+    }
+
+    /// Returns the time that chooses the history of a plan, together with its revision.
+    #[must_use]
+    pub fn fixed_time(&self, plan: &Plan) -> u64 {
+        let id = plan.changes.as_ref().map(|changes| changes.recording);
+        let recording = self.recordings.iter().find(|recording| Some(recording.last.id) == id);
+        self.time_of(Way { backup: plan.backup, recording }, plan.revision.unwrap_or_default())
+    }
+
+    /// Returns the flags for a revision of the history at `at`, and the time of the revision if the flags lack it.
+    fn suggest(&self, revision: i64, at: Option<u64>) -> Option<(String, Option<u64>)> {
+        let (way, _) = self.resolve(Query::new(revision, at))?;
+        if self.is_incomplete(way.backup) {
+            return None;
+        }
+        let is_plain = |(plain, is_ambiguous): (Way<'_>, bool)| plain.backup == way.backup && !is_ambiguous;
+        if self.resolve(Query::new(revision, None)).is_some_and(is_plain) {
+            return Some((format!("--revision{} {revision}", self.flag_suffix), Some(self.time_of(way, revision))));
+        }
+        let (Address::Flags(text) | Address::Backup(text)) = self.address(way, revision);
+        Some((text, None))
+    }
+
+    /// Names the nearest revisions before and after `revision` that can be restored. `more` is a further candidate.
+    fn nearest(&self, revision: i64, more: Option<i64>) -> String {
+        let good = self.positions().filter(|backup| self.guess(|| self.problem(*backup)).is_none());
+        let mut candidates: Vec<_> =
+            good.map(|backup| (self.stored(backup).revision, Some(self.stored(backup).created_at))).collect();
+        for recording in self.recordings.iter().filter(|recording| self.guess(|| self.first_base(recording)).is_some())
+        {
+            candidates.push((recording.last.last_revision, Some(recording.last.last_arrival)));
+        }
+        candidates.extend(more.map(|revision| (revision, None)));
+        candidates.sort_unstable();
+        let describe = |&(candidate, at): &(i64, Option<u64>)| {
+            let (flags, time) = self.suggest(candidate, at)?;
+            let (way, _) = self.resolve(Query::new(candidate, at))?;
+            let time = time.filter(|_| at.is_some()).map(|time| format!(" ({})", format_rfc3339(time)));
+            self.is_good(way.backup).then(|| format!("{flags}{}", time.unwrap_or_default()))
+        };
+        let before = candidates.iter().rev().filter(|(one, _)| *one < revision).take(MAX_TRIED).find_map(describe);
+        let after = candidates.iter().filter(|(one, _)| *one > revision).take(MAX_TRIED).find_map(describe);
+        let nearest: Vec<_> = before.into_iter().chain(after).collect();
+        if nearest.is_empty() {
+            "there is no other good backup".to_owned()
+        } else {
+            format!("use {}", nearest.join(" or "))
+        }
+    }
+
+    fn describe(&self, way: Way<'_>, revision: i64) -> String {
+        let cluster = self.backup_cluster(way.backup).map(|id| format!(" (cluster {id})")).unwrap_or_default();
+        let is_recorded = way.recording.is_some() || self.stored(way.backup).revision == revision;
+        let time = format_rfc3339(self.time_of(way, revision));
+        if is_recorded { format!("of {time}{cluster}") } else { format!("in the backup of {time}{cluster}") }
+    }
+
+    /// Returns how to choose each of these histories.
+    fn offer(&self, histories: &[History<'_>], query: Query) -> Vec<String> {
+        let offer = |history| {
+            let way = self.way(history, query)?;
+            let advice = self.address(way, query.revision).advice();
+            Some(format!("For the one {}, {advice}", self.describe(way, query.revision)))
+        };
+        histories.iter().filter_map(offer).collect()
+    }
+
+    /// Returns a warning if the cluster had this revision more than once.
+    pub(super) fn warn_about_histories(&self, way: Way<'_>, others: &[History<'_>], query: Query) -> Option<String> {
+        let (revision, taken) = (query.revision, self.describe(way, query.revision));
+        if let Some(backup) = self.find_reuse(way, query).filter(|_| others.is_empty()) {
+            return Some(format!(
+                "this is the revision {revision} {taken}. The cluster was restored before the backup {}, and has used \
+                 this revision again, but that data can't be restored; see 'dcos-etcdctl list'",
+                self.stored(backup).name
+            ));
+        }
+        // With `--at`, the user has chosen the history.
+        let is_chosen = |other: &History<'_>| {
+            query.at.is_some() && other.iter().all(|claim| self.end_of(*claim) <= self.start_of(way))
+        };
+        if others.iter().all(is_chosen) {
+            return None;
+        }
+        let offers = self.offer(others, query);
+        let offers = if offers.is_empty() { "The other data can't be restored".to_owned() } else { offers.join(". ") };
+        Some(format!(
+            "revision {revision} exists in {} histories, because the cluster was restored or two clusters share the \
+             repository. This is the one {taken}. {offers}",
+            others.len() + 1
+        ))
+    }
+
+    /// Names the damaged files that a plan avoids, although they have its revision or come before it.
+    #[must_use]
+    pub fn warn_about_avoided_files(&self, plan: &Plan) -> Vec<String> {
+        let Some(revision) = plan.revision else { return Vec::new() };
+        let needed = self.stored(plan.backup).revision + 1..=revision;
+        let files = self.flawed_files().filter(|(file, _)| {
+            file.first_revision <= revision && file.last_revision >= *needed.start() && !needed.is_empty()
+        });
+        let flaws = self.backups.iter().filter_map(|backup| backup.flaw.as_ref()).chain(files.map(|(_, flaw)| flaw));
+        let damage = flaws.filter(|flaw| flaw.is_damage());
+        damage.take(MAX_TRIED).map(|flaw| format!("{flaw}; other files with the same data were used")).collect()
+    }
+
+    fn start_of(&self, way: Way<'_>) -> u64 {
+        way.recording.map_or(self.stored(way.backup).created_at, |recording| recording.first.first_arrival)
+    }
+
+    fn end_of(&self, claim: Claim<'_>) -> u64 {
+        match claim {
+            Claim::Recording(recording) => recording.last.last_arrival,
+            Claim::Backup(backup) => self.stored(backup).created_at,
+        }
+    }
+
+    /// Returns a later backup with a lower revision, if the cluster has reached the revision again since then.
+    pub(super) fn find_reuse(&self, way: Way<'_>, query: Query) -> Option<usize> {
+        let end = way.recording.map_or(self.stored(way.backup).created_at, |recording| recording.last.last_arrival);
+        let mut later = (0..=self.backup_at(query.at)?).filter(|backup| self.stored(*backup).created_at >= end);
+        let restored = later.find(|backup| {
+            self.stored(*backup).revision < query.revision
+                && *backup != way.backup
+                && way.recording.is_none_or(|recording| self.fit(*backup, recording) == Fit::No)
+        })?;
+        let period = self.stored(restored).created_at..=query.at.unwrap_or(u64::MAX);
+        let own = way.recording.map(|recording| recording.last);
+        let files = self.files.keys().filter(|file| Some(**file) != own && file.last_arrival > end);
+        let backups =
+            self.backups.iter().skip(restored).map(|backup| (backup.stored.created_at, backup.stored.revision));
+        let mut reached = files.map(|file| (file.first_arrival, file.last_revision)).chain(backups);
+        reached.any(|(time, revision)| period.contains(&time) && revision >= query.revision).then_some(restored)
+    }
+
+    /// Returns the flaw that keeps a revision from being restored.
+    fn find_flaw(&self, revision: i64) -> Option<&Error> {
+        let usable = self.backups.iter().filter(|backup| backup.flaw.is_none()).map(|backup| backup.stored.revision);
+        let floor = usable.filter(|base| *base < revision - COMPARED_REVISIONS).max().unwrap_or(0);
+        let mut files = self.flawed_files();
+        let file = files.rfind(|(file, _)| file.first_revision <= revision && file.last_revision > floor);
+        let backup = || self.backups.iter().find_map(|backup| backup.flaw.as_ref());
+        let locked = || {
+            let mut errors =
+                self.tails.iter().filter(|((_, of), _)| *of == revision).filter_map(|(_, tail)| tail.as_ref().err());
+            errors.find(|error| !matches!(error, Error::Compacted { .. } | Error::FutureRevision { .. }))
+        };
+        file.map(|(_, flaw)| flaw).or_else(backup).or_else(|| self.mismatches.values().next()).or_else(locked)
+    }
+
+    /// Names the change file whose loss keeps a revision from being restored.
+    fn describe_missing_file(&self, revision: i64) -> Option<String> {
+        let is_cut = |recording: &&Recording| {
+            recording.reason == GapReason::FilesDeleted
+                && revision <= recording.last.last_revision
+                && self.first_base(recording).is_none_or(|base| self.stored(base).revision > revision)
+        };
+        let first = self.recordings.iter().filter(is_cut).min_by_key(|recording| recording.first.first_revision)?.first;
+        Some(format!(" (the change file {} is missing)", first.previous_pattern()))
+    }
+
+    pub(super) fn refuse_revision(&self, query: Query, histories: &[History<'_>]) -> Error {
+        let revision = query.revision;
+        let flaw = self.find_flaw(revision);
+        if let Some(flaw) = flaw.filter(|flaw| !flaw.is_damage() && !matches!(flaw, Error::Compacted { .. })) {
+            return flaw.duplicate();
+        }
+        let newest = self.backup_at(query.at).map(|backup| self.stored(backup).revision);
+        let begun = self.recordings.iter().rfind(|one| query.at.is_none_or(|at| one.first.first_arrival <= at));
+        let recorded = begun.and_then(|recording| {
+            query.at.map_or(Some(recording.last.last_revision), |at| self.revision_at(recording, at))
+        });
+        let future =
+            Error::FutureRevision { revision, current_revision: newest.max(recorded).unwrap_or(0).min(revision - 1) };
+        if let Some(at) = query.at.filter(|_| histories.is_empty() && newest.max(recorded) < Some(revision))
+            && self.resolve(Query::new(revision, None)).is_some()
+                | self.files.keys().any(|file| file.first_arrival > at && file.contains_revision(revision))
+        {
+            let message =
+                format!("revision {revision} is later than --at {}: pass only one of them", format_rfc3339(at));
+            return Error::RevisionNotRestorable { reason: message.clone(), message, cause: Box::new(future) };
+        }
+        if let (None, Err(error)) = (newest, self.plan_backup(query.at)) {
+            return error;
+        }
+        let compacted = self.tails.iter().find_map(|(key, tail)| match (key, tail) {
+            ((Holder::Backup(_), of), Err(Error::Compacted { compact_revision, .. })) if *of == revision => {
+                Some(*compact_revision)
+            }
+            _ => None,
+        });
+        let unrecorded = || {
+            format!(
+                "not all changes up to it were recorded{}",
+                self.describe_missing_file(revision).unwrap_or_default()
+            )
+        };
+        let (reason, cause) = match (flaw, compacted) {
+            (Some(flaw), _) => (flaw.to_string(), flaw.duplicate()),
+            (None, Some(compact_revision)) => (unrecorded(), Error::Compacted { revision, compact_revision }),
+            (None, None) if histories.first().is_some_and(|history| self.way(history, query).is_some()) => {
+                ("the cluster was restored, and has not reached it since then".to_owned(), future)
+            }
+            (None, None) if !histories.is_empty() && self.describe_missing_file(revision).is_none() => {
+                ("it was recorded, but there is no backup of the same cluster and history before it".to_owned(), future)
+            }
+            (None, None) => (unrecorded(), future),
+        };
+        let nearest = format!("{reason}; {}", self.nearest(revision, compacted));
+        let reason = [vec![nearest], self.offer(histories, query)].concat().join(". ");
+        let message = format!("revision {revision} can't be restored: {reason}");
+        Error::RevisionNotRestorable { message, reason, cause: Box::new(cause) }
+    }
+
+    /// Refuses a time for which the recording has no base.
+    pub(super) fn refuse_baseless(&self, revision: i64, at: u64) -> Error {
+        if self.find_flaw(revision).is_some() {
+            return self.refuse_revision(Query::new(revision, Some(at)), &[]);
+        }
+        Error::invalid_argument(format!(
+            "--at: the cluster was at revision {revision}, but not all changes since the last backup were recorded{}; {}",
+            self.describe_missing_file(revision).unwrap_or_default(),
+            self.nearest(revision, None)
+        ))
+    }
+
+    fn advise_last_known(&self, revision: i64, at: u64, meaning: &str) -> String {
+        self.suggest(revision, Some(at))
+            .map_or_else(|| self.nearest(revision, None), |(flags, _)| format!("pass {flags} {meaning}"))
+    }
+
+    /// Refuses a time at which the cluster may have had a later revision than `known`.
+    pub(super) fn refuse_time(&self, known: i64, at: u64, flaw: Option<&Error>) -> Error {
+        let time = format_rfc3339(at);
+        let advice = self.advise_last_known(known, at, "for the last known data before this time, or a later time");
+        match flaw {
+            Some(flaw) if flaw.is_damage() => Error::RevisionNotRestorable {
+                message: format!("--at: the data of {time} is not known, because {flaw}; {advice}"),
+                reason: format!("{flaw}; {advice}"),
+                cause: Box::new(flaw.duplicate()),
+            },
+            Some(flaw) => flaw.duplicate(),
+            None => Error::invalid_argument(format!(
+                "--at: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
+                self.describe_missing_file(known + 1).unwrap_or_default()
+            )),
+        }
+    }
+
+    /// Refuses a time around which the clock of the recorder was set back.
+    pub(super) fn refuse_clock(&self, known: i64, at: u64) -> Error {
+        Error::invalid_argument(format!(
+            "--at: the clock was set back while the changes were recorded, so it is not certain which revision the \
+             cluster had at {}: {}",
+            format_rfc3339(at),
+            self.advise_last_known(known, at, "for the last known data before this, or a higher revision")
+        ))
+    }
+
+    /// Returns why a backup should not be restored.
+    #[must_use]
+    pub fn objection(&self, backup: usize) -> Option<&'static str> {
+        match self.problem(backup)? {
+            BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
+            BackupProblem::NotRestorable => Some("its last test restore has failed"),
+            BackupProblem::FromFuture | BackupProblem::Unreadable => None,
+        }
+    }
+
+    /// Names the data that can be restored instead of a bad backup.
+    #[must_use]
+    pub fn advise_instead_of(&self, bad: usize, at: Option<u64>) -> String {
+        let is_candidate =
+            |backup: &usize| self.is_good(*backup) || self.problem(*backup) == Some(BackupProblem::Unreadable);
+        let Some(good) = (0..bad).rfind(is_candidate) else { return "There is no older good backup".to_owned() };
+        if let Some(error) = self.read_error(good) {
+            return format!("The next older backup can't be read: {error}");
+        }
+        let path = &self.stored(good).location;
+        let begun = self.recordings.iter().rfind(|one| at.is_none_or(|at| one.first.first_arrival < at));
+        let newer =
+            begun.filter(|one| one.last.last_revision > self.stored(good).revision && self.first_base(one).is_some());
+        match newer.and_then(|one| self.suggest(one.last.last_revision, Some(one.last.last_arrival))) {
+            Some((flags, _)) => {
+                format!("To restore all recorded changes, pass {flags}. The newest good backup is {path}")
+            }
+            None => format!("Pass the path of the newest good backup instead: {path}"),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Decides which backups are good.
+//!
+//! A backup is bad if its time is in the future, if its archive is incomplete or damaged, or if its last drill has
+//! failed. A failed read never makes a backup bad: `list` and `check` report it, and `prune` stops.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want, known_cluster};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
+
+/// Reason why a backup is not good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BackupProblem {
+    /// The time of the backup is in the future. So the clock of this machine, or of the machine that backed up, is
+    /// wrong.
+    FromFuture,
+    /// The last drill has failed, or the archive is damaged.
+    NotRestorable,
+    /// The archive is shorter than its manifest says, or the manifest is damaged, for example because another program
+    /// is still copying the backup.
+    Incomplete,
+    /// The manifest or the archive can't be read, for example because of its storage class. The backup may be good.
+    Unreadable,
+}
+
+/// The result of reading the manifest next to an archive.
+#[derive(Debug)]
+pub enum ManifestFacts {
+    /// The manifest was read.
+    Read {
+        /// Size of the whole archive in bytes.
+        archive_size: u64,
+        /// Id of the cluster in hex.
+        cluster_id: String,
+        /// Raft index of the member, or 0 if it is unknown.
+        raft_index: u64,
+    },
+    /// The manifest is damaged, or was just deleted.
+    Invalid,
+    /// The disk or the store refuses this file.
+    Refused(Error),
+}
+
+impl Timeline {
+    /// Returns the positions of all backups, oldest first.
+    #[must_use]
+    pub fn positions(&self) -> std::ops::Range<usize> {
+        0..self.backups.len()
+    }
+
+    /// Returns a backup as its name describes it, without its problem.
+    #[must_use]
+    pub fn stored(&self, backup: usize) -> &StoredBackup {
+        &self.backups[backup].stored
+    }
+
+    /// Returns the position of the backup with this archive.
+    #[must_use]
+    pub fn find_archive(&self, file_name: &str) -> Option<usize> {
+        self.positions().find(|backup| self.stored(*backup).location.file_name() == Some(file_name))
+    }
+
+    /// Returns a backup with the problem that is known so far.
+    #[must_use]
+    pub fn described(&self, backup: usize) -> StoredBackup {
+        let problem = self.guess(|| self.problem(backup));
+        let error = self.read_error(backup).filter(|_| problem == Some(BackupProblem::Unreadable));
+        StoredBackup { problem, read_error: error.map(Error::to_string), ..self.stored(backup).clone() }
+    }
+
+    /// Returns the results of all drills, oldest first.
+    #[must_use]
+    pub fn drills(&self) -> &[DrillResult] {
+        self.drills_since(0)
+    }
+
+    /// Returns the last drill of each revision that is still recorded, if it has failed.
+    #[must_use]
+    pub fn failed_drills(&self) -> Vec<DrillResult> {
+        let of_revisions = self.drills().iter().filter(|drill| drill.backup.is_none());
+        let last: BTreeMap<_, _> = of_revisions.filter_map(|drill| Some((drill.revision?, drill))).collect();
+        let failed =
+            last.into_iter().filter(|(revision, drill)| drill.failure.is_some() && self.has_file_with(*revision));
+        failed.map(|(_, drill)| drill.clone()).collect()
+    }
+
+    fn drills_since(&self, since: u64) -> &[DrillResult] {
+        if since < self.drills_since {
+            self.want(Want::Drills(since));
+        }
+        &self.drills
+    }
+
+    pub(super) fn set_drills(&mut self, since: u64, drills: Vec<DrillResult>) {
+        // A drill of a revision names no backup, because it can also fail if only the changes are damaged. A later
+        // result replaces an earlier one.
+        let failures: BTreeMap<&str, bool> =
+            drills.iter().filter_map(|drill| Some((drill.backup.as_deref()?, drill.failure.is_some()))).collect();
+        for backup in &mut self.backups {
+            backup.has_failed_drill = failures.get(backup.stored.name.as_str()) == Some(&true);
+        }
+        (self.drills_since, self.drills) = (since, drills);
+    }
+
+    pub(super) fn manifest(&self, backup: usize) -> Option<&ManifestFacts> {
+        let manifest = self.backups[backup].manifest.as_ref();
+        if manifest.is_none() {
+            self.want(Want::Manifest(backup));
+        }
+        manifest
+    }
+
+    /// Returns the id of the cluster that a backup is from.
+    #[must_use]
+    pub fn backup_cluster(&self, backup: usize) -> Option<&str> {
+        match self.manifest(backup)? {
+            ManifestFacts::Read { cluster_id, .. } => known_cluster(cluster_id),
+            _ => None,
+        }
+    }
+
+    /// Returns the error of a manifest or an archive that was refused.
+    #[must_use]
+    pub fn read_error(&self, backup: usize) -> Option<&Error> {
+        match (&self.backups[backup].manifest, &self.backups[backup].readable) {
+            (Some(ManifestFacts::Refused(error)), _) | (_, Some(Err(error))) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Returns why a backup is [`BackupProblem::NotRestorable`].
+    #[must_use]
+    pub fn failure(&self, backup: usize) -> Option<String> {
+        let last_drill = self.drills.iter().rfind(|drill| drill.backup.as_ref() == Some(&self.stored(backup).name));
+        self.backups[backup].flaw.as_ref().map(Error::to_string).or_else(|| last_drill?.failure.clone())
+    }
+
+    pub(super) fn is_future(&self, time: u64) -> bool {
+        super::is_future(time, self.now)
+    }
+
+    pub(super) fn is_incomplete(&self, backup: usize) -> bool {
+        match self.manifest(backup) {
+            Some(ManifestFacts::Read { archive_size, .. }) => self.stored(backup).size < *archive_size,
+            // A copy to a full disk leaves empty files.
+            Some(ManifestFacts::Invalid) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns why a backup is not good.
+    #[must_use]
+    pub fn problem(&self, backup: usize) -> Option<BackupProblem> {
+        let entry = &self.backups[backup];
+        self.drills_since(entry.stored.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
+        if self.is_incomplete(backup) {
+            Some(BackupProblem::Incomplete)
+        } else if self.is_future(entry.stored.created_at) {
+            Some(BackupProblem::FromFuture)
+        } else if entry.has_failed_drill || entry.flaw.is_some() {
+            Some(BackupProblem::NotRestorable)
+        } else {
+            self.read_error(backup).map(|_| BackupProblem::Unreadable)
+        }
+    }
+
+    /// Returns whether a backup has no problem, and its archive can be read. A lifecycle rule of a bucket often moves
+    /// only the archive to another storage class, because the manifest is too small.
+    #[must_use]
+    pub fn is_good(&self, backup: usize) -> bool {
+        let is_good = self.problem(backup).is_none();
+        if is_good && self.backups[backup].readable.is_none() {
+            self.want(Want::Archive(backup));
+        }
+        is_good
+    }
+
+    /// Returns the newest good backup.
+    #[must_use]
+    pub fn newest_good(&self) -> Option<usize> {
+        self.positions().rfind(|backup| self.is_good(*backup))
+    }
+
+    /// Returns the newest backup up to a time, good or not. Skipping a bad one could give the members of a cluster
+    /// different backups.
+    pub(super) fn backup_at(&self, at: Option<u64>) -> Option<usize> {
+        self.backups.partition_point(|backup| at.is_none_or(|at| backup.stored.created_at <= at)).checked_sub(1)
+    }
+
+    /// Plans the newest backup up to a time.
+    ///
+    /// # Errors
+    /// [`Error::NotASnapshot`] if there is no backup. [`Error::InvalidArgument`] if all backups are later than `at`,
+    /// and if the newest one is from the future.
+    pub fn plan_backup(&self, at: Option<u64>) -> Result<Plan> {
+        let Some(backup) = self.backup_at(at) else {
+            return Err(match at.zip(self.backups.first()) {
+                Some((at, oldest)) => Error::invalid_argument(format!(
+                    "--at: {} has no backup from {} or earlier; the oldest one is {}",
+                    self.repository,
+                    format_rfc3339(at),
+                    oldest.stored.name
+                )),
+                None => Error::NotASnapshot {
+                    path: self.repository.to_path(),
+                    reason: "it is a directory without a complete backup; check the path. Archives without a .json \
+                             file are not listed: pass the path of one"
+                        .to_owned(),
+                },
+            });
+        };
+        if self.is_future(self.stored(backup).created_at) {
+            return Err(Error::invalid_argument(format!(
+                "{} is from the future, so it may not be the newest backup: correct the clock of this machine, \
+                 delete this backup if its time is wrong, or pass the path of one backup in {}",
+                self.stored(backup).name,
+                self.repository.join(SNAPSHOT_DIR)
+            )));
+        }
+        Ok(Plan { backup, revision: None, changes: None, warnings: Vec::new() })
+    }
+}

@@ -1,0 +1,65 @@
+//! Finds two clusters that use the repository at the same time.
+//!
+//! A restored cluster has a new id too, but it begins after the old one has ended. The old id comes back once if the
+//! administrator returns to the old data directories.
+
+use super::{Timeline, differ};
+
+/// Number of the newest backups whose clusters are compared. Older data is ignored, so that the alarm ends.
+const COMPARED_BACKUPS: usize = 16;
+
+/// Seconds for which an old and a restored cluster may seem to overlap.
+const MAX_OVERLAP: u64 = 1;
+
+/// Two clusters in one repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rivals {
+    /// Id of the cluster that was there first.
+    pub first: String,
+    /// Id of the other cluster.
+    pub second: String,
+    /// Time at which both were there.
+    pub at: u64,
+}
+
+impl Timeline {
+    /// Returns the newest good backup of each of the [`Self::rivals`].
+    #[must_use]
+    pub fn newest_of_rivals(&self) -> Vec<usize> {
+        let clusters = self.rivals().into_iter().flat_map(|rivals| [rivals.first, rivals.second]);
+        let is_of = |backup: usize, cluster: &str| {
+            self.backup_cluster(backup).is_none_or(|id| id == cluster) && self.problem(backup).is_none()
+        };
+        clusters.filter_map(|cluster| self.positions().rfind(|backup| is_of(*backup, &cluster))).collect()
+    }
+
+    /// Returns two clusters that were recently recorded or backed up at the same time.
+    #[must_use]
+    pub fn rivals(&self) -> Option<Rivals> {
+        let oldest = self.backups.len().saturating_sub(COMPARED_BACKUPS);
+        let since = if oldest == 0 { 0 } else { self.stored(oldest).created_at };
+        let recent = (oldest..self.backups.len()).filter(|backup| !self.is_future(self.stored(*backup).created_at));
+        let backups: Vec<_> =
+            recent.filter_map(|backup| Some((self.stored(backup).created_at, self.backup_cluster(backup)?))).collect();
+        let recordings = self.recordings.iter().filter(|recording| recording.last.last_arrival >= since);
+        let recordings: Vec<_> = recordings
+            .filter_map(|one| Some((one.first.first_arrival, one.last.last_arrival, self.cluster(one)?)))
+            .collect();
+        let rivals = |first: &str, second: &str, at| Rivals { first: first.to_owned(), second: second.to_owned(), at };
+        let starts = recordings.iter().map(|(start, _, cluster)| (*start, *cluster));
+        for (at, cluster) in backups.iter().copied().chain(starts) {
+            let is_running = |(start, end, other): &&(u64, u64, &str)| {
+                differ(Some(cluster), Some(other)) && *start <= at && at + MAX_OVERLAP < *end
+            };
+            if let Some((_, _, first)) = recordings.iter().find(is_running) {
+                return Some(rivals(first, cluster, at));
+            }
+        }
+        let mut turns = backups;
+        turns.dedup_by_key(|(_, cluster)| *cluster);
+        turns.windows(4).find_map(|turns| match *turns {
+            [(_, a), (_, b), (_, c), (at, d)] if a == c && b == d => Some(rivals(a, b, at)),
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Finds the newest data that can be restored, and the changes that the newest backup lacks.
+
+use super::recording::Recording;
+use super::revision::{Query, Way};
+use super::{Plan, Timeline, differ};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::Result;
+
+impl Timeline {
+    /// Plans the newest data: the end of a recording, or the newest backup.
+    ///
+    /// # Errors
+    /// Those of [`Self::plan_backup`], and the error of a change file for which no private key fits.
+    pub fn plan_latest(&self) -> Result<Plan> {
+        let newest = self.plan_backup(None)?;
+        let created_at = self.stored(newest.backup).created_at;
+        let found = self.newer_changes(newest.backup, None);
+        let found = found.filter(|(recording, _)| recording.last.last_arrival >= created_at);
+        let plan = found.map_or(newest, |(recording, way)| self.plan(way, recording.last.last_revision));
+        let revision = plan.revision.unwrap_or(self.stored(plan.backup).revision);
+        let locked = self.flawed_files().rfind(|(file, flaw)| {
+            file.last_arrival >= created_at && file.last_revision > revision && !flaw.is_damage()
+        });
+        locked.map_or(Ok(plan), |(_, flaw)| Err(flaw.duplicate()))
+    }
+
+    /// Returns the revision of [`Self::plan_latest`] if it needs recorded changes, and the time that chooses its history.
+    #[must_use]
+    pub fn newest_recorded(&self) -> Option<(i64, Option<u64>)> {
+        let plan = self.plan_latest().ok()?;
+        let (revision, at) = (plan.revision?, self.fixed_time(&plan));
+        Some((revision, Some(at).filter(|at| !self.is_future(*at))))
+    }
+
+    /// Returns the end of the newest recording if it is in the future.
+    #[must_use]
+    pub fn future_end(&self) -> Option<u64> {
+        self.recordings.last().map(|recording| recording.last.last_arrival).filter(|end| self.is_future(*end))
+    }
+
+    /// Returns the recording with the highest revision that goes beyond a backup, and the way to its end.
+    fn newer_changes(&self, backup: usize, at: Option<u64>) -> Option<(&Recording, Way<'_>)> {
+        let mut recordings: Vec<_> = self.recordings_beyond(backup, at).collect();
+        // The newest recording decides which history is meant.
+        let newest = recordings.last().copied()?;
+        recordings.retain(|recording| {
+            recording.last == newest.last
+                || recording.last.last_arrival >= self.stored(backup).created_at
+                    && !differ(self.cluster(recording), self.cluster(newest))
+        });
+        recordings.into_iter().rev().find_map(|recording| {
+            let query = Query::new(recording.last.last_revision, None);
+            Some((recording, self.way(self.histories(query, Some(recording)).first()?, query)?))
+        })
+    }
+
+    /// Returns the recordings that reach a higher revision than a backup, and can be of its history.
+    fn recordings_beyond(&self, backup: usize, at: Option<u64>) -> impl DoubleEndedIterator<Item = &Recording> {
+        let stored = self.stored(backup);
+        let begun = move |recording: &&Recording| at.is_none_or(|at| recording.first.first_arrival < at);
+        let last = self.recordings.iter().rfind(begun).map(|recording| recording.last);
+        self.recordings.iter().filter(begun).filter(move |recording| {
+            // The last recording counts even if it is older than the backup. The server of the backup may have lost
+            // writes, or a clock may be wrong.
+            recording.last.last_revision > stored.revision
+                && (recording.last.last_arrival >= stored.created_at || Some(recording.last) == last)
+        })
+    }
+
+    /// Returns warnings about the recorded changes that the data up to `revision` lacks. `backup` is the newest backup
+    /// up to `at`. `verb` begins the advice, as in `restore every member with`.
+    #[must_use]
+    pub fn warn_about_newer_changes(&self, revision: i64, at: Option<u64>, verb: &str) -> Vec<String> {
+        let Some(backup) = self.backup_at(at) else { return Vec::new() };
+        let created_at = self.stored(backup).created_at;
+        let newer = self.newer_changes(backup, at).filter(|(recording, _)| recording.last.last_revision > revision);
+        let mut warnings = Vec::from_iter(newer.map(|(recording, way)| {
+            let (last, time) = (recording.last.last_revision, recording.last.last_arrival);
+            let (order, condition) = if differ(self.cluster(recording), self.backup_cluster(backup)) {
+                (", from another cluster or from before a restore", "To use them instead")
+            } else if time < created_at {
+                (", before this backup", "Unless the cluster was restored in between")
+            } else {
+                ("", "To add them")
+            };
+            format!(
+                "this backup ends at revision {revision}, but changes were recorded up to revision {last} ({}){order}. \
+                 {condition}, {}",
+                format_rfc3339(time),
+                self.address(way, last).advice_with(verb)
+            )
+        }));
+        let reached = newer.map_or(revision, |(recording, _)| recording.last.last_revision);
+        let is_lost = |time: u64, last: i64| time >= created_at && last > reached && at.is_none_or(|at| time <= at);
+        let mut flaws = self.flawed_files().filter(|(file, _)| is_lost(file.last_arrival, file.last_revision));
+        let lost = self.recordings.iter().rfind(|one| is_lost(one.last.last_arrival, one.last.last_revision));
+        if let Some((file, flaw)) = flaws.next() {
+            warnings
+                .push(format!("the revisions from {} on are left out: {flaw}", file.first_revision.max(reached + 1)));
+        } else if let Some(Recording { first, last, .. }) = lost {
+            warnings.push(format!(
+                "the revisions {} to {} ({}) were recorded, but are left out, because their backup or earlier changes \
+                 are missing; see 'dcos-etcdctl list'",
+                first.first_revision,
+                last.last_revision,
+                format_rfc3339(last.last_arrival)
+            ));
+        }
+        warnings
+    }
+}

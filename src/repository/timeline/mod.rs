@@ -1,0 +1,355 @@
+//! Decides what a repository can restore. Every command and all advice ask the [`Timeline`], so they can't disagree.
+//!
+//! A timeline does no I/O and reads no clock. It begins with the names and sizes of the files. If an answer depends on
+//! the content of a file that was not read, the timeline assumes that the file is good, and notes a [`Want`].
+//! [`Survey::ask`](super::Survey::ask) reads the wanted files, adds the [`Fact`]s, and asks again. So a command reads
+//! only the files that its answer depends on.
+//!
+//! | module | question |
+//! |---|---|
+//! | `backups` | Which backups are good, and which is the newest? |
+//! | `recording` | Which changes were recorded without a gap, and when are their times in doubt? |
+//! | `bases` | To which backups can these changes be added? |
+//! | `revision`, `time`, `latest` | Which files give the data of a revision, of a time, or the newest data? |
+//! | `ranges` | Which revisions and times can be restored? |
+//! | `advice` | Which flags choose this data? What can be restored instead? |
+//! | `clusters` | Do two clusters share the repository? |
+//! | `needed` | Which change files can be deleted? |
+
+#![expect(clippy::indexing_slicing, reason = "the position of a backup always comes from the same timeline")]
+
+mod advice;
+mod backups;
+mod bases;
+mod clusters;
+mod latest;
+mod needed;
+mod ranges;
+mod recording;
+mod revision;
+mod time;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::backups::{BackupProblem, ManifestFacts};
+pub use self::clusters::Rivals;
+pub use self::ranges::{DamagedFile, Gap, Range, Span};
+pub use self::recording::FileFacts;
+use self::recording::Recording;
+use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
+use super::tail::Tail;
+use super::{DrillResult, StoredBackup};
+use crate::base::error::{Error, Result};
+use crate::storage::Location;
+
+/// The time that chooses the newest data that can be restored: that of `--at now` and `--revision latest`.
+pub const LATEST: u64 = u64::MAX;
+
+/// Seconds by which the clocks of two machines can differ without an alarm.
+const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
+
+/// What is known about a repository at one moment. All times are Unix times in seconds.
+#[derive(Debug)]
+pub struct Timeline {
+    repository: Location,
+    now: u64,
+    /// Oldest first. A position in this list identifies a backup.
+    backups: Vec<Backup>,
+    files: BTreeMap<ChangeFileName, ChangeEntry>,
+    /// The files without a flaw.
+    chains: ChangeFileList,
+    /// Sorted by their end.
+    recordings: Vec<Recording>,
+    status: Option<RecordingStatus>,
+    /// The drills since `drills_since`, oldest first.
+    drills: Vec<DrillResult>,
+    drills_since: u64,
+    tails: BTreeMap<(Holder, i64), Result<Tail>>,
+    /// Why the changes of a recording could not be added to a backup.
+    mismatches: BTreeMap<(usize, ChangeFileId), Error>,
+    /// Follows the flags in advice, as in `--revision-a`.
+    flag_suffix: &'static str,
+    wants: RefCell<BTreeSet<Want>>,
+}
+
+#[derive(Debug)]
+struct Backup {
+    stored: StoredBackup,
+    manifest: Option<ManifestFacts>,
+    /// `Some` if the start of the archive was read.
+    readable: Option<Result<()>>,
+    has_failed_drill: bool,
+    /// Why the archive could not be used.
+    flaw: Option<Error>,
+}
+
+#[derive(Debug)]
+struct ChangeEntry {
+    listed: ListedChangeFile,
+    /// `None` if the file was not read.
+    state: Option<FileState>,
+}
+
+/// The result of reading a change file.
+#[derive(Debug)]
+pub enum FileState {
+    /// The file is whole.
+    Good(FileFacts),
+    /// No private key fits. The file counts as good.
+    Locked,
+    /// The file can't be used.
+    Flawed(Error),
+    /// The file was deleted after it was listed.
+    Gone,
+}
+
+/// The files that contain a [`Tail`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holder {
+    /// The archive of a backup.
+    Backup(usize),
+    /// Change files without a gap, oldest first.
+    Files(Vec<ChangeFileName>),
+}
+
+/// Something that must be read before an answer is certain.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Want {
+    /// The results of the drills since a time.
+    Drills(u64),
+    /// The manifest of a backup.
+    Manifest(usize),
+    /// The first byte of an archive.
+    Archive(usize),
+    /// A change file.
+    File(ChangeFileName),
+    /// The last changes up to a revision.
+    Tail(Holder, i64),
+}
+
+/// The answer to a [`Want`], or a failure while the data was used.
+#[derive(Debug)]
+pub enum Fact {
+    /// All drills since a time, oldest first.
+    Drills(u64, Vec<DrillResult>),
+    /// See [`Want::Manifest`].
+    Manifest(usize, ManifestFacts),
+    /// See [`Want::Archive`].
+    Archive(usize, Result<()>),
+    /// See [`Want::File`].
+    File(ChangeFileName, FileState),
+    /// See [`Want::Tail`].
+    Tail(Holder, i64, Result<Tail>),
+    /// The archive of a backup is damaged, or no private key fits.
+    Flaw(usize, Error),
+    /// The changes of the recording that ends with this file don't belong to the backup.
+    Mismatch(usize, ChangeFileId, Error),
+}
+
+/// The files that give the wanted data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// Position of the backup.
+    pub backup: usize,
+    /// `None` means all data of the backup.
+    pub revision: Option<i64>,
+    /// The changes that are added to the backup.
+    pub changes: Option<PlannedChanges>,
+    /// Reasons why this may not be the data that the user means.
+    pub warnings: Vec<String>,
+}
+
+/// The part of a recording that a [`Plan`] needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedChanges {
+    /// Id of the last file of the recording.
+    pub recording: ChangeFileId,
+    /// All files up to the one with the revision, oldest first.
+    pub files: Vec<ChangeFileName>,
+    /// True if the time of the backup fits the recording.
+    pub is_timely: bool,
+}
+
+impl Timeline {
+    /// Creates the timeline of a repository with these backups, which are sorted oldest first.
+    #[must_use]
+    pub fn new(repository: Location, backups: Vec<StoredBackup>, now: u64) -> Self {
+        let unread = |stored| Backup { stored, manifest: None, readable: None, has_failed_drill: false, flaw: None };
+        Self {
+            repository,
+            now,
+            backups: backups.into_iter().map(unread).collect(),
+            files: BTreeMap::new(),
+            chains: ChangeFileList::default(),
+            recordings: Vec::new(),
+            status: None,
+            drills: Vec::new(),
+            drills_since: u64::MAX,
+            tails: BTreeMap::new(),
+            mismatches: BTreeMap::new(),
+            flag_suffix: "",
+            wants: RefCell::default(),
+        }
+    }
+
+    /// Adds the list of the change files, and the status of the recorder.
+    pub fn add_changes(&mut self, files: Vec<ListedChangeFile>, status: Option<RecordingStatus>) {
+        for listed in files {
+            let state = listed.check_size(&self.repository).err().map(FileState::Flawed);
+            self.files.insert(listed.name, ChangeEntry { listed, state });
+        }
+        self.status = status;
+        self.link_files();
+    }
+
+    /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
+    pub fn set_flag_suffix(&mut self, suffix: &'static str) {
+        self.flag_suffix = suffix;
+    }
+
+    /// Returns the time at which the repository was listed.
+    #[must_use]
+    pub fn now(&self) -> u64 {
+        self.now
+    }
+
+    /// Returns what must be read before the answers since the last call are certain.
+    pub fn take_wants(&self) -> BTreeSet<Want> {
+        self.wants.take()
+    }
+
+    /// Adds what was read.
+    pub fn learn(&mut self, facts: impl IntoIterator<Item = Fact>) {
+        let mut has_lost_file = false;
+        for fact in facts {
+            match fact {
+                Fact::Drills(since, drills) => self.set_drills(since, drills),
+                Fact::Manifest(backup, facts) => self.backups[backup].manifest = Some(facts),
+                Fact::Archive(backup, readable) => self.backups[backup].readable = Some(readable),
+                Fact::Flaw(backup, error) => self.backups[backup].flaw = Some(error),
+                Fact::Mismatch(backup, recording, error) => drop(self.mismatches.insert((backup, recording), error)),
+                Fact::Tail(holder, revision, tail) => drop(self.tails.insert((holder, revision), tail)),
+                Fact::File(name, state) => {
+                    has_lost_file |= matches!(state, FileState::Flawed(_) | FileState::Gone);
+                    self.files.entry(name).and_modify(|entry| entry.state = Some(state));
+                }
+            }
+        }
+        if has_lost_file {
+            self.link_files();
+        }
+    }
+
+    /// Finds the recordings. A flawed file is left out, so that other files with the same changes take its place.
+    fn link_files(&mut self) {
+        self.chains = self.usable_files().map(|file| file.name).collect();
+        self.recordings = Recording::find_all(&self.chains);
+    }
+
+    fn usable_files(&self) -> impl Iterator<Item = &ListedChangeFile> {
+        let is_usable = |entry: &&ChangeEntry| !matches!(entry.state, Some(FileState::Flawed(_) | FileState::Gone));
+        self.files.values().filter(is_usable).map(|entry| &entry.listed)
+    }
+
+    /// Returns the change files that can't be used, with the reason. The oldest file is the first.
+    fn flawed_files(&self) -> impl DoubleEndedIterator<Item = (&ChangeFileName, &Error)> {
+        self.files.iter().filter_map(|(name, entry)| match &entry.state {
+            Some(FileState::Flawed(error)) => Some((name, error)),
+            _ => None,
+        })
+    }
+
+    /// Returns the files of all recordings that were not read, newest first.
+    #[must_use]
+    pub fn unread_files(&self) -> Vec<ListedChangeFile> {
+        let mut unread: Vec<_> = self.chains.iter().filter_map(|name| self.files.get(name)).collect();
+        unread.retain(|entry| entry.state.is_none());
+        unread.sort_unstable_by_key(|entry| std::cmp::Reverse(entry.listed.name));
+        unread.into_iter().map(|entry| entry.listed).collect()
+    }
+
+    /// Returns how many files of all recordings are not known to be whole.
+    #[must_use]
+    pub fn unchecked_files(&self) -> usize {
+        self.chains.iter().filter(|name| self.peek(name).is_none()).count()
+    }
+
+    /// Returns the highest revision in the name of a file.
+    #[must_use]
+    pub fn highest_revision(&self) -> Option<i64> {
+        let backups = self.backups.iter().map(|backup| backup.stored.revision);
+        backups.chain(self.files.keys().map(|file| file.last_revision)).max()
+    }
+
+    /// Returns whether the name of any change file has a revision.
+    #[must_use]
+    pub fn has_file_with(&self, revision: i64) -> bool {
+        self.files.keys().any(|file| file.contains_revision(revision))
+    }
+
+    /// Returns the error of a manifest or a change file that was refused, although it may be good.
+    pub fn check_all_readable(&self) -> Result<()> {
+        let files = self.flawed_files().map(|(_, flaw)| flaw).filter(|flaw| !flaw.is_damage());
+        let mut errors = self.positions().filter_map(|backup| self.read_error(backup)).chain(files);
+        errors.next().map_or(Ok(()), |error| Err(error.duplicate()))
+    }
+
+    fn want(&self, want: Want) {
+        self.wants.borrow_mut().insert(want);
+    }
+
+    /// Answers from what is known, without wanting more.
+    fn guess<T>(&self, answer: impl FnOnce() -> T) -> T {
+        let wants = self.wants.take();
+        let guess = answer();
+        self.wants.replace(wants);
+        guess
+    }
+
+    /// Returns the header of a change file if it was read.
+    fn peek(&self, name: &ChangeFileName) -> Option<&FileFacts> {
+        match &self.files.get(name)?.state {
+            Some(FileState::Good(facts)) => Some(facts),
+            _ => None,
+        }
+    }
+
+    /// Returns the header of a change file, and wants it if it was not read.
+    fn header(&self, name: &ChangeFileName) -> Option<&FileFacts> {
+        if self.is_unread(name) {
+            self.want(Want::File(*name));
+        }
+        self.peek(name)
+    }
+
+    fn is_unread(&self, name: &ChangeFileName) -> bool {
+        self.files.get(name).is_some_and(|entry| entry.state.is_none())
+    }
+
+    /// Returns the last changes up to `revision`, and wants them if they were not read.
+    fn tail(&self, holder: Holder, revision: i64) -> Option<&Result<Tail>> {
+        let key = (holder, revision);
+        let tail = self.tails.get(&key);
+        if tail.is_none() {
+            self.want(Want::Tail(key.0, revision));
+        }
+        tail
+    }
+}
+
+/// Returns whether a time is later than `now`, by more than two right clocks can differ.
+#[must_use]
+pub fn is_future(time: u64, now: u64) -> bool {
+    time > now.saturating_add(MAX_CLOCK_DIFFERENCE)
+}
+
+/// Returns whether two cluster ids are known and not equal.
+fn differ(a: Option<&str>, b: Option<&str>) -> bool {
+    a.zip(b).is_some_and(|(a, b)| a != b)
+}
+
+/// Returns a cluster id, unless the server did not name its cluster.
+fn known_cluster(id: &str) -> Option<&str> {
+    Some(id).filter(|id| !matches!(*id, "" | "0"))
+}

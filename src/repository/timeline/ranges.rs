@@ -1,0 +1,361 @@
+//! Lists the revisions and times that can be restored, and the gaps between them.
+
+use serde::Serialize;
+
+use super::bases::Fit;
+use super::recording::{Cause, Recording};
+use super::{Timeline, differ};
+use crate::base::error::Error;
+use crate::repository::catalog::serialize_rfc3339;
+use crate::repository::changes::{ChangeFileName, GapReason};
+
+/// Changes of so many seconds before the first base are no gap. `record` and `prune` keep such changes on purpose, so
+/// that a restore can compare them with the backup.
+const MAX_OVERLAP: u64 = 30 * 60;
+
+/// Consecutive revisions whose changes were recorded, whether they can be restored or not.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Span {
+    /// First revision.
+    pub first_revision: i64,
+    /// Last revision.
+    pub last_revision: i64,
+    /// Time at which the first revision was received.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub started_at: u64,
+    /// Time at which the last revision was received.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub ended_at: u64,
+    /// Reason why the span does not continue an earlier one.
+    pub start_reason: GapReason,
+    /// Names of the backups to which the changes can be added.
+    pub backup_names: Vec<String>,
+}
+
+/// Revisions and whole seconds of one cluster. Each of them can be restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Range {
+    /// First revision.
+    pub first_revision: i64,
+    /// Last revision.
+    pub last_revision: i64,
+    /// First second.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub started_at: u64,
+    /// Last second.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub ended_at: u64,
+    /// Id of the cluster in hex, if it is known.
+    pub cluster_id: Option<String>,
+    #[serde(skip)]
+    reason: Break,
+}
+
+/// Why a range does not continue an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Break {
+    /// See [`Cause::ReceivedLate`].
+    ReceivedLate,
+    /// See [`Cause::ClockSetBack`].
+    ClockSetBack,
+    /// The changes have no good base.
+    NoBackup,
+    /// A change file can't be used.
+    FileDamaged,
+    /// A new recording has no change file yet, so its reason is not stored.
+    Unknown,
+    /// A new recording has begun.
+    #[serde(untagged)]
+    Start(GapReason),
+}
+
+/// A time that can't be restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Gap {
+    /// The last second before the gap.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub started_at: u64,
+    /// The first second after the gap.
+    #[serde(serialize_with = "serialize_rfc3339")]
+    pub ended_at: u64,
+    /// The cause.
+    pub reason: Break,
+    /// The first and the last revision that can't be restored, if the gap has such revisions.
+    pub revisions: Option<(i64, i64)>,
+}
+
+/// A change file that can't be used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct DamagedFile {
+    /// Name of the file in `changes/`.
+    pub name: String,
+    /// What is wrong. The text names the file.
+    pub message: String,
+    /// True if good files have all its changes.
+    pub has_copy: bool,
+}
+
+impl Timeline {
+    /// Returns the spans, oldest first. Changes that two recordings share are in the later span.
+    #[must_use]
+    pub fn spans(&self) -> Vec<Span> {
+        let describe = |recording: &Recording| {
+            // Checking every backup of a year would need thousands of requests.
+            self.first_base(recording);
+            let mut bases = self.backups_within(recording);
+            bases.retain(|backup| self.guess(|| self.fit(*backup, recording)) >= Fit::Equal);
+            bases.sort_unstable();
+            Span {
+                first_revision: recording.first_own.first_revision,
+                last_revision: recording.last.last_revision,
+                started_at: recording.first_own.first_arrival,
+                ended_at: recording.last.last_arrival,
+                start_reason: self.chains.find_reason_for_gap_before(&recording.first_own),
+                backup_names: bases.into_iter().map(|backup| self.stored(backup).name.clone()).collect(),
+            }
+        };
+        self.recordings.iter().map(describe).collect()
+    }
+
+    /// Returns all that can be restored from recorded changes, oldest first.
+    #[must_use]
+    pub fn restorable(&self) -> Vec<Range> {
+        let ranges = self.recordings.iter().flat_map(|recording| self.restorable_in(recording));
+        merge(ranges.chain(self.idle_range()).collect())
+    }
+
+    /// Returns the times between the restorable ranges, and the changes without a base. The oldest gap is the first.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<Gap> {
+        let pieces = self.recordings.iter().flat_map(|recording| self.pieces(recording));
+        let (mut gaps, mut previous) = (Vec::new(), None::<Range>);
+        for range in merge(pieces.chain(self.idle_range()).collect()) {
+            if let Some(before) = previous.as_ref().filter(|before| before.ended_at <= range.started_at) {
+                let (first, last) = (before.last_revision + 1, range.first_revision - 1);
+                let is_damaged = self.flawed_files().any(|(file, _)| file.contains_revision(last));
+                let reason = if first <= last && is_damaged { Break::FileDamaged } else { range.reason };
+                let is_restored = reason == Break::Start(GapReason::ClusterRestored);
+                let revisions = (first <= last && !is_restored).then_some((first, last));
+                gaps.push(Gap { started_at: before.ended_at, ended_at: range.started_at, reason, revisions });
+            }
+            previous = previous.filter(|before| before.ended_at > range.ended_at).or(Some(range));
+        }
+        let restorable = self.restorable();
+        // Another recorder may have saved the same changes after a backup.
+        let is_restorable = |part: &Range| {
+            restorable.iter().any(|range| {
+                (range.first_revision <= part.first_revision && part.last_revision <= range.last_revision)
+                    && (range.started_at..=range.ended_at).contains(&part.started_at)
+            })
+        };
+        let baseless = self.recordings.iter().filter_map(|recording| self.baseless_part(recording));
+        for part in merge(baseless.filter(|part| !is_restorable(part)).collect()) {
+            let revisions = Some((part.first_revision, part.last_revision));
+            gaps.push(Gap { started_at: part.started_at, ended_at: part.ended_at, reason: Break::NoBackup, revisions });
+        }
+        gaps.sort_by_key(|gap| (gap.started_at, gap.ended_at));
+        gaps
+    }
+
+    /// Returns the change files that can't be used, oldest first.
+    #[must_use]
+    pub fn damaged_files(&self) -> Vec<DamagedFile> {
+        let describe = |(file, flaw): (&ChangeFileName, &Error)| {
+            let has_copy = self.recordings.iter().any(|recording| {
+                recording.file_with(file.first_revision).is_some()
+                    && recording.file_with(file.last_revision).is_some_and(|copy| {
+                        copy.first_arrival <= file.last_arrival + 1 && file.last_arrival <= copy.last_arrival + 1
+                    })
+            });
+            DamagedFile { name: file.to_string(), message: flaw.to_string(), has_copy }
+        };
+        self.flawed_files().map(describe).collect()
+    }
+
+    /// Returns the time until which all changes are saved. This is the time in the status of the recorder, unless the
+    /// newest change files were lost.
+    #[must_use]
+    pub fn saved_until(&self) -> Option<u64> {
+        let status = self.status?;
+        // Older recordings and backups are ignored, because they can have higher revisions from before a restore.
+        let newest = self.recordings.last();
+        let start = newest.map_or(0, |recording| recording.first_own.first_arrival);
+        let backups = self.backups.iter().map(|backup| (backup.stored.revision, backup.stored.created_at));
+        let end = newest.map(|recording| (recording.last.last_revision, recording.last.last_arrival));
+        let saved = backups.filter(|(_, time)| *time >= start).chain(end);
+        if saved.clone().any(|(revision, _)| revision >= status.last_revision) {
+            return Some(status.saved_until);
+        }
+        Some(saved.map(|(_, time)| time).max().unwrap_or_default().min(status.saved_until))
+    }
+
+    /// Returns the time until which a good backup and the changes after it have all data.
+    #[must_use]
+    pub fn covered_until(&self, backup: usize) -> u64 {
+        let created_at = self.stored(backup).created_at;
+        let continued = self.recordings.iter().filter(|recording| self.fit(backup, recording) >= Fit::Equal);
+        let end = continued.map(|recording| self.end(recording)).max().or_else(|| {
+            // If no change was recorded after the backup, the cluster was idle since then.
+            let is_idle = self.recordings.last().is_none_or(|recording| recording.last.last_arrival <= created_at);
+            self.saved_until().filter(|_| is_idle)
+        });
+        end.filter(|end| !self.is_future(*end)).unwrap_or_default().max(created_at)
+    }
+
+    /// Returns the newest recording as a span if it has no good base, and no good backup is newer.
+    #[must_use]
+    pub fn newest_baseless(&self) -> Option<Span> {
+        let (recording, newest) = (self.recordings.last()?, self.newest_good()?);
+        let is_replaced = self.stored(newest).created_at > recording.last.last_arrival;
+        let is_covered = self.restorable().iter().any(|range| {
+            range.last_revision >= recording.last.last_revision && range.ended_at + 1 >= recording.last.last_arrival
+        });
+        (!is_replaced && !is_covered && self.first_base(recording).is_none()).then(|| self.spans().pop())?
+    }
+
+    /// Returns whether a revision was recorded, and is not older than the first backup of its recording.
+    #[must_use]
+    pub fn is_recorded(&self, revision: i64) -> bool {
+        let has_revision = |recording: &Recording| {
+            let base = self.backups_within(recording).into_iter().find(|one| self.fit(*one, recording) != Fit::No);
+            recording.file_with(revision).is_some() && base.is_none_or(|base| self.stored(base).revision <= revision)
+        };
+        self.recordings.iter().any(has_revision)
+            || self.flawed_files().any(|(file, _)| file.contains_revision(revision))
+    }
+
+    /// Returns the last second for which a recording has all changes. The cluster can be idle after its last change.
+    fn end(&self, recording: &Recording) -> u64 {
+        let last = recording.last;
+        let is_newest = self.recordings.last().is_some_and(|newest| newest.last == last);
+        let is_replaced = self.backups.iter().any(|backup| {
+            backup.stored.created_at >= last.last_arrival
+                && backup.stored.revision != last.last_revision
+                && recording
+                    .file_with(backup.stored.revision + 1)
+                    .is_none_or(|next| next.last_arrival + 1 < backup.stored.created_at)
+        });
+        let status =
+            self.status.filter(|status| is_newest && !is_replaced && status.last_revision == last.last_revision);
+        status.filter(|_| !self.ends_behind(recording)).map_or(0, |status| status.saved_until).max(last.last_arrival)
+    }
+
+    /// Returns the range of a new recording that has a backup, but no change file yet.
+    fn idle_range(&self) -> Option<Range> {
+        let (last, status, backup) = (self.recordings.last()?, self.status?, self.backups.len().checked_sub(1)?);
+        let stored = self.stored(backup);
+        let is_idle = (last.last.last_arrival..status.saved_until).contains(&stored.created_at)
+            && status.last_revision == stored.revision
+            && self.fit(backup, last) == Fit::No
+            && self.is_good(backup);
+        is_idle.then(|| Range {
+            first_revision: stored.revision,
+            last_revision: stored.revision,
+            started_at: stored.created_at,
+            ended_at: status.saved_until,
+            cluster_id: self.backup_cluster(backup).map(str::to_owned),
+            reason: Break::Unknown,
+        })
+    }
+
+    fn whole(&self, recording: &Recording) -> Range {
+        Range {
+            first_revision: recording.first.first_revision,
+            last_revision: recording.last.last_revision,
+            started_at: recording.first.first_arrival,
+            ended_at: self.end(recording),
+            cluster_id: self.cluster(recording).map(str::to_owned),
+            reason: Break::Start(recording.reason),
+        }
+    }
+
+    /// Splits a recording at its doubts.
+    fn pieces(&self, recording: &Recording) -> Vec<Range> {
+        self.split(self.whole(recording), recording)
+    }
+
+    /// Removes the seconds that are in doubt from a range. No revision is removed, unless no second is left.
+    fn split(&self, mut rest: Range, recording: &Recording) -> Vec<Range> {
+        let mut pieces: Vec<Range> = Vec::new();
+        for doubt in self.doubts(recording) {
+            if doubt.until < rest.started_at || doubt.from > rest.ended_at {
+                continue;
+            }
+            if doubt.from > rest.started_at {
+                let last_revision = doubt.before.clamp(rest.first_revision, rest.last_revision);
+                pieces.push(Range { last_revision, ended_at: doubt.from - 1, ..rest.clone() });
+                rest.first_revision = (doubt.before + 1).clamp(rest.first_revision, rest.last_revision);
+                rest.reason = match doubt.cause {
+                    Cause::ReceivedLate => Break::ReceivedLate,
+                    Cause::ClockSetBack => Break::ClockSetBack,
+                };
+            }
+            rest.started_at = doubt.until.saturating_add(1);
+        }
+        // The second after the last change has all changes, even if they were received late.
+        let is_caught_up = rest.started_at == rest.ended_at + 1 && !self.ends_behind(recording);
+        if rest.started_at <= rest.ended_at || is_caught_up {
+            pieces.push(Range { ended_at: rest.ended_at.max(rest.started_at), ..rest });
+        } else if let Some(last) = pieces.last_mut() {
+            last.last_revision = rest.last_revision;
+        }
+        pieces
+    }
+
+    fn restorable_in(&self, recording: &Recording) -> Vec<Range> {
+        let Some(base) = self.first_base(recording) else { return Vec::new() };
+        let (stored, whole) = (self.stored(base), self.whole(recording));
+        let reached = self.arrival(recording, stored.revision).map_or(0, |(_, latest)| latest.div_ceil(1000));
+        let is_timely = self.fit(base, recording) == Fit::Timely;
+        // If the first change follows the backup, it proves the time between them.
+        let begun = if is_timely && stored.revision < whole.first_revision { 0 } else { whole.started_at + 1 };
+        let started_at = reached.max(begun).max(if is_timely { stored.created_at + 1 } else { 0 });
+        let range = Range { first_revision: whole.first_revision.max(stored.revision), started_at, ..whole };
+        let mut pieces = self.split(range.clone(), recording);
+        // The time of a backup can always be restored.
+        match pieces.first_mut() {
+            Some(first) if first.started_at == stored.created_at + 1 => first.started_at = stored.created_at,
+            Some(_) => {}
+            None => pieces.push(Range { started_at: stored.created_at, ended_at: stored.created_at, ..range }),
+        }
+        pieces
+    }
+
+    /// Returns the changes of a recording that are before its first base.
+    fn baseless_part(&self, recording: &Recording) -> Option<Range> {
+        let whole = Range { ended_at: recording.last.last_arrival, ..self.whole(recording) };
+        let Some(base) = self.first_base(recording).map(|base| self.stored(base)) else { return Some(whole) };
+        let ended_at = self.guess(|| self.arrival_second(recording, base.revision));
+        (base.revision > whole.first_revision && ended_at > whole.started_at + MAX_OVERLAP).then(|| Range {
+            last_revision: base.revision - 1,
+            ended_at,
+            ..whole
+        })
+    }
+}
+
+/// Merges ranges of one cluster if both their times and their revisions meet. The oldest range is the first.
+fn merge(mut ranges: Vec<Range>) -> Vec<Range> {
+    ranges.sort_by_key(|range| (range.started_at, range.first_revision));
+    let mut merged: Vec<Range> = Vec::new();
+    for range in ranges {
+        let meets = |earlier: &&mut Range| {
+            range.started_at <= earlier.ended_at
+                && range.first_revision <= earlier.last_revision + 1
+                && earlier.first_revision <= range.last_revision + 1
+                && !differ(range.cluster_id.as_deref(), earlier.cluster_id.as_deref())
+                // After a restore, a cluster uses old revisions again.
+                && (range.reason != Break::Start(GapReason::ClusterRestored) || earlier.reason == range.reason && earlier.ended_at > range.started_at)
+        };
+        match merged.iter_mut().rfind(meets) {
+            Some(earlier) => {
+                earlier.first_revision = earlier.first_revision.min(range.first_revision);
+                earlier.last_revision = earlier.last_revision.max(range.last_revision);
+                earlier.ended_at = earlier.ended_at.max(range.ended_at);
+            }
+            None => merged.push(range),
+        }
+    }
+    merged
+}

@@ -1,0 +1,292 @@
+//! Chooses the files that give the data of a revision.
+//!
+//! Several recordings and backups can claim a revision. The newest claim decides which history is meant. Older claims
+//! with the same data join it, and the oldest cluster among them supplies the files. So a member that is restored after
+//! the others have started, and were backed up, still gets the same files and the same cluster id.
+
+use std::cmp::Reverse;
+
+use super::bases::Fit;
+use super::recording::Recording;
+use super::{Holder, Plan, PlannedChanges, Timeline, differ};
+use crate::base::error::{Error, Result};
+
+/// A recording or a backup that contains a revision.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Claim<'a> {
+    Recording(&'a Recording),
+    Backup(usize),
+}
+
+/// A backup that has the revision, or to which a recording adds it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Way<'a> {
+    pub(super) backup: usize,
+    pub(super) recording: Option<&'a Recording>,
+}
+
+/// A revision, and which of its histories is meant.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Query {
+    pub(super) revision: i64,
+    /// Only data up to this time counts.
+    pub(super) at: Option<u64>,
+    /// Only the history of this backup counts.
+    pub(super) base: Option<usize>,
+}
+
+/// The claims to a revision that have the same data, newest first.
+pub(super) type History<'a> = Vec<Claim<'a>>;
+
+impl Query {
+    pub(super) fn new(revision: i64, at: Option<u64>) -> Self {
+        Self { revision, at, base: None }
+    }
+
+    fn includes(&self, time: u64) -> bool {
+        self.at.is_none_or(|at| time <= at)
+    }
+}
+
+impl Timeline {
+    /// Plans a revision of the newest history that had it at the time `at`, or of the history of the backup `base`.
+    ///
+    /// # Errors
+    /// [`Error::RevisionNotRestorable`] with the nearest revisions that can be restored, and those of
+    /// [`Self::plan_backup`].
+    pub fn plan_revision(&self, revision: i64, at: Option<u64>, base: Option<usize>) -> Result<Plan> {
+        let query = Query { revision, at, base };
+        let histories = self.histories(query, None);
+        let chosen = histories.split_first().filter(|(newest, _)| !self.is_abandoned(newest, query));
+        let Some((way, others)) = chosen.and_then(|(newest, others)| Some((self.way(newest, query)?, others))) else {
+            return Err(self.refuse_revision(query, &histories));
+        };
+        let mut plan = self.plan(way, revision);
+        if base.is_none() {
+            plan.warnings.extend(self.warn_about_histories(way, others, query));
+        }
+        Ok(plan)
+    }
+
+    /// Returns the way that [`Self::plan_revision`] takes, and whether another history has the revision too.
+    pub(super) fn resolve(&self, query: Query) -> Option<(Way<'_>, bool)> {
+        let histories = self.histories(query, None);
+        let newest = histories.first().filter(|newest| !self.is_abandoned(newest, query))?;
+        let way = self.way(newest, query)?;
+        Some((way, histories.len() > 1 || self.find_reuse(way, query).is_some()))
+    }
+
+    pub(super) fn plan(&self, way: Way<'_>, revision: i64) -> Plan {
+        let changes = way.recording.filter(|_| self.stored(way.backup).revision < revision).map(|recording| {
+            let files = recording.files_with(0, revision).to_vec();
+            let is_timely = self.fit(way.backup, recording) == Fit::Timely;
+            PlannedChanges { recording: recording.last.id, files, is_timely }
+        });
+        Plan { backup: way.backup, revision: Some(revision), changes, warnings: Vec::new() }
+    }
+
+    /// Groups the claims to a revision by their data. The newest history is the first, or else that of `head`.
+    pub(super) fn histories<'a>(&'a self, query: Query, head: Option<&'a Recording>) -> Vec<History<'a>> {
+        let mut claims = self.claims(query);
+        if let Some(head) = head {
+            let is_other = |claim: &Claim<'_>| !matches!(claim, Claim::Recording(one) if one.last == head.last);
+            claims.retain(is_other);
+            claims.retain(|claim| !differ(self.claim_cluster(*claim), self.cluster(head)));
+            claims.insert(0, Claim::Recording(head));
+        }
+        let mut histories: Vec<History<'_>> = Vec::new();
+        for claim in claims {
+            let continues = |history: &&mut History<'_>| {
+                history.last().is_some_and(|newer| self.has_same_data(*newer, claim, query.revision))
+            };
+            match histories.iter_mut().find(continues) {
+                Some(history) => history.push(claim),
+                None => histories.push(vec![claim]),
+            }
+        }
+        histories
+    }
+
+    /// Returns all claims to a revision, newest first.
+    fn claims(&self, query: Query) -> Vec<Claim<'_>> {
+        let is_claim = |recording: &&Recording| {
+            recording.file_with(query.revision).is_some_and(|file| query.includes(file.first_arrival))
+                && query.base.is_none_or(|base| self.fit(base, recording) != Fit::No)
+        };
+        let recordings: Vec<_> = self.recordings.iter().filter(is_claim).collect();
+        let mut claims: Vec<_> = recordings.iter().copied().map(Claim::Recording).collect();
+        if query.base.is_none() {
+            // A later backup of a recording adds nothing, so it is not opened.
+            let is_redundant = |backup| {
+                recordings.iter().any(|recording| {
+                    self.base(recording, query, None).is_some_and(|base| base != backup)
+                        && self.guess(|| self.fit(backup, recording)) == Fit::Timely
+                        && self.fit(backup, recording) == Fit::Timely
+                })
+            };
+            for run in self.runs(query, &recordings) {
+                let first = self.first_with_revision(&run, query.revision, &is_redundant);
+                claims.extend(first.map(Claim::Backup));
+            }
+        }
+        claims.sort_by_key(|claim| match claim {
+            Claim::Recording(recording) => Reverse((recording.first.first_arrival, false, recording.last.last_arrival)),
+            Claim::Backup(backup) => Reverse((self.stored(*backup).created_at, true, *backup as u64)),
+        });
+        claims
+    }
+
+    /// Returns the backups that have reached the revision. They are split wherever the cluster may have been restored:
+    /// the revision falls, the id changes, or one of `recordings` begins.
+    fn runs(&self, query: Query, recordings: &[&Recording]) -> Vec<Vec<usize>> {
+        let all: Vec<_> = self.positions().filter(|backup| query.includes(self.stored(*backup).created_at)).collect();
+        let mut runs = Vec::new();
+        let continues = |a: &usize, b: &usize| {
+            let (a, b) = (self.stored(*a), self.stored(*b));
+            let is_between = |start: u64| a.created_at + 1 < start && start <= b.created_at + 1;
+            a.revision <= b.revision && !recordings.iter().any(|recording| is_between(recording.first.first_arrival))
+        };
+        for rising in all.chunk_by(continues) {
+            let start = rising.partition_point(|backup| self.stored(*backup).revision < query.revision);
+            let mut rest = rising.get(start..).unwrap_or_default();
+            while let Some(first) = rest.first().copied() {
+                // A search by halves reads few manifests.
+                let is_same = |backup: &usize| !differ(self.backup_cluster(first), self.backup_cluster(*backup));
+                let len = if rest.len() == 1 || rest.last().is_some_and(is_same) {
+                    rest.len()
+                } else {
+                    rest.partition_point(is_same).max(1)
+                };
+                let (run, later) = rest.split_at(len);
+                runs.push(run.to_vec());
+                rest = later;
+            }
+        }
+        runs
+    }
+
+    /// Returns the oldest backup of a run that has the revision. Later ones may have compacted it.
+    fn first_with_revision(&self, run: &[usize], revision: i64, is_redundant: &dyn Fn(usize) -> bool) -> Option<usize> {
+        for &backup in run.iter().filter(|backup| self.backups[**backup].flaw.is_none()) {
+            if is_redundant(backup) {
+                return None;
+            }
+            match self.tail(Holder::Backup(backup), revision) {
+                None | Some(Ok(_)) => return Some(backup),
+                // The server had lost writes.
+                Some(Err(Error::FutureRevision { .. })) => {}
+                Some(Err(_)) => return None,
+            }
+        }
+        None
+    }
+
+    pub(super) fn claim_cluster<'a>(&'a self, claim: Claim<'_>) -> Option<&'a str> {
+        match claim {
+            Claim::Recording(recording) => self.cluster(recording),
+            Claim::Backup(backup) => self.backup_cluster(backup),
+        }
+    }
+
+    /// Returns whether two claims have the same data, apart from keys and leases that a restore has dropped.
+    fn has_same_data(&self, newer: Claim<'_>, older: Claim<'_>, revision: i64) -> bool {
+        if differ(self.claim_cluster(newer), self.claim_cluster(older)) {
+            // A restored cluster has inherited only revisions up to its first backup.
+            if let Claim::Recording(recording) = newer
+                && revision > recording.origin()
+            {
+                return false;
+            }
+        } else if let (Claim::Recording(a), Claim::Recording(b)) = (newer, older)
+            && self.arrival_second(a, revision) == self.arrival_second(b, revision)
+            && revision > a.origin().max(b.origin())
+        {
+            // Two recorders have received the same change.
+            return true;
+        }
+        let [newer, older] = [newer, older].map(|claim| match claim {
+            Claim::Recording(recording) => self.tail(recording.holder(revision), revision),
+            Claim::Backup(backup) => self.tail(Holder::Backup(backup), revision),
+        });
+        !matches!((newer, older), (Some(Ok(newer)), Some(Ok(older))) if newer.contradicts(older))
+    }
+
+    /// Returns whether only old backups have the revision, and the cluster has not reached it since it was restored.
+    /// Such a revision is more likely a mistake than a choice, so it needs `--at`.
+    fn is_abandoned(&self, history: &History<'_>, query: Query) -> bool {
+        history.iter().all(|claim| matches!(claim, Claim::Backup(_)))
+            && self.backup_at(query.at).is_some_and(|newest| self.stored(newest).revision < query.revision)
+            && !self.is_future(self.backup_at(query.at).map_or(0, |newest| self.stored(newest).created_at))
+    }
+
+    /// Returns the best way to the revision in a history. Drills don't change it, because their results can appear
+    /// between the restores of two members.
+    pub(super) fn way<'a>(&'a self, history: &History<'a>, query: Query) -> Option<Way<'a>> {
+        let arrivals = history.iter().filter_map(|claim| match claim {
+            Claim::Recording(recording) => Some(self.arrival_second(recording, query.revision)),
+            Claim::Backup(_) => None,
+        });
+        self.way_after(history, query, arrivals.min())
+    }
+
+    /// Does the work of [`Self::way`]. A backup of the revision itself is avoided if it is later than `recorded_at`,
+    /// because it too can appear between two restores.
+    pub(super) fn way_after<'a>(
+        &'a self,
+        history: &History<'a>,
+        query: Query,
+        recorded_at: Option<u64>,
+    ) -> Option<Way<'a>> {
+        let find_way = |claim: &Claim<'a>| match *claim {
+            Claim::Backup(backup) => Some(Way { backup, recording: None }),
+            Claim::Recording(recording) => {
+                Some(Way { backup: self.base(recording, query, recorded_at)?, recording: Some(recording) })
+            }
+        };
+        let mut ways: Vec<_> = history.iter().rev().filter_map(find_way).collect();
+        if let [oldest, _, ..] = ways[..] {
+            ways.retain(|way| !differ(self.backup_cluster(way.backup), self.backup_cluster(oldest.backup)));
+        }
+        ways.into_iter().min_by_key(|way| self.rank(way.backup, query, recorded_at))
+    }
+
+    /// Returns a lower value for a backup that is preferred.
+    fn rank(&self, backup: usize, query: Query, recorded_at: Option<u64>) -> (bool, bool, u64, i64) {
+        let stored = self.stored(backup);
+        let is_late = !query.includes(stored.created_at)
+            || (stored.revision == query.revision && recorded_at.is_some_and(|time| stored.created_at > time));
+        // A backup after the revision can have compacted it, and has later users and roles.
+        let is_ahead = stored.revision > query.revision;
+        let is_first_best = is_late || is_ahead || (stored.revision == query.revision && query.at.is_none());
+        let position = i64::try_from(backup).unwrap_or_default();
+        (is_ahead, is_late, stored.revision.abs_diff(query.revision), if is_first_best { position } else { -position })
+    }
+
+    /// Returns the best base of a recording that is not after the revision.
+    fn base(&self, recording: &Recording, query: Query, recorded_at: Option<u64>) -> Option<usize> {
+        let mut backups = self.backups_within(recording);
+        backups.retain(|backup| {
+            self.stored(*backup).revision <= query.revision
+                && self.backups[*backup].flaw.is_none()
+                && query.base.is_none_or(|base| base == *backup)
+        });
+        // The data of a backup with a wrong time is compared only if no timely backup is left.
+        backups.sort_by_key(|backup| (!self.is_timely(*backup, recording, 1), self.rank(*backup, query, recorded_at)));
+        let mut fallback = None;
+        for backup in backups {
+            let fit = self.fit(backup, recording);
+            let lacks_revision = || {
+                self.stored(backup).revision == query.revision
+                    && matches!(self.tail(Holder::Backup(backup), query.revision), Some(Err(_)))
+            };
+            if fit == Fit::No || lacks_revision() {
+                continue;
+            }
+            if fit > Fit::Doubtful && !self.is_incomplete(backup) {
+                return Some(backup);
+            }
+            fallback = fallback.or(Some(backup));
+        }
+        fallback
+    }
+}

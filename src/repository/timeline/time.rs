@@ -1,0 +1,312 @@
+//! Chooses the files that give the data of a time.
+//!
+//! The last known data before the time is chosen: a recorded revision, or a backup that is newer than the recordings.
+//! The next recorded change decides whether this data is right:
+//!
+//! - If it was written after the time, the data is proven.
+//! - If it may have been written before the time, or its file is missing, the time is refused.
+//! - If there is none, because the recording ends or the cluster was restored, the plan has a warning.
+
+use super::bases::Fit;
+use super::recording::{Cause, Doubt, Recording};
+use super::revision::{Query, Way};
+use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::repository::changes::{ChangeFileName, GapReason};
+
+/// Seconds by which a backup must contradict the times of a recording before a plan warns about a clock.
+const MIN_CLOCK_ERROR: u64 = 60;
+
+/// What a recording shows about a time.
+#[derive(Debug, Clone, Copy)]
+struct Reading<'a> {
+    recording: &'a Recording,
+    /// The last revision that is known to be older than the time.
+    revision: i64,
+    doubt: Option<Doubt>,
+}
+
+impl Reading<'_> {
+    fn is_proven(&self) -> bool {
+        self.doubt.is_none() && self.revision < self.recording.last.last_revision
+    }
+}
+
+/// The last known data before a time.
+#[derive(Debug, Clone, Copy)]
+struct Known<'a> {
+    revision: i64,
+    since: u64,
+    cluster: Option<&'a str>,
+}
+
+impl Timeline {
+    /// Plans the data that the cluster had at a time.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the data of this time is not known, the error of a change file that is needed, and
+    /// those of [`Self::plan_backup`].
+    pub fn plan_time(&self, at: u64) -> Result<Plan> {
+        let readings = self.readings(at);
+        let backup = self.backup_at(Some(at));
+        let exact = backup.filter(|backup| self.stored(*backup).created_at == at);
+        let proven = readings.iter().filter(|reading| reading.is_proven());
+        let found = proven.clone().find_map(|reading| Some((*reading, self.way_at(reading, at)?)));
+        if let Some((reading, way)) = found
+            && exact.is_none_or(|backup| self.is_more_exact(&reading, way, backup, at))
+        {
+            return Ok(self.plan_reading(&reading, way, at));
+        }
+        // The time of a backup is never refused.
+        if exact.is_some() {
+            return self.plan_backup(Some(at));
+        }
+        let last = proven.clone().next().or_else(|| {
+            let open = |reading: &Reading<'_>| reading.doubt.is_some() && reading.recording.last.last_arrival >= at;
+            readings.iter().max_by_key(|reading| (open(reading), self.since(reading)))
+        });
+        match last {
+            Some(reading) if !backup.is_some_and(|backup| self.is_later(backup, reading)) => {
+                let Reading { recording, revision, .. } = *reading;
+                let known = Known { revision, since: self.since(reading), cluster: self.cluster(recording) };
+                let warning = self.check_gap(known, Some(reading), at)?;
+                let way = self.way_at(reading, at).ok_or_else(|| self.refuse_baseless(revision, at))?;
+                let mut plan = self.plan_reading(reading, way, at);
+                plan.warnings.extend(warning);
+                Ok(plan)
+            }
+            _ => {
+                let mut plan = self.plan_backup(Some(at))?;
+                if !self.files.is_empty() || self.status.is_some() {
+                    let stored = self.stored(plan.backup);
+                    let cluster = self.backup_cluster(plan.backup);
+                    let known = Known { revision: stored.revision, since: stored.created_at, cluster };
+                    plan.warnings.extend(self.check_gap(known, last, at)?);
+                    plan.warnings.extend(self.warn_about_rival(cluster, (stored.created_at, at), at));
+                }
+                Ok(plan)
+            }
+        }
+    }
+
+    /// Returns the last recorded revision before a time, as far as the files can be read.
+    #[must_use]
+    pub fn guess_revision(&self, at: u64) -> Option<i64> {
+        let last = self.files.keys().filter(|file| file.first_arrival < at).max()?;
+        let recording = self.recordings.iter().find(|recording| recording.files.contains(last));
+        recording.and_then(|recording| self.revision_at(recording, at)).or(Some(last.first_revision))
+    }
+
+    /// Returns whether any change was recorded before a time.
+    #[must_use]
+    pub fn has_changes_before(&self, at: u64) -> bool {
+        self.files.keys().any(|file| file.first_arrival < at)
+    }
+
+    /// Returns what the recordings show about a time, oldest recording first. If two clusters were recorded at this
+    /// time, only the one that was there first counts.
+    fn readings(&self, at: u64) -> Vec<Reading<'_>> {
+        let end = |recording: &Recording| recording.files.iter().map(|file| file.last_arrival).max().unwrap_or(0);
+        let begun = || self.recordings.iter().filter(|one| one.files.iter().any(|file| file.first_arrival < at));
+        let mut recordings: Vec<_> = begun().filter(|recording| end(recording) >= at).collect();
+        recordings.sort_by_key(|recording| recording.first);
+        let first = recordings.first().copied();
+        // Of the recordings that have ended, only the last one can have the last known data.
+        let ended = begun().filter(|recording| end(recording) < at);
+        recordings.extend(ended.max_by_key(|recording| (end(recording), recording.first.first_arrival)));
+        if let Some(first) = first.filter(|_| recordings.len() > 1) {
+            recordings.retain(|recording| !differ(self.cluster(recording), self.cluster(first)));
+        }
+        let read = |recording| {
+            let revision = self.revision_at(recording, at)?;
+            let doubt = self.doubts(recording).into_iter().find(|doubt| (doubt.from..=doubt.until).contains(&at));
+            let revision = doubt.map_or(revision, |doubt| doubt.before.min(revision));
+            Some(Reading { recording, revision, doubt })
+        };
+        recordings.into_iter().filter_map(read).collect()
+    }
+
+    fn since(&self, reading: &Reading<'_>) -> u64 {
+        let is_recorded = reading.recording.file_with(reading.revision).is_some();
+        if is_recorded { self.arrival_second(reading.recording, reading.revision) } else { 0 }
+    }
+
+    fn way_at<'a>(&'a self, reading: &Reading<'a>, at: u64) -> Option<Way<'a>> {
+        let query = Query::new(reading.revision, Some(at));
+        // A later backup is the last resort, if it has not compacted the revision.
+        let find = |claims_of: Query| {
+            let histories = self.histories(claims_of, Some(reading.recording));
+            self.way_after(histories.first()?, query, None)
+        };
+        find(query).or_else(|| find(Query { at: None, ..query }))
+    }
+
+    /// Returns whether a reading is better than a backup of the same second, which can have changes after its start.
+    fn is_more_exact(&self, reading: &Reading<'_>, way: Way<'_>, backup: usize, at: u64) -> bool {
+        if differ(self.backup_cluster(backup), self.cluster(reading.recording)) {
+            // If the recording goes on, the backup is of a second cluster. Otherwise the cluster was just restored.
+            return reading.recording.last.last_arrival > at + 1;
+        }
+        way.backup != backup && self.fit(backup, reading.recording) != Fit::No
+    }
+
+    /// Returns whether a backup has later data than a reading.
+    fn is_later(&self, backup: usize, reading: &Reading<'_>) -> bool {
+        let (stored, recording, since) = (self.stored(backup), reading.recording, self.since(reading));
+        if stored.created_at < since || reading.is_proven() {
+            return false;
+        }
+        if differ(self.backup_cluster(backup), self.cluster(recording)) {
+            return stored.created_at + 1 >= recording.last.last_arrival || since == 0;
+        }
+        // A base with a lower revision has older data, even if a clock that is a little wrong gave it a later time.
+        let is_older = || {
+            let fit = self.fit(backup, recording);
+            fit >= Fit::Equal && self.is_timely(backup, recording, MAX_CLOCK_DIFFERENCE)
+        };
+        stored.revision > reading.revision || (stored.created_at > since && stored.revision == reading.revision) || {
+            stored.revision < reading.revision && stored.created_at > since && !is_older()
+        }
+    }
+
+    fn plan_reading(&self, reading: &Reading<'_>, way: Way<'_>, at: u64) -> Plan {
+        let (recording, mut plan) = (reading.recording, self.plan(way, reading.revision));
+        let lifetime = (recording.first.first_arrival, recording.last.last_arrival);
+        plan.warnings.extend(self.warn_about_rival(self.cluster(recording), lifetime, at));
+        plan.warnings.extend(self.warn_about_clock(reading, at));
+        plan
+    }
+
+    /// Returns a warning if a second cluster was recorded at this time.
+    fn warn_about_rival(&self, cluster: Option<&str>, (start, end): (u64, u64), at: u64) -> Option<String> {
+        let is_rival = |other: &&Recording| {
+            let (first, last) = (other.first.first_arrival, other.last.last_arrival);
+            first < at.min(end)
+                && last > start
+                && last + MAX_CLOCK_DIFFERENCE >= at
+                && differ(self.cluster(other), cluster)
+        };
+        let rival = self.recordings.iter().rfind(is_rival)?;
+        let reading = Reading { recording: rival, revision: self.revision_at(rival, at)?, doubt: None };
+        let advice = self.way_at(&reading, at).map_or_else(
+            || "The other one has no backup for this time".to_owned(),
+            |way| format!("For the other one, {}", self.address(way, reading.revision).advice()),
+        );
+        Some(format!(
+            "two clusters were recorded in this repository at this time: {} and {}. This is the data of the first. \
+             {advice}",
+            cluster?,
+            self.cluster(rival)?
+        ))
+    }
+
+    /// Returns a warning if the repository shows that the clock of the recorder, or another one, was wrong.
+    fn warn_about_clock(&self, reading: &Reading<'_>, at: u64) -> Option<String> {
+        let Reading { recording, revision, .. } = *reading;
+        let contradicts = |backup: &usize| {
+            let stored = self.stored(*backup);
+            let is_early = stored.revision > revision && stored.created_at + MIN_CLOCK_ERROR < at;
+            let is_late = stored.revision < revision && stored.created_at > at.saturating_add(MIN_CLOCK_ERROR);
+            (is_early || is_late) && self.fit(*backup, recording) >= Fit::Equal
+        };
+        let evidence = if self.is_future(recording.last.last_arrival) {
+            "the recording ends in the future".to_owned()
+        } else if !reading.is_proven() && self.ends_behind(recording) {
+            "it was set back while the changes were recorded".to_owned()
+        } else {
+            let backup = self.backups_within(recording).into_iter().find(contradicts)?;
+            format!("the time of the backup {} does not fit the recorded times", self.stored(backup).name)
+        };
+        Some(format!(
+            "a clock was wrong ({evidence}), so revision {revision} may be earlier or later than {}: check the data, \
+             and use --revision to choose other data",
+            format_rfc3339(at)
+        ))
+    }
+
+    /// Checks that the cluster did not change between the last known data and a time. `last` is the last recording
+    /// before this time. Returns a warning if nothing shows this.
+    fn check_gap(&self, known: Known<'_>, last: Option<&Reading<'_>>, at: u64) -> Result<Option<String>> {
+        if last.is_some_and(Reading::is_proven) {
+            return Ok(None);
+        }
+        let open = last.filter(|reading| !differ(self.cluster(reading.recording), known.cluster));
+        let doubt = open.and_then(|reading| Some((reading.recording, reading.doubt?)));
+        match doubt {
+            Some((_, doubt)) if doubt.cause == Cause::ClockSetBack => return Err(self.refuse_clock(known.revision, at)),
+            // The cluster was restored after the recorder had stopped.
+            Some((recording, doubt)) if known.since > recording.last.last_arrival && known.revision < doubt.before => {}
+            Some((_, doubt)) if known.revision < doubt.after => return Err(self.refuse_time(known.revision, at, None)),
+            // The backup has all changes that were missed.
+            Some((recording, _)) if recording.last.last_arrival >= at => return Ok(None),
+            _ => {}
+        }
+        let is_needed = |(file, _): &(&ChangeFileName, &Error)| {
+            file.first_arrival < at && file.last_arrival >= known.since && file.last_revision > known.revision
+        };
+        if let Some((_, flaw)) = self.flawed_files().find(is_needed) {
+            return Err(self.refuse_time(known.revision, at, Some(flaw)));
+        }
+        let next = self.next_recording(known, at);
+        if let Some(next) = next {
+            let (file, wanted) = (next.first, known.revision + 1);
+            let was_recording = last.is_some();
+            let has_backup_between = self.backup_at(Some(file.first_arrival)) != self.backup_at(Some(at));
+            let is_missing = file.first_revision > wanted
+                && (was_recording || (next.reason == GapReason::FilesDeleted && !has_backup_between));
+            // The first changes of a recording are older than the recording, and have no time at all.
+            let is_late = self
+                .written_after(&file, wanted)
+                .is_some_and(|time| time <= at.saturating_mul(1000) && (was_recording || time > 0));
+            if is_missing || is_late {
+                let mut flaws = self.flawed_files().filter(|(flawed, _)| flawed.contains_revision(wanted));
+                return Err(self.refuse_time(known.revision, at, flaws.next().map(|(_, flaw)| flaw)));
+            }
+            if file.first_revision == wanted {
+                return Ok(None);
+            }
+        }
+        // Before the first recording, a repository is only a list of backups.
+        let has_lost_files = match next {
+            Some(next) => next.reason == GapReason::FilesDeleted,
+            None => {
+                self.recordings.is_empty() && self.status.is_some_and(|status| status.last_revision > known.revision)
+            }
+        };
+        Ok((last.is_some()
+            || has_lost_files
+            || self.flawed_files().any(|(file, _)| file.contains_revision(known.revision + 1)))
+        .then(|| self.warn_about_gap(known, at))
+        .flatten())
+    }
+
+    /// Returns the first recording that began after a time, unless the cluster was restored before it.
+    fn next_recording(&self, known: Known<'_>, at: u64) -> Option<&Recording> {
+        let later = self.recordings.iter().filter(|recording| recording.first.first_arrival >= at);
+        let next = later.min_by_key(|recording| (recording.first.first_arrival, recording.first.first_revision))?;
+        // The backup of a restored cluster can be older than its first change file.
+        let is_same = match (self.cluster(next), known.cluster) {
+            (Some(next), Some(known)) if next != known => false,
+            _ => next.reason != GapReason::ClusterRestored,
+        };
+        is_same.then_some(next)
+    }
+
+    /// Returns a warning if the cluster may have changed after the last known data.
+    fn warn_about_gap(&self, known: Known<'_>, at: u64) -> Option<String> {
+        // The status describes only the end of the newest recording. It never decides which data is restored, because
+        // it can change between the restores of two members.
+        let is_newest = !self.files.keys().any(|file| file.first_arrival >= at && file.last_revision != known.revision);
+        let status = self.status.filter(|status| is_newest && status.last_revision == known.revision);
+        let known_until = status.map_or(known.since, |status| status.saved_until.max(known.since));
+        (known_until < at).then(|| {
+            let [known_until, at] = [known_until, at].map(format_rfc3339);
+            format!(
+                "the data is that of {known_until} (revision {}): nothing was recorded between then and {at}, so any \
+                 changes in between are missing",
+                known.revision
+            )
+        })
+    }
+}
