@@ -24,8 +24,6 @@ use crate::base::version::EtcdVersion;
 use crate::snapshot::read::{HashKvVariant, SnapshotReader};
 use crate::snapshot::schema::{KeyValue, Lease, Revision, RevisionKey, buckets};
 use crate::snapshot::verify::VerifiedSnapshot;
-use crate::storage::Location;
-use crate::storage::disk::proc_fd_path;
 use crate::storage::encryption::Identities;
 
 /// Time to live in seconds of a lease that had expired before it was recorded.
@@ -415,8 +413,7 @@ impl BackupWithChanges<'_> {
     fn compare_hash(&self, expected: &MemberHash, new_file: &File, progress: &dyn Progress) -> Result<()> {
         let MemberHash { revision, compact_revision, hash, etcd_version } = expected;
         let variant = EtcdVersion::parse_version(etcd_version).map(HashKvVariant::select_hash_kv_variant);
-        let reader =
-            SnapshotReader::open_snapshot(&Location::local(proc_fd_path(new_file)), &Identities::default(), progress)?;
+        let reader = SnapshotReader::from_file(new_file, "the database with the recorded changes".as_ref(), progress)?;
         let found = reader.compute_hash_kv(Some(*revision), variant.unwrap_or_default(), progress)?;
         if found.hash == *hash {
             return Ok(());

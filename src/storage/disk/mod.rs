@@ -35,8 +35,6 @@ pub use dir_destination::{
     DirDestination, is_in_restore_temp_dir, list_names_without_restore_leftovers, remove_restore_leftovers,
 };
 pub use new_file::NewFile;
-#[cfg(feature = "client")]
-pub(crate) use pinned_dir::proc_fd_path;
 pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_untrusted_symlink};
 pub use private_dir::create_dir_and_missing_parents;
 pub(crate) use proc_tables::find_exclusive_flock_holder_pid;

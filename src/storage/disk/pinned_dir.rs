@@ -148,7 +148,7 @@ impl AsFd for PinnedDir {
 
 /// Returns a path of an open file, which can also have no name. The path is valid in this process while the file is
 /// open.
-pub(crate) fn proc_fd_path(file: &File) -> PathBuf {
+pub(super) fn proc_fd_path(file: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
