@@ -516,13 +516,13 @@ fn warns_about_a_time_after_the_end_of_the_recording() {
     let change_log = ChangeLog::open(&Location::local(dir.path()));
     assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
 
-    change_log.write_status(RecordingStatus { saved_until: START + 60, last_revision: 30 }).unwrap();
+    change_log.write_status(RecordingStatus { saved_until: START + 60, last_revision: 30, cluster_id: 0 }).unwrap();
     assert_eq!(restore_time(dir.path(), 60), (30, None));
     assert_eq!(restore_time(dir.path(), 90), (30, Some("00:01:00".to_owned())));
 
     // A new recording has begun with a backup, and has no change file yet.
     add_backup(dir.path(), START + 120, 60, &changes);
-    change_log.write_status(RecordingStatus { saved_until: START + 180, last_revision: 60 }).unwrap();
+    change_log.write_status(RecordingStatus { saved_until: START + 180, last_revision: 60, cluster_id: 0 }).unwrap();
     assert_eq!(restore_time(dir.path(), 90), (30, Some("00:00:10".to_owned())));
     assert_eq!(restore_time(dir.path(), 150), (60, None));
 }

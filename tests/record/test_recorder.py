@@ -14,6 +14,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.command_line import call_main
 from support.etcd_flags import QUICK_START, STABLE_LEADER
 from support.etcd_releases import LINES, find_etcd
 from support.faulty_servers import DisconnectingProxy, put_proxies_between_members
@@ -26,7 +27,7 @@ from support.recording import (
     record,
     set_directory_available,
 )
-from support.waiting import TIMEOUT, count_requests, wait_for_next_second, wait_until
+from support.waiting import count_requests, wait_for_next_second, wait_until
 
 
 def list_start_reasons(repository: Path) -> list[str]:
@@ -272,8 +273,10 @@ def test_restart_fails_without_first_backup(scratch: Path) -> None:
             recorder.wait_for(connect(cluster).put(b"key", b""))
         shutil.rmtree(repository / "snapshots")
         (repository / "snapshots").touch()
-        with record(repository, cluster.endpoints) as recorder:
-            assert recorder.process.wait(TIMEOUT) == 1
+        restarted = call_main("record", repository, "--endpoints", cluster.endpoints[0])
+
+    assert restarted.returncode == 1
+    assert "snapshots: Not a directory" in restarted.stderr
 
 
 def test_watches_while_repository_fails(scratch: Path) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import pyrage  # type: ignore[import-untyped]
@@ -9,6 +12,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.command_line import call_main
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import LINES, find_etcd
 from support.gateway import connect
@@ -155,3 +159,111 @@ def test_backs_up_after_a_user_was_deleted(version: str | None, scratch: Path) -
     assert "users, roles or authentication were changed after the backup" in list_warnings(repository, after)
     with dcos_etcd.open(repository) as snapshot:
         assert [user.name for user in snapshot.users] == ["root"]
+
+
+def truncate(archive: Path) -> None:
+    archive.write_bytes(archive.read_bytes()[:100])
+
+
+def delete(archive: Path) -> None:
+    archive.unlink()
+
+
+def fail_drill(archive: Path) -> None:
+    """Flips a bit, which only a drill finds."""
+    content = bytearray(archive.read_bytes())
+    content[200] ^= 1
+    archive.write_bytes(content)
+    assert call_main("drill", archive.parents[1]).returncode == 1
+
+
+def empty_first_file(archive: Path) -> None:
+    min(archive.parents[1].glob("changes/*.zst"), key=lambda file: file.stat().st_mtime_ns).write_bytes(b"")
+
+
+@pytest.mark.parametrize("is_running", [False, True], ids=["at start", "while running"])
+@pytest.mark.parametrize("spoil", [truncate, delete, fail_drill, empty_first_file])
+def test_takes_a_new_backup_if_its_changes_have_no_good_one(
+    spoil: Callable[[Path], None], scratch: Path, *, is_running: bool
+) -> None:
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster, ExitStack() as stack:
+        gateway = connect(cluster)
+        recorder = stack.enter_context(record(repository, cluster.endpoints, "--max-delay=10ms"))
+        for value in (b"first", b"second"):
+            recorder.wait_for(gateway.put(b"key", value))
+        [archive] = repository.glob("snapshots/*.tar.zst")
+        if not is_running:
+            recorder.stop()
+        spoil(archive)
+        if not is_running:
+            recorder = stack.enter_context(record(repository, cluster.endpoints))
+        wait_until(lambda: recorder.log.read_text().count("backup: ") == 2)
+        end = gateway.put(b"key", b"last")
+        recorder.stop()
+
+    assert count_backups(repository) == 2
+    assert read_value(repository, end) == b"last"
+
+
+@pytest.mark.parametrize("first_writer", ["recorder", "idle recorder", "encrypting recorder", "timer"])
+def test_stops_if_an_earlier_cluster_still_uses_the_repository(first_writer: str, scratch: Path) -> None:
+    """Both clusters have the same member names, so the second one looks like a restored one."""
+    repository, flags = scratch / "backups", ["--max-delay=10ms"]
+    if first_writer == "encrypting recorder":
+        flags.append(f"--recipient={pyrage.x25519.Identity.generate().to_public()}")
+    with (
+        Cluster(1, extra_args=QUICK_START) as production,
+        Cluster(1, extra_args=QUICK_START) as staging,
+        ExitStack() as stack,
+    ):
+        first = stack.enter_context(record(repository, production.endpoints, *flags))
+        if first_writer == "timer":
+            first.stop()
+        wait_for_next_second()
+        second = stack.enter_context(record(repository, staging.endpoints, *flags))
+
+        def has_stopped() -> bool:
+            if first_writer == "timer":
+                wait_for_next_second()
+                dcos_etcd.Repository(repository).backup(**production.access)
+            elif first_writer != "idle recorder":
+                production.put("key", "production")
+            return second.process.poll() is not None
+
+        wait_until(has_stopped)
+        assert second.process.returncode != 0
+        assert "is in use by another cluster" in second.log.read_text()
+        if first_writer == "recorder":
+            # The service of the second recorder starts it again.
+            wait_for_next_second()
+            first.wait_for(connect(production).put(b"key", b"later"))
+            files = {*repository.glob("snapshots/*")}
+            again = call_main("record", repository, "--endpoints", staging.endpoints[0])
+            assert "is in use by another cluster" in again.stderr
+            assert {*repository.glob("snapshots/*")} == files
+        if first_writer != "timer":
+            production.put("key", "last")
+            first.stop()
+
+
+def test_a_restored_cluster_continues_without_a_setting(scratch: Path) -> None:
+    repository, status = scratch / "backups", scratch / "backups" / "changes" / "recording-status.json"
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        with record(repository, cluster.endpoints) as recorder:
+            end = connect(cluster).put(b"key", b"old")
+            recorder.stop()
+        cluster.remove_data()
+        arguments = cluster.members[0].restore_arguments | {"initial_cluster_token": "gives-a-new-id"}
+        dcos_etcd.restore(repository, revision=end, **arguments)
+        cluster.start()
+        for value in (b"new", b"after a restart"):
+            with record(repository, cluster.endpoints, "--max-delay=10ms") as recorder:
+                end = connect(cluster).put(b"key", value)
+                # The recorder checks the repository as often as it writes its status.
+                checked = wait_for_next_second().timestamp() + 1
+                wait_until(lambda at=checked: status.exists() and json.loads(status.read_text())["saved_until"] >= at)
+                recorder.stop()
+
+    assert count_backups(repository) == 2
+    assert read_value(repository, end) == b"after a restart"

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::RecordingOptions;
 use super::background_work::DoublingPause;
 use super::builder::Moment;
-use super::lookup::Base;
+use crate::repository::timeline::Base;
 
 /// Ratio of the time between two looks at the repository to `--max-delay`. By default, the time is one minute.
 const CHECK_FACTOR: u32 = 40;

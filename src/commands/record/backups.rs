@@ -12,7 +12,7 @@ use super::background_work::{BackgroundWork, CancellableThread, wait_for_backgro
 use super::backup_schedule::{BackupSchedule, Job};
 use super::builder::FileBuilder;
 use super::connection_end::{ConnectionEnd, RecordingResult};
-use super::lookup::{self, Base, Recording};
+use super::lookup::{self, Findings, Rival};
 use super::position::Position;
 use super::writer::Writer;
 use super::{NoticeFunction, RecordingOptions, now};
@@ -21,8 +21,8 @@ use crate::base::facts::{MemberList, are_different_clusters};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, cancel_flag_of_this_thread};
 use crate::commands::backup::{BackupOptions, BackupReport, backup};
-use crate::repository::ClusterIdAndMembers;
-use crate::storage::Location;
+use crate::repository::timeline::{Base, OpenRecording};
+use crate::repository::{ClusterIdAndMembers, Repository};
 
 /// Time in which a cancelled backup can delete its incomplete files.
 const MAX_CLEANUP_TIME: Duration = Duration::from_secs(10);
@@ -33,32 +33,37 @@ const MAX_CLUSTER_CHECK_TIME: Duration = Duration::from_secs(10);
 /// Result of a [`Job`].
 pub(super) enum Outcome {
     Backup(Result<Box<BackupReport>>),
-    Check(Result<Vec<Base>>),
+    Check(Result<Findings>),
 }
 
 /// The backups of a recorder.
 pub(super) struct Backups {
-    location: Location,
+    repository: Repository,
     options: BackupOptions,
     progress: Arc<dyn Progress>,
     schedule: BackupSchedule,
     running: BackgroundWork<Outcome>,
-    /// Names of the backups that this recorder has taken during the current recording.
-    own: Vec<String>,
+    /// Names of the last backups that this recorder has taken during the current recording, or has continued.
+    known: Vec<String>,
+    /// Unix time from which on no other cluster should write to the repository. `None` until a cluster is admitted.
+    alone_since: Option<u64>,
+    reported_rival: Option<String>,
     /// Error of the last backup, if it has failed.
     pub(super) failure: Option<String>,
 }
 
 impl Backups {
-    pub(super) fn new(location: &Location, options: &RecordingOptions, progress: Arc<dyn Progress>) -> Self {
-        let (location, schedule) = (location.clone(), BackupSchedule::new(options, Instant::now()));
+    pub(super) fn new(repository: &Repository, options: &RecordingOptions, progress: Arc<dyn Progress>) -> Self {
+        let (repository, schedule) = (repository.clone(), BackupSchedule::new(options, Instant::now()));
         Self {
-            location,
+            repository,
             options: options.backup.clone(),
             progress,
             schedule,
             running: None,
-            own: Vec::new(),
+            known: Vec::new(),
+            alone_since: None,
+            reported_rival: None,
             failure: None,
         }
     }
@@ -74,7 +79,7 @@ impl Backups {
 
     /// Requests the first backup of a new recording.
     pub(super) fn begin_recording(&mut self, reason: &str, notify: &NoticeFunction) {
-        self.own.clear();
+        self.known.clear();
         self.require(reason, notify);
     }
 
@@ -99,19 +104,22 @@ impl Backups {
             return;
         }
         let Some(job) = self.schedule.next_job(Instant::now(), is_stopping) else { return };
-        let location = self.location.clone();
+        let repository = self.repository.clone();
         self.running = Some(match job {
             Job::Backup => {
-                let backup = back_up(location, self.options.clone(), Arc::clone(&self.progress));
+                let backup = back_up(repository, self.options.clone(), Arc::clone(&self.progress));
                 Box::pin(async { Outcome::Backup(backup.await.map(Box::new)) })
             }
             Job::Check => {
-                let recording = Recording {
-                    last_file: writer.written().last_file(builder.number),
-                    own: self.own.clone(),
+                let (written, alone_since) = (writer.written(), self.alone_since.unwrap_or(u64::MAX));
+                let open = OpenRecording {
+                    cluster_id: builder.position.cluster_id.clone(),
+                    last_file: written.last_file(builder.number),
+                    known_bases: self.known.clone(),
                     is_encrypted: !self.options.recipients.is_empty(),
+                    other_status: written.other_status,
                 };
-                let check = run_on_thread(location, move |location| lookup::bases(location, &recording));
+                let check = run_on_thread(repository, move |repository| lookup::check(repository, &open, alone_since));
                 Box::pin(async { Outcome::Check(check.await) })
             }
         });
@@ -143,7 +151,7 @@ impl Backups {
         self.failure = None;
         self.schedule.backed_up(name.clone(), Instant::now());
         if is_base {
-            self.own.push(name);
+            self.known = self.known.pop().into_iter().chain([name]).collect();
         } else if !self.is_required() {
             self.require("another cluster has sent the last one", notify);
         }
@@ -168,7 +176,9 @@ impl Backups {
         } else if let Some(reason) = reason {
             self.want(&reason, notify);
         }
-        self.own.retain(|name| bases.iter().any(|base| base.name == *name));
+        if self.known.is_empty() {
+            self.known.extend(bases.iter().rfind(|base| base.is_good).map(|base| base.name.clone()));
+        }
         self.schedule.checked(Some(bases), now);
         has_good
     }
@@ -177,28 +187,64 @@ impl Backups {
     pub(super) fn note_failed_check(&mut self) {
         self.schedule.checked(None, now());
     }
-}
 
-/// Returns an error if the repository contains backups of another cluster. A repository that can't be read within a few
-/// seconds is accepted, because each backup checks this again.
-pub(super) async fn check_cluster(
-    location: &Location,
-    options: &BackupOptions,
-    cluster_id: &str,
-    list: MemberList,
-) -> RecordingResult<()> {
-    let is_proxy = list.is_from_proxy();
-    let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
-    let check = run_on_thread(location.clone(), move |location| lookup::admit(location, &cluster));
-    let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
-    if checked.is_ok() || !is_proxy {
-        return checked.map_err(ConnectionEnd::OtherCluster);
+    /// Notes a second cluster in the repository.
+    ///
+    /// # Errors
+    /// The reason to stop, if the recorded cluster is the newcomer.
+    pub(super) fn note_rival(&mut self, rival: &Rival, own_id: &str, notify: &NoticeFunction) -> Result<()> {
+        if rival.is_first && !self.options.allow_other_cluster {
+            return Err(rival.error(&self.repository, own_id));
+        }
+        if self.reported_rival.replace(rival.cluster_id.clone()).as_ref() != Some(&rival.cluster_id) {
+            notify(format!(
+                "warning: the cluster {} writes to this repository too, so a restore can give its data; give each \
+                 cluster its own repository",
+                rival.cluster_id
+            ));
+        }
+        Ok(())
     }
-    // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the snapshot.
-    match back_up(location.clone(), options.clone(), Arc::new(NoProgress)).await {
-        Ok(_) => Ok(()),
-        Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEnd::OtherCluster(error)),
-        Err(error) => Err(ConnectionEnd::Reconnect(error.to_string())),
+
+    /// Returns whether [`admit`](Self::admit) has accepted a cluster.
+    pub(super) fn has_admitted(&self) -> bool {
+        self.alone_since.is_some()
+    }
+
+    /// Returns an error if the repository belongs to another cluster. `members` is given unless the cluster continues a
+    /// recording. A repository that can't be read within a few seconds is accepted, because later checks repeat this.
+    pub(super) async fn admit(&mut self, cluster_id: &str, members: Option<MemberList>) -> RecordingResult<()> {
+        let mut alone_since = now().unix_millis / 1000 + 1;
+        if !self.options.allow_other_cluster {
+            if let Some(members) = members {
+                self.check_members(cluster_id, members).await?;
+            }
+            let cluster_id = cluster_id.to_owned();
+            let check =
+                run_on_thread(self.repository.clone(), move |repository| lookup::admit(repository, &cluster_id));
+            let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await;
+            alone_since = checked.unwrap_or(Ok(alone_since)).map_err(ConnectionEnd::OtherCluster)?;
+        }
+        self.alone_since = Some(alone_since);
+        Ok(())
+    }
+
+    async fn check_members(&mut self, cluster_id: &str, list: MemberList) -> RecordingResult<()> {
+        let is_proxy = list.is_from_proxy();
+        let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
+        let check =
+            run_on_thread(self.repository.clone(), move |repository| lookup::check_members(repository, &cluster));
+        let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
+        if checked.is_ok() || !is_proxy {
+            return checked.map_err(ConnectionEnd::OtherCluster);
+        }
+        // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the
+        // snapshot.
+        match back_up(self.repository.clone(), self.options.clone(), Arc::new(NoProgress)).await {
+            Ok(_) => Ok(()),
+            Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEnd::OtherCluster(error)),
+            Err(error) => Err(ConnectionEnd::Reconnect(error.to_string())),
+        }
     }
 }
 
@@ -216,26 +262,26 @@ impl Progress for ThreadProgress {
 }
 
 /// Takes a backup. If the returned future is dropped, the backup is cancelled.
-async fn back_up(location: Location, options: BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
-    let work = move |location: &Location| {
+async fn back_up(repository: Repository, options: BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
+    let work = move |repository: &Repository| {
         let progress = Arc::new(ThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(Error::io("backing up to", &location.to_path()))?;
-        let result = runtime.block_on(Box::pin(backup(location, &options, progress)));
+        let runtime = runtime.map_err(Error::io("backing up to", &repository.location().to_path()))?;
+        let result = runtime.block_on(Box::pin(backup(repository.location(), &options, progress)));
         // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
         runtime.shutdown_background();
         result
     };
-    run_on_thread(location, work).await
+    run_on_thread(repository, work).await
 }
 
 /// Runs `work` on a new thread. If the returned future is dropped, the thread is cancelled.
 async fn run_on_thread<T: Send + 'static>(
-    location: Location,
-    work: impl FnOnce(&Location) -> Result<T> + Send + 'static,
+    repository: Repository,
+    work: impl FnOnce(&Repository) -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    let path = location.to_path();
+    let path = repository.location().to_path();
     let thread_error = |error| Error::io("backing up to", &path)(error);
-    let thread = CancellableThread::start("dcos-etcd-backup", move || work(&location)).map_err(thread_error)?;
+    let thread = CancellableThread::start("dcos-etcd-backup", move || work(&repository)).map_err(thread_error)?;
     thread.wait_for_result().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
 }

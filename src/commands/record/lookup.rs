@@ -1,30 +1,21 @@
-//! All questions that a recorder asks about its repository.
+//! All questions that a recorder asks about its repository. The [`Timeline`](crate::repository::timeline::Timeline)
+//! answers them.
+
+use std::collections::BTreeMap;
 
 use super::position::{Gap, Position};
-use crate::base::clock::current_unix_seconds;
-use crate::base::error::Result;
+use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
-use crate::repository::changes::{ChangeFileName, ChangeLog, GapReason};
-use crate::repository::{ClusterIdAndMembers, Repository, StoredBackup, Survey};
-use crate::storage::Location;
+use crate::repository::changes::{ChangeFileName, GapReason};
+use crate::repository::timeline::{Base, OpenRecording, Presence};
+use crate::repository::{Budget, ClusterIdAndMembers, Repository, Survey};
 use crate::storage::encryption::Identities;
 
-/// A backup to which the changes of a recording can be added, if it is good.
-pub(super) struct Base {
-    pub(super) name: String,
-    /// Unix time in seconds.
-    pub(super) created_at: u64,
-    pub(super) is_good: bool,
-}
+/// Seconds after its last file for which a cluster counts as active. A recorder writes its status every minute.
+const ACTIVE_TIME: u64 = 180;
 
-/// The recording that a recorder is writing.
-pub(super) struct Recording {
-    /// `None` if no file is written yet.
-    pub(super) last_file: Option<ChangeFileName>,
-    /// Names of backups that the recorder has taken during the recording. They belong to it, whatever the clock showed.
-    pub(super) own: Vec<String>,
-    pub(super) is_encrypted: bool,
-}
+const NOTHING_RECORDED: &str = "no changes were recorded yet";
 
 /// The recording that a new recorder continues.
 pub(super) struct Resumed {
@@ -33,61 +24,151 @@ pub(super) struct Resumed {
     pub(super) bases: Vec<Base>,
 }
 
+/// What a running recorder finds in its repository.
+pub(super) struct Findings {
+    pub(super) bases: Vec<Base>,
+    /// A second cluster that uses the repository now.
+    pub(super) rival: Option<Rival>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Rival {
+    pub(super) cluster_id: String,
+    /// True if it was there before the recorded cluster.
+    pub(super) is_first: bool,
+    seen_at: u64,
+}
+
+impl Rival {
+    /// Returns another cluster that was present at `since` or later. One that was there first is preferred.
+    fn find(presences: &BTreeMap<String, Presence>, own_id: &str, since: u64) -> Option<Self> {
+        // The ids decide between clusters that began in the same second, so that exactly one recorder goes on.
+        let own = (presences.get(own_id).map_or(u64::MAX, |own| own.since), own_id);
+        let others = presences.iter().filter(|(id, other)| *id != own_id && other.until >= since);
+        let (id, other) = others.min_by_key(|(_, other)| other.since)?;
+        Some(Self { cluster_id: id.clone(), is_first: (other.since, id.as_str()) < own, seen_at: other.until })
+    }
+
+    /// Returns the error that stops the recorder of the newcomer.
+    pub(super) fn error(&self, repository: &Repository, own_id: &str) -> Error {
+        let (location, other, seen_at) = (repository.location(), &self.cluster_id, format_rfc3339(self.seen_at));
+        Error::invalid_argument(format!(
+            "{location} is in use by another cluster: {other} was there before {own_id}, and has written to it at \
+             {seen_at}. Give each cluster its own repository. If {own_id} replaces {other}, stop the recorders and \
+             backup jobs of {other}, and start 'record' once with --allow-other-cluster (in Python: \
+             allow_other_cluster=True)"
+        ))
+    }
+}
+
+fn survey<'a>(repository: &Repository, identities: &'a Identities) -> Result<Survey<'a>> {
+    let mut survey = Survey::of_backups(repository, identities, current_unix_seconds(), &NoProgress)?;
+    survey.add_changes()?;
+    Ok(survey)
+}
+
 /// Finds the end of the newest recording.
 ///
 /// # Errors
 /// The reason why a new recording must begin.
-pub(super) fn resume(location: &Location, is_encrypted: bool) -> std::result::Result<Resumed, Gap> {
+pub(super) fn resume(repository: &Repository, is_encrypted: bool) -> std::result::Result<Resumed, Gap> {
     let gap = |message: &str| Gap::new(GapReason::RecorderStarted, message);
     if is_encrypted {
         // A recorder has no private key, so it can't compare the last changes, or find out for which key they are.
         return Err(gap("with encryption, each start begins a new recording"));
     }
-    let failed = |error| gap(&format!("the recorded changes can't be continued: {error}"));
-    let changes = ChangeLog::open(location);
-    let files = changes.list_files().map_err(failed)?;
-    let last_file = files.find_newest_file().ok_or_else(|| gap("no changes were recorded yet"))?;
+    let failed = |error: Error| gap(&format!("the recorded changes can't be continued: {error}"));
+    let (identities, changes) = (Identities::default(), repository.changes());
+    let is_new = repository.location().as_local().is_some_and(|path| !path.exists());
+    let mut survey =
+        survey(repository, &identities).map_err(|error| if is_new { gap(NOTHING_RECORDED) } else { failed(error) })?;
+    let find_files = |survey: &mut Survey<'_>| {
+        survey.ask(|timeline| timeline.files_to_continue().map(<[_]>::to_vec).map_err(Error::duplicate)).flatten()
+    };
+    let last_file = *find_files(&mut survey).map_err(failed)?.last().ok_or_else(|| gap(NOTHING_RECORDED))?;
     if last_file.is_encrypted {
         return Err(gap("the last recording is encrypted, and this one is not"));
     }
-    let names = files.list_files_back_to_gap(last_file).take_while(|name| !name.is_encrypted);
-    let read = names.map(|name| Ok((name, changes.read_file(&name, &Identities::default())?)));
+    let open = OpenRecording { last_file: Some(last_file), ..OpenRecording::default() };
+    // A damaged file after the newest good backup makes all later changes useless.
+    if let Some(base) = find_bases(&mut survey, &open).map_err(failed)?.iter().rfind(|base| base.is_good) {
+        survey.check_changes(base.created_at, Budget::USUAL).map_err(failed)?;
+    }
+    let bases = find_bases(&mut survey, &open).map_err(failed)?;
+    let files = find_files(&mut survey).map_err(failed)?;
+    let names = files.into_iter().rev().take_while(|name| !name.is_encrypted);
+    let read = names.map(|name| Ok((name, changes.read_file(&name, &identities)?)));
     let position = Position::after(read, changes.read_status().ok().flatten()).map_err(failed)?;
-    let recording = Recording { last_file: Some(last_file), own: Vec::new(), is_encrypted };
-    Ok(Resumed { position, last_file, bases: bases(location, &recording).unwrap_or_default() })
+    Ok(Resumed { position, last_file, bases })
 }
 
-/// Lists the backups from which the end of a recording can be restored, oldest first.
-pub(super) fn bases(location: &Location, recording: &Recording) -> Result<Vec<Base>> {
+fn find_bases(survey: &mut Survey<'_>, open: &OpenRecording) -> Result<Vec<Base>> {
+    survey.ask(|timeline| timeline.bases_of(open).map_err(Error::duplicate)).flatten()
+}
+
+/// Lists the backups of a recording, and looks for files of another cluster from the time `alone_since` on.
+pub(super) fn check(repository: &Repository, open: &OpenRecording, alone_since: u64) -> Result<Findings> {
     let identities = Identities::default();
-    let mut survey = Survey::new(&Repository::open(location), &identities, current_unix_seconds(), &NoProgress)?;
-    survey.ask(|timeline| {
-        let found = recording.last_file.and_then(|last| timeline.bases_of(last.id));
-        // If the last file is missing, only a backup after it helps.
-        let after_last = recording.last_file.map_or(0, |last| last.last_revision);
-        let first_usable = found.as_ref().map_or(after_last, |(first_revision, _)| first_revision - 1);
-        let is_base = |backup: &usize| {
-            let stored = timeline.stored(*backup);
-            let is_own = recording.own.contains(&stored.name) && stored.revision >= first_usable;
-            stored.encrypted == recording.is_encrypted
-                && (is_own || found.as_ref().is_some_and(|(_, bases)| bases.contains(backup)))
-        };
-        let bases: Vec<_> = timeline.positions().filter(is_base).collect();
-        bases.iter().rfind(|backup| timeline.is_good(**backup));
-        let to_base = |backup| {
-            let StoredBackup { name, created_at, problem, .. } = timeline.described(backup);
-            Base { name, created_at, is_good: problem.is_none() }
-        };
-        bases.into_iter().map(to_base).collect()
-    })
+    let mut survey = survey(repository, &identities)?;
+    let bases = find_bases(&mut survey, open)?;
+    let rival = survey.ask(|timeline| {
+        let presences = timeline.has_other_cluster(open, alone_since).then(|| timeline.presences(open))?;
+        Rival::find(&presences, &open.cluster_id, alone_since)
+    })?;
+    Ok(Findings { bases, rival })
 }
 
-/// Returns an error if the repository contains backups of another cluster.
-pub(super) fn admit(location: &Location, cluster: &ClusterIdAndMembers) -> Result<()> {
-    Repository::open(location).check_new_backup(cluster, false).map(drop)
+/// Returns an error if the repository contains backups of a cluster with other members.
+pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdAndMembers) -> Result<()> {
+    repository.check_new_backup(cluster, false).map(drop)
 }
 
-/// Lists the files that a merged file replaces, in the order in which they must be deleted.
-pub(super) fn superseded(changes: &ChangeLog) -> Result<Vec<ChangeFileName>> {
-    Ok(changes.list_files()?.superseded_files().copied().collect())
+/// Returns the time from which on a file of another cluster shows that this cluster is still alive. A restored cluster
+/// has a new id too, but the old one writes nothing more.
+///
+/// # Errors
+/// [`Error::InvalidArgument`] if such a cluster is already known, was there first, and is still active. A repository that
+/// can't be read is accepted, because the recorder keeps checking it.
+pub(super) fn admit(repository: &Repository, cluster_id: &str) -> Result<u64> {
+    let (identities, now) = (Identities::default(), current_unix_seconds());
+    let open = OpenRecording { cluster_id: cluster_id.to_owned(), ..OpenRecording::default() };
+    let recently = now.saturating_sub(ACTIVE_TIME);
+    let presences = survey(repository, &identities).and_then(|mut survey| {
+        survey.ask(|timeline| timeline.has_other_cluster(&open, recently).then(|| timeline.presences(&open)))
+    });
+    let presences = presences.ok().flatten().unwrap_or_default();
+    // Both times are rounded down, and the clocks of two machines differ.
+    let overlap = presences.get(cluster_id).map(|own| recently.max(own.since + 2));
+    if let Some(rival) = overlap.and_then(|since| Rival::find(&presences, cluster_id, since))
+        && rival.is_first
+        && rival.seen_at <= now
+    {
+        return Err(rival.error(repository, cluster_id));
+    }
+    let others = presences.iter().filter(|(id, _)| *id != cluster_id);
+    Ok(others.map(|(_, other)| other.until).fold(now, u64::max) + 1)
+}
+
+/// Lists the files that a merged file replaces by its name, in the order in which they must be deleted. The caller
+/// checks the merged file.
+pub(super) fn superseded(repository: &Repository) -> Result<Vec<ChangeFileName>> {
+    Ok(repository.changes().list_files()?.superseded_files().copied().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_one_of_two_active_clusters_was_there_first() {
+        for (since_a, since_b, is_a_first) in [(10, 20, true), (20, 10, false), (10, 10, true)] {
+            let present = |id: &str, since| (id.to_owned(), Presence { since, until: 50 });
+            let presences = BTreeMap::from([present("a", since_a), present("b", since_b)]);
+
+            let is_rival_first = ["a", "b"].map(|own| Rival::find(&presences, own, 50).unwrap().is_first);
+
+            assert_eq!(is_rival_first, [!is_a_first, is_a_first]);
+            assert_eq!(Rival::find(&presences, "a", 51), None);
+        }
+    }
 }

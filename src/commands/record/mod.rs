@@ -77,7 +77,8 @@ pub struct RecordingReport {
 /// # Errors
 /// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.
 /// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
-/// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running.
+/// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running, and
+/// if a cluster that was there first still writes to the repository.
 /// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
 /// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
 /// supervisor can start it with new ones.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use crc32c::crc32c;
 
 use crate::base::error::Result;
-use crate::base::facts::AuthStatus;
+use crate::base::facts::{AuthStatus, are_different_clusters};
+use crate::base::hex::hex_id;
 use crate::repository::changes::{
     COMPARED_REVISIONS, ChangeFileId, ChangeFileName, CompressedChangeFile, GapReason, RecordedCompaction,
     RecordingStatus,
@@ -109,7 +110,10 @@ impl Position {
         let late = file.header.late.last().filter(|late| late.last > name.last_revision);
         let received_until = late.map_or(name.last_arrival.saturating_mul(1000), |late| late.written_after);
         // If the cluster was idle after the last change, the status has a later time.
-        let status = status.filter(|status| status.last_revision == name.last_revision);
+        let status = status.filter(|status| {
+            status.last_revision == name.last_revision
+                && !are_different_clusters(&hex_id(status.cluster_id), &file.header.cluster_id)
+        });
         Self {
             cluster_id: file.header.cluster_id.clone(),
             last_revision: name.last_revision,
@@ -196,7 +200,9 @@ impl Position {
 
     /// Returns the recording status to write after all received changes, once.
     pub(super) fn take_status(&mut self) -> Option<RecordingStatus> {
-        let status = RecordingStatus { saved_until: self.recorded_until / 1000, last_revision: self.covered() };
+        let cluster_id = u64::from_str_radix(&self.cluster_id, 16).unwrap_or_default();
+        let status =
+            RecordingStatus { saved_until: self.recorded_until / 1000, last_revision: self.covered(), cluster_id };
         self.has_status().then(|| {
             self.has_new_status = false;
             status

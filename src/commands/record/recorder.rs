@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::background_work::{BackgroundWork, wait_for_background_work};
-use super::backups::{Backups, Outcome, check_cluster};
+use super::backups::{Backups, Outcome};
 use super::builder::{Answers, Discarded, FileBuilder, Moment};
 use super::connection_end::{ConnectionEnd, ConnectionFailures, RecordingResult};
 use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
@@ -27,6 +27,7 @@ use crate::base::version::EtcdVersion;
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, KeySpaceWatch, RequestFailure, WatchMessage, all_endpoints_failed_error,
 };
+use crate::repository::Repository;
 use crate::repository::changes::GapReason;
 use crate::storage::Location;
 use crate::storage::encryption::Recipients;
@@ -37,7 +38,7 @@ const READ_KEY: &[u8] = b"\0";
 /// Time between two reads that check whether the watch still receives all changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two writes of the recording status.
+/// Maximum time between two writes of the recording status.
 const STATUS_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Maximum wait for room in the queue of files. After it, the watch is ended until the queue has room again.
@@ -85,8 +86,9 @@ impl Recorder {
         let recipients = Recipients::parse_public_keys(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
-        let mut backups = Backups::new(location, options, progress.clone());
-        let (position, last_file, gap) = match lookup::resume(location, is_encrypted) {
+        let repository = Repository::open(location);
+        let mut backups = Backups::new(&repository, options, progress.clone());
+        let (position, last_file, gap) = match lookup::resume(&repository, is_encrypted) {
             Ok(lookup::Resumed { position, last_file, bases }) => {
                 let has_backup = backups.note_bases(&bases, &notify);
                 (position.with_backup(has_backup), Some(last_file), None)
@@ -97,7 +99,7 @@ impl Recorder {
             location: location.clone(),
             options: options.clone(),
             connector,
-            writer: Writer::start(location, recipients, last_file, Arc::clone(&notify))?,
+            writer: Writer::start(&repository, recipients, last_file, Arc::clone(&notify))?,
             progress,
             notify,
             restorable: position.has_backup.then_some((0, position.last_revision)),
@@ -225,18 +227,18 @@ impl Recorder {
         let read_at = now().unix_millis;
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         let cluster_id = hex_id(connection.cluster_id_or_zero());
+        let is_same_cluster = self.builder.position.cluster_id == cluster_id;
+        if !is_same_cluster || !self.backups.has_admitted() {
+            // Nothing is written to the repository of another cluster.
+            let members = if is_same_cluster { None } else { Some(connection.local_member_list().await?) };
+            self.backups.admit(&cluster_id, members).await?;
+        }
         let position = &self.builder.position;
-        let is_same_cluster = position.cluster_id == cluster_id;
         // The known compaction is ignored after a restore, because the cluster can't be read at its revision.
         let is_known = is_same_cluster && newest >= position.highest_revision() && self.gap.is_none();
         let compaction =
             connection.find_last_compaction(if is_known { position.compaction.revision } else { 0 }).await?;
         if let Some(gap) = self.gap.clone().or_else(|| position.find_gap(&cluster_id, newest, compaction)) {
-            if !is_same_cluster && !self.options.backup.allow_other_cluster {
-                // Nothing is written to a repository with backups of another cluster.
-                let members = connection.local_member_list().await?;
-                check_cluster(&self.location, &self.options.backup, &cluster_id, members).await?;
-            }
             let last_revision = (newest - gap.overlap).max(compaction).max(1);
             self.begin_recording(Position::start(cluster_id, last_revision, newest, compaction, gap.reason), &gap);
         } else {
@@ -321,7 +323,7 @@ impl Recorder {
         if instant >= self.next_status && self.builder.position.has_status() && self.writer.has_room() {
             self.seal(connection).await?;
             self.builder.add_status();
-            self.next_status = instant + STATUS_INTERVAL;
+            self.next_status = instant + STATUS_INTERVAL.min(self.backups.check_interval());
         }
         if instant >= self.next_auth {
             self.note_auth(read_auth(connection).await);
@@ -435,7 +437,10 @@ impl Recorder {
             Outcome::Backup(Err(error)) => self.backups.note_failure(&error, &self.notify),
             // The check was about the recording before this one.
             Outcome::Check(_) if self.backups.is_required() => {}
-            Outcome::Check(Ok(bases)) => {
+            Outcome::Check(Ok(lookup::Findings { bases, rival })) => {
+                if let Some(rival) = rival {
+                    self.backups.note_rival(&rival, &self.builder.position.cluster_id, &self.notify)?;
+                }
                 if !self.backups.note_bases(&bases, &self.notify) {
                     (self.builder.position.has_backup, self.restorable) = (false, None);
                 }

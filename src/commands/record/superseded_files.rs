@@ -7,7 +7,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::NoticeFunction;
-use crate::repository::changes::{ChangeFileName, ChangeLog};
+use crate::repository::Repository;
+use crate::repository::changes::ChangeFileName;
 
 /// Time between two listings of the change files, and minimum age of a merged file. So a restore or another recorder has
 /// at least this long to read a file that it has listed, even if the clock of a machine is wrong.
@@ -56,13 +57,13 @@ impl Cleaner {
     }
 
     /// Deletes a few files that have been superseded for a while. Must be called after each written file.
-    pub(super) fn delete_some(&mut self, changes: &ChangeLog, now: Instant, notify: &NoticeFunction) {
+    pub(super) fn delete_some(&mut self, repository: &Repository, now: Instant, notify: &NoticeFunction) {
         if now >= self.next_list && self.merges.front().is_some_and(|merge| now >= merge.written_at + LIST_INTERVAL) {
             self.next_list = now + LIST_INTERVAL;
-            self.deletable = self.find_deletable(changes, now, notify).unwrap_or_default();
+            self.deletable = self.find_deletable(repository, now, notify).unwrap_or_default();
         }
         let count = self.deletable.len().min(DELETIONS_PER_WRITTEN_FILE);
-        if self.deletable.drain(..count).any(|name| changes.delete_file(&name).is_err()) {
+        if self.deletable.drain(..count).any(|name| repository.changes().delete_file(&name).is_err()) {
             self.deletable.clear();
             self.next_list = now + PAUSE_AFTER_FAILURE;
         }
@@ -70,12 +71,12 @@ impl Cleaner {
 
     fn find_deletable(
         &mut self,
-        changes: &ChangeLog,
+        repository: &Repository,
         now: Instant,
         notify: &NoticeFunction,
     ) -> Option<VecDeque<ChangeFileName>> {
         // A small file is not superseded if a second recorder continues it.
-        let superseded = super::lookup::superseded(changes).ok()?;
+        let superseded = super::lookup::superseded(repository).ok()?;
         let listed: BTreeSet<_> = superseded.iter().collect();
         self.merges.retain(|merge| merge.replaced.iter().any(|name| listed.contains(name)));
         let (mut checked, mut intact_start) = (BTreeSet::<ChangeFileName>::new(), None);
@@ -83,7 +84,7 @@ impl Cleaner {
             // A version of a merged file contains all earlier ones.
             let start = Some((merge.name.previous_id, merge.name.first_revision));
             if intact_start != start {
-                let Ok(stored) = changes.read_stored(&merge.name) else { continue };
+                let Ok(stored) = repository.changes().read_stored(&merge.name) else { continue };
                 if blake3::hash(&stored) != merge.hash {
                     notify(format!("{} is damaged, so the files that it replaces are kept", merge.name));
                     continue;
@@ -104,6 +105,8 @@ mod tests {
 
     use super::*;
     use crate::storage::Location;
+
+    const CONTENT: [u8; 40] = [7; 40];
 
     struct Bed {
         repository: tempfile::TempDir,
@@ -127,7 +130,7 @@ mod tests {
         fn write(&self, first: u32, last: u32) -> ChangeFileName {
             let time = "20261217T060000Z";
             let name = format!("{time}-{time}.r{first}-r{last}.{:016}-{last:016}.zst", first - 1);
-            fs::write(self.path(&name), "changes").unwrap();
+            fs::write(self.path(&name), CONTENT).unwrap();
             ChangeFileName::parse_name(&name).unwrap()
         }
 
@@ -137,16 +140,16 @@ mod tests {
             let name = self.write(1, last);
             let replaced = [std::mem::replace(&mut self.replaced, vec![name]), small].concat();
             let written_at = self.start + Duration::from_mins(minutes);
-            self.cleaner.add(Merge { name, hash: blake3::hash(b"changes"), written_at, replaced });
+            self.cleaner.add(Merge { name, hash: blake3::hash(&CONTENT), written_at, replaced });
             self.path(&name.to_string())
         }
 
         /// Runs the cleaner at some minutes, and returns the number of files that are left each time.
         fn clean<const N: usize>(&mut self, minutes: [u64; N]) -> [usize; N] {
-            let changes = ChangeLog::open(&Location::local(self.repository.path()));
+            let repository = Repository::open(&Location::local(self.repository.path()));
             let notify: NoticeFunction = Arc::new(|_| ());
             minutes.map(|minutes| {
-                self.cleaner.delete_some(&changes, self.start + Duration::from_mins(minutes), &notify);
+                self.cleaner.delete_some(&repository, self.start + Duration::from_mins(minutes), &notify);
                 fs::read_dir(self.path("")).map_or(0, Iterator::count)
             })
         }
@@ -173,7 +176,7 @@ mod tests {
 
     #[test]
     fn keeps_files_until_an_intact_merged_file_replaces_them() {
-        for damaged in ["", "chang", "chanGes"] {
+        for damaged in [&[][..], &CONTENT[1..], &[8; 40]] {
             let mut bed = Bed::new();
             fs::write(bed.merge(1, 2, 0), damaged).unwrap();
             assert_eq!(bed.clean([10, 20]), [3, 3]);

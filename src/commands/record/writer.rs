@@ -1,7 +1,7 @@
 //! Writes change files to the repository on a separate thread, so that a slow store does not delay the watch.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -14,10 +14,10 @@ use super::superseded_files::{Cleaner, Merge};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
 use crate::base::threads::is_this_thread_cancelled;
-use crate::repository::changes::{ChangeFile, ChangeFileName, ChangeLog, MergedChangeFile, RecordingStatus};
-use crate::storage::Location;
+use crate::repository::Repository;
+use crate::repository::changes::{ChangeFile, ChangeFileName, MergedChangeFile, RecordingStatus};
 use crate::storage::cloud::has_expired_credentials;
-use crate::storage::encryption::{OptionallyEncryptedWriter, Recipients};
+use crate::storage::encryption::Recipients;
 
 /// Maximum number of tasks, and so of files, that wait for the thread. It limits the memory use.
 const MAX_QUEUED_TASKS: usize = 4;
@@ -59,6 +59,8 @@ pub(super) struct WrittenFiles {
     last_files: BTreeMap<u64, ChangeFileName>,
     /// Error of the last attempt to write a change file, if it has failed.
     pub(super) failure: Option<String>,
+    /// The last status of another cluster that was overwritten.
+    pub(super) other_status: Option<RecordingStatus>,
 }
 
 impl WrittenFiles {
@@ -131,7 +133,7 @@ impl Merger {
 /// Thread that writes change files. It ends when all tasks are done, when it is cancelled, or when the credentials
 /// of the store have expired.
 struct WriterThread {
-    change_log: ChangeLog,
+    repository: Repository,
     recipients: Recipients,
     notify: NoticeFunction,
     written: Arc<Mutex<WrittenFiles>>,
@@ -147,7 +149,12 @@ impl WriterThread {
                 WriterTask::Write(Output::File(queued)) => queued,
                 WriterTask::Finish => break,
                 WriterTask::Write(Output::Status(status)) => {
-                    let failure = self.change_log.write_status(status).err();
+                    // The status is the only sign of a recorder whose cluster is idle.
+                    let old = self.repository.changes().read_status().ok().flatten();
+                    if let Some(old) = old.filter(|old| old.cluster_id != status.cluster_id) {
+                        lock(&self.written).other_status = Some(old);
+                    }
+                    let failure = self.repository.changes().write_status(status).err();
                     if let Some(error) = failure.as_ref().filter(|error| has_expired_credentials(error)) {
                         return Err(io::Error::other(error.to_string()));
                     }
@@ -164,7 +171,7 @@ impl WriterThread {
                 let hash = self.write_until_successful(&name, &compressed)?;
                 cleaner.add(Merge { name, hash, written_at: Instant::now(), replaced });
             }
-            cleaner.delete_some(&self.change_log, Instant::now(), &self.notify);
+            cleaner.delete_some(&self.repository, Instant::now(), &self.notify);
         }
         Ok(())
     }
@@ -172,13 +179,10 @@ impl WriterThread {
     /// Writes a compressed change file, and retries until the write succeeds. Returns the hash of the stored bytes,
     /// or an error if the thread was cancelled, or if the credentials have expired.
     fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<blake3::Hash> {
-        let mut encrypter = OptionallyEncryptedWriter::start_output_file(Vec::new(), &self.recipients)?;
-        encrypter.write_all(compressed)?;
-        let stored = encrypter.finish_file()?;
         let mut notice_at: Option<Instant> = None;
-        loop {
-            match self.change_log.write_file(name, &stored, &Recipients::default()) {
-                Ok(_) => break,
+        let stored = loop {
+            match self.repository.changes().write_file(name, compressed, &self.recipients) {
+                Ok(stored) => break stored,
                 Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
                 Err(error) => {
@@ -190,7 +194,7 @@ impl WriterThread {
                 }
             }
             thread::sleep(RETRY_PAUSE);
-        }
+        };
         if notice_at.is_some() {
             (self.notify)("the repository can be written again".to_owned());
         }
@@ -219,7 +223,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Starts the thread. `last_file` is the end of the recording with the number 0, which an earlier recorder has begun.
     pub(super) fn start(
-        location: &Location,
+        repository: &Repository,
         recipients: Recipients,
         last_file: Option<ChangeFileName>,
         notify: NoticeFunction,
@@ -227,10 +231,9 @@ impl Writer {
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
         let last_files = last_file.into_iter().map(|file| (0, file)).collect();
         let written = Arc::new(Mutex::new(WrittenFiles { last_files, ..WrittenFiles::default() }));
-        let change_log = ChangeLog::open(location);
-        let writer = WriterThread { change_log, recipients, notify, written: Arc::clone(&written) };
+        let writer = WriterThread { repository: repository.clone(), recipients, notify, written: Arc::clone(&written) };
         let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
-        let thread = Some(thread.map_err(Error::io("writing", &location.to_path()))?);
+        let thread = Some(thread.map_err(Error::io("writing", &repository.location().to_path()))?);
         Ok(Self { thread, queue, unqueued: VecDeque::new(), last_pushed: None, written })
     }
 
@@ -294,6 +297,7 @@ fn thread_ended_error() -> Error {
 mod tests {
     use super::*;
     use crate::repository::changes::{ChangeFileId, CompressedChangeFile, RecordedChange, encode_revision};
+    use crate::storage::Location;
 
     /// Returns a file with a single revision, which follows the file with the id `previous_id`.
     fn make_file(revision: i64, previous_id: ChangeFileId, stored_value: &[u8]) -> UnwrittenFile {
@@ -324,7 +328,8 @@ mod tests {
         let repository = tempfile::tempdir().unwrap();
         let notify: NoticeFunction = Arc::new(|_| ());
         let mut writer =
-            Writer::start(&Location::local(repository.path()), Recipients::default(), None, notify).unwrap();
+            Writer::start(&Repository::open(&Location::local(repository.path())), Recipients::default(), None, notify)
+                .unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         for revision in [2, 3] {
             writer.push(Output::File(Box::new(make_file(revision, ChangeFileId::NONE, b""))));

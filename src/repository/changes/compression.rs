@@ -17,7 +17,6 @@ use zstd::zstd_safe::DCtx;
 use super::change_file::{
     ChangeFile, ChangeFileHeader, FORMAT_VERSION, LENGTH_PREFIX_LEN, RecordedRevision, decode_revision,
 };
-use super::{ChangeFileName, ChangeLog};
 use crate::base::error::{Error, Result};
 
 /// Maximum length of the header, and of a single revision, in bytes. It limits the memory that a damaged file can need.
@@ -35,13 +34,6 @@ const ZSTD_FRAME_END: [u8; 3] = [1, 0, 0];
 
 /// Highest revision that is accepted, as in [`schema`](crate::snapshot::schema).
 const MAX_REVISION: i64 = 1 << 62;
-
-impl ChangeLog {
-    /// Returns the stored bytes of a change file, without decrypting or checking them.
-    pub fn read_stored(&self, name: &ChangeFileName) -> Result<Vec<u8>> {
-        self.dir.read(&name.to_string())
-    }
-}
 
 impl ChangeFile {
     /// Returns the bytes of the stored file.

@@ -45,6 +45,7 @@ pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
 pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
 use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
 use crate::storage::{Dir, ListedFile, Location};
@@ -70,6 +71,9 @@ pub struct RecordingStatus {
     pub saved_until: u64,
     /// Revision of the last change before this time.
     pub last_revision: i64,
+    /// Id of the recorded cluster, or 0 if it is unknown.
+    #[serde(default, serialize_with = "serialize_hex_id", deserialize_with = "deserialize_hex_id")]
+    pub cluster_id: u64,
 }
 
 /// A change file in a listing.
@@ -139,7 +143,7 @@ impl ChangeLog {
     /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::NoKey`] if no identity
     /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
-        self.parse_file(name, self.dir.read(&name.to_string())?, identities)
+        self.parse_file(name, self.read_stored(name)?, identities)
     }
 
     /// Does the same as [`Self::read_file`], but returns `None` if the file was deleted.
@@ -152,6 +156,11 @@ impl ChangeLog {
             .read_if_exists(&name.to_string())?
             .map(|content| self.parse_file(name, content, identities))
             .transpose()
+    }
+
+    /// Returns the stored bytes of a change file, without decrypting or checking them.
+    pub fn read_stored(&self, name: &ChangeFileName) -> Result<Vec<u8>> {
+        self.dir.read(&name.to_string())
     }
 
     fn parse_file(
@@ -213,8 +222,13 @@ impl ChangeLog {
         self.dir.delete_if_exists(&name.to_string())
     }
 
-    /// Writes a compressed change file, which appears only when it is complete. Returns its size in bytes.
-    pub fn write_file(&self, name: &ChangeFileName, compressed: &[u8], recipients: &Recipients) -> Result<u64> {
+    /// Writes a compressed change file, which appears only when it is complete. Returns the stored bytes.
+    pub fn write_file<'a>(
+        &self,
+        name: &ChangeFileName,
+        compressed: &'a [u8],
+        recipients: &Recipients,
+    ) -> Result<Cow<'a, [u8]>> {
         let encrypt = || {
             let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), recipients)?;
             writer.write_all(compressed)?;
@@ -232,7 +246,7 @@ impl ChangeLog {
             Err(Error::ArchiveExists { .. }) => self.dir.create_or_replace(&name, &content)?,
             created => created?,
         }
-        Ok(content.len() as u64)
+        Ok(content)
     }
 }
 

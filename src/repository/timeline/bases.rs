@@ -6,7 +6,6 @@
 
 use super::recording::Recording;
 use super::{Holder, MAX_CLOCK_DIFFERENCE, ManifestFacts, Timeline, differ};
-use crate::repository::changes::ChangeFileId;
 
 /// Seconds by which the times of a backup and of its revision can differ on right clocks. Both are rounded down.
 const ROUNDING: u64 = 1;
@@ -114,18 +113,6 @@ impl Timeline {
             self.positions().filter(|one| revisions.contains(&self.stored(*one).revision)).collect();
         backups.sort_by_key(|backup| self.stored(*backup).revision);
         backups
-    }
-
-    /// Returns the first revision of the recording that contains a file, and its bases. The oldest base is the first.
-    /// Only the newest ones are checked, up to the first good one. Returns `None` if the file is missing or damaged.
-    #[must_use]
-    pub fn bases_of(&self, file: ChangeFileId) -> Option<(i64, Vec<usize>)> {
-        let recording = self.recordings.iter().rfind(|one| one.files.iter().rev().any(|other| other.id == file))?;
-        let mut backups = self.backups_within(recording);
-        backups.sort_unstable();
-        backups.iter().rfind(|backup| self.fit(**backup, recording) >= Fit::Equal && self.is_good(**backup));
-        backups.retain(|backup| self.guess(|| self.fit(*backup, recording)) >= Fit::Equal);
-        Some((recording.first.first_revision, backups))
     }
 
     /// Returns the good base with the lowest revision. All later revisions of the recording can be restored.

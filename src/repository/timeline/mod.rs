@@ -14,6 +14,7 @@
 //! | `ranges` | Which revisions and times can be restored? |
 //! | `advice` | Which flags choose this data? What can be restored instead? |
 //! | `clusters` | Do two clusters share the repository? |
+//! | `recorder` | Where does a recorder continue, and does it need a backup? |
 //! | `needed` | Which change files can be deleted? |
 
 #![expect(clippy::indexing_slicing, reason = "the position of a backup always comes from the same timeline")]
@@ -25,6 +26,7 @@ mod clusters;
 mod latest;
 mod needed;
 mod ranges;
+mod recorder;
 mod recording;
 mod revision;
 mod time;
@@ -35,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::backups::{BackupProblem, ManifestFacts};
 pub use self::clusters::Rivals;
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
+pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
 use self::recording::Recording;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
