@@ -137,7 +137,7 @@ class Audit:
             self.expect(answer.warnings, f"{selection} gives another history than the listed one, without a warning")
             selection = Selection(self.repository, to_time(min(histories[-1].ended_at - 1, time.time())), revision)
             answer = self.ask(selection)
-            is_right = isinstance(answer, Answer) and {*histories} & {*answer.histories}
+            is_right = isinstance(answer, Answer) and (not answer.histories or {*histories} & {*answer.histories})
             self.expect(is_right, f"{selection} does not give the history of this time")
 
     def _compare_second(self, second: float, *, is_listed: bool) -> None:

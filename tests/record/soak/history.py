@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import dcos_etcd
 from dcos_etcd.models import Entry
-from support.gateway import Gateway
+from support.gateway import Gateway, GatewayError
 from support.recording import Hashes
 
 COMPARED_KEYS = (b"/", b"/l")
@@ -45,7 +45,7 @@ class History:
     @property
     def revision(self) -> int:
         """The last revision that was observed."""
-        return self.inherited + len(self.fingerprints) - 1
+        return self.inherited + len(self.written) - 1
 
     def observe(self, gateway: Gateway) -> None:
         """Reads all new revisions. They must not be compacted yet."""
@@ -55,8 +55,20 @@ class History:
             self.written[revision] = (self.observed_at, answered_at)
         self.observed_at = asked_at
 
+    def observe_past(self, gateway: Gateway) -> None:
+        """Reads the inherited revisions, back to the last compaction. A restore can have changed them."""
+        for revision in range(self.inherited - 1, 0, -1):
+            try:
+                self.fingerprints[revision] = fingerprint(gateway.range(*COMPARED_KEYS, revision=str(revision)))
+            except GatewayError as error:
+                if "compacted" not in str(error):
+                    raise
+                return
+
     def find_error(self, revision: int, at: float) -> float:
         """Returns the seconds by which a revision is certainly too new for a time, or as a negative number too old."""
+        if revision < self.inherited:
+            return -math.inf
         start, end = self.written[revision][0], self.written.get(revision + 1, (0, self.ended_at))[1]
         start = max(start, self.started_at)
         return start - at if at < start else min(end - at, 0)

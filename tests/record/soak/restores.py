@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import shutil
 import time
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +41,7 @@ def restore_cluster(system: FaultySystem) -> str:
     assert isinstance(answer, Answer), answer
     with selection.open() as snapshot:
         entries = [it for it in read_entries(snapshot) if not (excluded and it.key.startswith(excluded.encode()))]
-    expected = fingerprint(replace(it, lease=0) if DROP_LEASES in flags else it for it in entries)
+    expected = fingerprint(it._replace(lease=0) if DROP_LEASES in flags else it for it in entries)
 
     *early, late = dice.sample(cluster.members, len(cluster.members))
     report, second_report = (restore_member(member, selection, flags) for member in early)
@@ -54,6 +53,8 @@ def restore_cluster(system: FaultySystem) -> str:
     audit.histories.append(history)
     system.start_without(late)
     audit.expect(history.fingerprints[history.inherited] == expected, f"{selection} {flags} has restored other data")
+    if excluded or DROP_LEASES in flags:
+        history.observe_past(system.gateway)
     system.wait_until_recorded(repair=False)
 
     # The newest backup and the latest revision are now those of the new cluster, so the first report names the data.
