@@ -102,8 +102,8 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the repository and the plan of the last source. Returns `None` for a snapshot file.
-    pub fn planned(&mut self) -> Option<(&mut Survey<'a>, &Plan)> {
-        self.survey.as_mut().zip(self.plan.as_ref())
+    pub fn planned(&mut self) -> Option<(&mut Survey<'a>, &mut Plan)> {
+        self.survey.as_mut().zip(self.plan.as_mut())
     }
 
     /// Returns the repository. Returns `None` for a snapshot file.
@@ -206,7 +206,9 @@ impl<'a> Search<'a> {
         let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
         let mut warnings = match looked {
             Err(error) => vec![format!("the recorded changes after this backup can't be listed: {error}")],
-            Ok(()) if Self::can_lack_changes(self.selection, plan) => {
+            Ok(())
+                if Self::can_lack_changes(self.selection, plan) && timeline.is_newest(plan, self.selection.time()) =>
+            {
                 timeline.warn_about_newer_changes(revision, self.selection.time(), verb)
             }
             Ok(()) => Vec::new(),

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use serde::Deserialize;
-
 use super::catalog::manifest_file_name;
 use super::changes::ChangeFileName;
 use super::drill::DrillFiles;
@@ -52,16 +50,6 @@ pub struct Survey<'a> {
     has_changes: bool,
     /// True if the data will be read, so that a file without a fitting private key is of no use.
     needs_keys: bool,
-}
-
-/// The fields of a manifest file that the timeline needs.
-#[derive(Deserialize)]
-struct ManifestFile {
-    archive_size: u64,
-    #[serde(default)]
-    cluster_id: String,
-    #[serde(default)]
-    raft_index: u64,
 }
 
 impl<'a> Survey<'a> {
@@ -277,9 +265,7 @@ impl Reader<'_> {
             Want::Manifest(position) => {
                 let Some(backup) = self.backups.get(position) else { return Ok(None) };
                 let facts = match snapshots.read_json(&manifest_file_name(&backup.name)) {
-                    Ok(Some(Ok(ManifestFile { archive_size, cluster_id, raft_index }))) => {
-                        ManifestFacts::Read { archive_size, cluster_id, raft_index }
-                    }
+                    Ok(Some(Ok(manifest))) => ManifestFacts::Read(manifest),
                     Ok(_) => ManifestFacts::Invalid,
                     Err(error) if is_refusal(&error) => ManifestFacts::Refused(error),
                     Err(error) => return Err(error),

@@ -261,7 +261,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
 
     assert len(backups.spans) == 5
     printed = json.loads(call_main("list", tmp_path, "-w", "json").stdout)
-    assert list(printed) == ["snapshots", "drills", "spans", "changes_saved_until", "restorable"]
+    assert list(printed)[:5] == ["snapshots", "drills", "spans", "changes_saved_until", "restorable"]
     fields = ["first_revision", "last_revision", "started_at", "ended_at", "start_reason", "backup_names"]
     assert list(printed["spans"][0]) == fields
     assert printed["restorable"] == [

@@ -1,6 +1,7 @@
 //! Restores a member from a snapshot file or a repository: chooses the source, restores it, and tries the next source
 //! if a file turns out to be damaged.
 
+use super::cluster_token::token_of_backup;
 use super::inputs::RestoreDestination;
 use super::old_revisions::SeenRevision;
 use super::options::RestoreOptions;
@@ -9,8 +10,10 @@ use super::run::restore_source;
 use super::staged_member::MoveHooks;
 use crate::base::clock::{current_unix_seconds, format_rfc3339};
 use crate::base::error::{Error, Result};
+use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
-use crate::member::raft::derive_membership;
+use crate::member::raft::{BootstrapConfig, derive_membership};
+use crate::repository::timeline::{Origin, Plan};
 use crate::repository::{Budget, Repository, Search, Selection, Source, Survey};
 use crate::storage::Location;
 use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
@@ -102,6 +105,9 @@ fn find_highest_revision(
 /// revision. No older one is chosen instead, because the members of a cluster could then get different backups.
 fn review(search: &mut Search<'_>, selection: Selection, options: &RestoreOptions) -> Result<Vec<String>> {
     let Some((survey, plan)) = search.planned() else { return Ok(Vec::new()) };
+    if selection.at.is_none() && selection.revision.is_none() {
+        join_waiting_cluster(survey, plan, options);
+    }
     let stored = survey.timeline().stored(plan.backup).clone();
     // A failed read must not prevent a restore, but another file may still show that the backup is bad.
     let failure = survey.ask(|timeline| timeline.objection(plan.backup)).err();
@@ -135,6 +141,27 @@ fn review(search: &mut Search<'_>, selection: Selection, options: &RestoreOption
         ));
     }
     Ok(warnings)
+}
+
+/// Changes the plan of the newest backup, if that backup is of a cluster that the same command has created on the other
+/// members, and that still waits for this one. This member can join it only with the backup that they have restored.
+fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, options: &RestoreOptions) {
+    let urls: Vec<_> = options.bootstrap.initial_advertise_peer_urls.split(',').map(str::to_owned).collect();
+    let is_possible = options.derive_token && has_several_members(options);
+    // A manifest that can't be read gives a warning later.
+    let origin = is_possible.then(|| survey.ask(|timeline| timeline.origin_of_waiting_cluster(&urls)).ok()?).flatten();
+    let Some(Origin { backup, sha256, cluster_id }) = origin else { return };
+    let bootstrap =
+        BootstrapConfig { initial_cluster_token: token_of_backup(options, &sha256), ..options.bootstrap.clone() };
+    if derive_membership(&bootstrap).is_ok_and(|membership| hex_id(membership.cluster_id) == cluster_id) {
+        plan.warnings.push(format!(
+            "the other members were restored from {}, and their cluster {cluster_id} waits for this one. So the same \
+             backup is used, and not the newest. For a new cluster from the newest, restore every member from {}",
+            survey.timeline().stored(backup).name,
+            survey.timeline().stored(plan.backup).location
+        ));
+        plan.backup = backup;
+    }
 }
 
 fn advise_instead_of(survey: &mut Survey<'_>, bad: usize, at: Option<u64>) -> String {

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want, known_cluster};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::facts::Member;
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
 
 /// Reason why a backup is not good.
@@ -28,18 +29,27 @@ pub enum BackupProblem {
     Unreadable,
 }
 
+/// The fields of the manifest next to an archive that the timeline needs.
+#[derive(Debug, Default, Deserialize)]
+pub struct ManifestFile {
+    /// Size of the whole archive in bytes.
+    pub(super) archive_size: u64,
+    #[serde(default)]
+    pub(super) cluster_id: String,
+    /// 0 if it is unknown.
+    #[serde(default)]
+    pub(super) raft_index: u64,
+    #[serde(default)]
+    pub(super) sha256: String,
+    #[serde(default)]
+    pub(super) members: Vec<Member>,
+}
+
 /// The result of reading the manifest next to an archive.
 #[derive(Debug)]
 pub enum ManifestFacts {
     /// The manifest was read.
-    Read {
-        /// Size of the whole archive in bytes.
-        archive_size: u64,
-        /// Id of the cluster in hex.
-        cluster_id: String,
-        /// Raft index of the member, or 0 if it is unknown.
-        raft_index: u64,
-    },
+    Read(ManifestFile),
     /// The manifest is damaged, or was just deleted.
     Invalid,
     /// The disk or the store refuses this file.
@@ -118,8 +128,12 @@ impl Timeline {
     /// Returns the id of the cluster that a backup is from.
     #[must_use]
     pub fn backup_cluster(&self, backup: usize) -> Option<&str> {
+        known_cluster(&self.manifest_file(backup)?.cluster_id)
+    }
+
+    pub(super) fn manifest_file(&self, backup: usize) -> Option<&ManifestFile> {
         match self.manifest(backup)? {
-            ManifestFacts::Read { cluster_id, .. } => known_cluster(cluster_id),
+            ManifestFacts::Read(manifest) => Some(manifest),
             _ => None,
         }
     }
@@ -146,7 +160,7 @@ impl Timeline {
 
     pub(super) fn is_incomplete(&self, backup: usize) -> bool {
         match self.manifest(backup) {
-            Some(ManifestFacts::Read { archive_size, .. }) => self.stored(backup).size < *archive_size,
+            Some(ManifestFacts::Read(manifest)) => self.stored(backup).size < manifest.archive_size,
             // A copy to a full disk leaves empty files.
             Some(ManifestFacts::Invalid) => true,
             _ => false,

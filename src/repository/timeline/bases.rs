@@ -5,7 +5,7 @@
 //! else its last changes must be those of the recording. Then a wrong clock does no harm.
 
 use super::recording::Recording;
-use super::{Holder, MAX_CLOCK_DIFFERENCE, ManifestFacts, Timeline, differ};
+use super::{Holder, MAX_CLOCK_DIFFERENCE, Timeline, differ};
 
 /// Seconds by which the times of a backup and of its revision can differ on right clocks. Both are rounded down.
 const ROUNDING: u64 = 1;
@@ -83,10 +83,7 @@ impl Timeline {
     /// Returns whether the raft index shows that the cluster was restored before this backup. Each revision needs an
     /// entry in the raft log, and a restore begins a new log.
     fn has_new_raft_log(&self, backup: usize, recording: &Recording) -> bool {
-        let index = |backup| match self.manifest(backup)? {
-            ManifestFacts::Read { raft_index, .. } => Some(*raft_index).filter(|index| *index > 0),
-            _ => None,
-        };
+        let index = |backup| Some(self.manifest_file(backup)?.raft_index).filter(|index| *index > 0);
         let revision = self.stored(backup).revision;
         let is_earlier = |other: &usize| {
             self.stored(*other).revision <= revision

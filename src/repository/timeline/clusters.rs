@@ -1,4 +1,4 @@
-//! Finds two clusters that use the repository at the same time.
+//! Finds two clusters that use the repository at the same time, and a restored cluster that is not complete yet.
 //!
 //! A restored cluster has a new id too, but it begins after the old one has ended. The old id comes back once if the
 //! administrator returns to the old data directories.
@@ -11,6 +11,9 @@ const COMPARED_BACKUPS: usize = 16;
 /// Seconds for which an old and a restored cluster may seem to overlap.
 const MAX_OVERLAP: u64 = 1;
 
+/// Seconds for which a restored cluster counts as waiting for its last members.
+const MAX_WAIT: u64 = 24 * 60 * 60;
+
 /// Two clusters in one repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rivals {
@@ -22,7 +25,37 @@ pub struct Rivals {
     pub at: u64,
 }
 
+/// The backup from which a new cluster may have been restored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    /// Position of the backup.
+    pub backup: usize,
+    /// SHA-256 of its database in hex.
+    pub sha256: String,
+    /// Id of the new cluster.
+    pub cluster_id: String,
+}
+
 impl Timeline {
+    /// Returns the last backup before the newest cluster, if this cluster is new and still waits for a member with one
+    /// of these peer URLs.
+    #[must_use]
+    pub fn origin_of_waiting_cluster(&self, peer_urls: &[String]) -> Option<Origin> {
+        let newest = self.backups.len().checked_sub(1)?;
+        let manifest = self.manifest_file(newest)?;
+        // A member announces its client URLs when it starts.
+        let mut waiting = manifest.members.iter().filter(|member| member.client_urls.is_empty());
+        waiting.find(|member| member.peer_urls.iter().any(|url| peer_urls.contains(url)))?;
+        let is_recent = |backup: &usize| self.stored(*backup + 1).created_at + MAX_WAIT >= self.now;
+        let mut earlier = (0..newest).rev().take(COMPARED_BACKUPS).take_while(is_recent);
+        let backup = earlier.find(|backup| self.backup_cluster(*backup) != self.backup_cluster(newest))?;
+        Some(Origin {
+            backup,
+            sha256: self.manifest_file(backup)?.sha256.clone(),
+            cluster_id: manifest.cluster_id.clone(),
+        })
+    }
+
     /// Returns the newest good backup of each of the [`Self::rivals`].
     #[must_use]
     pub fn newest_of_rivals(&self) -> Vec<usize> {

@@ -32,6 +32,12 @@ impl Timeline {
         Some((revision, Some(at).filter(|at| !self.is_future(*at))))
     }
 
+    /// Returns whether a plan has recorded changes, or the newest backup up to a time.
+    #[must_use]
+    pub fn is_newest(&self, plan: &Plan, at: Option<u64>) -> bool {
+        plan.revision.is_some() || self.backup_at(at) == Some(plan.backup)
+    }
+
     /// Returns the end of the newest recording if it is in the future.
     #[must_use]
     pub fn future_end(&self) -> Option<u64> {

@@ -34,8 +34,8 @@ mod time;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::backups::{BackupProblem, ManifestFacts};
-pub use self::clusters::Rivals;
+pub use self::backups::{BackupProblem, ManifestFacts, ManifestFile};
+pub use self::clusters::{Origin, Rivals};
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
