@@ -51,7 +51,7 @@ pub(super) fn survey<'a>(
     progress: &'a dyn Progress,
 ) -> Result<Survey<'a>> {
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
-    survey.check_changes(0, if options.read_all { Budget::ALL } else { Budget::USUAL })?;
+    survey.check_changes(if options.read_all { Budget::ALL } else { Budget::USUAL })?;
     Ok(survey)
 }
 

@@ -77,6 +77,7 @@ impl<'a> Search<'a> {
             let survey = search.list(&repository).ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
             search.base = survey.as_ref().and_then(|survey| survey.timeline().find_archive(&name));
             search.survey = survey.filter(|_| search.base.is_some());
+            search.survey.iter_mut().for_each(|survey| survey.timeline_mut().name_repository_in_advice());
         }
         Ok(search)
     }
@@ -122,12 +123,7 @@ impl<'a> Search<'a> {
             (None, None) => timeline.plan_backup(None),
         };
         survey.set_needs_keys(true);
-        let mut planned = survey.ask(plan)?;
-        if planned.is_err() {
-            // The error names data that can be restored instead, so its files are checked first.
-            survey.check_changes(0, Budget::USUAL)?;
-            planned = survey.ask(plan)?;
-        }
+        let planned = survey.ask(plan)?;
         survey.set_needs_keys(false);
         self.plan = Some(planned?);
         Ok(())
@@ -181,16 +177,14 @@ impl<'a> Search<'a> {
     }
 
     /// Reads what [`Self::warnings`] needs to name the changes that the last plan leaves out.
-    pub fn look_for_newer_changes(&mut self, budget: Budget) -> Result<()> {
+    pub fn look_for_newer_changes(&mut self) -> Result<()> {
         let at = self.selection.time();
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
         if !Self::can_lack_changes(self.selection, plan) {
             return Ok(());
         }
-        let stored = survey.timeline().stored(plan.backup);
-        let (since, revision) = (stored.created_at, plan.revision.unwrap_or(stored.revision));
+        let revision = plan.revision.unwrap_or(survey.timeline().stored(plan.backup).revision);
         survey.add_changes()?;
-        survey.check_changes(since, if plan.revision.is_some() { Budget::SMALL } else { budget })?;
         survey.ask(|timeline| timeline.warn_about_newer_changes(revision, at, "")).map(drop)
     }
 
@@ -229,6 +223,9 @@ pub fn open_reader(
     progress: &dyn Progress,
 ) -> Result<(SnapshotReader, Option<i64>)> {
     let mut search = Search::new(location, selection, identities, progress)?;
+    if let Some(survey) = search.survey().filter(|_| location.as_local().is_none()) {
+        survey.timeline_mut().set_advice_budget(Budget::SMALL);
+    }
     loop {
         search.plan()?;
         let opened = search.open().and_then(|source| {
@@ -238,7 +235,7 @@ pub fn open_reader(
         match opened {
             Ok((reader, revision)) => {
                 reader.resolve_revision(revision)?;
-                let looked = search.look_for_newer_changes(Budget::SMALL);
+                let looked = search.look_for_newer_changes();
                 let warnings = search.warnings(&looked, reader.current_revision(), "pass");
                 return Ok((reader.with_warnings(warnings), revision));
             }

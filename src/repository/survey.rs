@@ -32,10 +32,16 @@ pub struct Budget {
 impl Budget {
     /// For commands that a timer runs every few minutes.
     pub const USUAL: Self = Self { files: 1000, bytes: 64 << 20 };
-    /// For a warning of a command that reads a few keys.
+    /// For a warning of a command that reads a few keys from an object store.
     pub const SMALL: Self = Self { files: 16, bytes: 1 << 20 };
     /// All files.
     pub const ALL: Self = Self { files: usize::MAX, bytes: u64::MAX };
+
+    /// Takes a file from the budget. Returns false if it does not fit.
+    pub(super) fn spend(&mut self, size: u64) -> bool {
+        let rest = self.files.checked_sub(1).zip(self.bytes.checked_sub(size));
+        rest.map(|(files, bytes)| *self = Self { files, bytes }).is_some()
+    }
 }
 
 /// A repository that was listed.
@@ -149,20 +155,12 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Reads the change files that end at `since` or later, to find damage and late changes.
-    pub fn check_changes(&mut self, since: u64, mut budget: Budget) -> Result<()> {
+    /// Reads the newest change files, to find damage and late changes.
+    pub fn check_changes(&mut self, mut budget: Budget) -> Result<()> {
         loop {
-            let mut wants = Vec::new();
-            for file in self.timeline.unread_files().into_iter().filter(|file| file.name.last_arrival >= since) {
-                if self.can_decrypt(&file.name) {
-                    let Some((files, bytes)) = budget.files.checked_sub(1).zip(budget.bytes.checked_sub(file.size))
-                    else {
-                        break;
-                    };
-                    budget = Budget { files, bytes };
-                    wants.push(Want::File(file.name));
-                }
-            }
+            let readable = self.timeline.unread_files().into_iter().filter(|file| self.can_decrypt(&file.name));
+            let wants: Vec<_> =
+                readable.take_while(|file| budget.spend(file.size)).map(|file| Want::File(file.name)).collect();
             if wants.is_empty() {
                 return Ok(());
             }
@@ -212,6 +210,14 @@ impl<'a> Survey<'a> {
             (Holder::Backup(backup), Err(error)) if error.is_damage() => Some(Fact::Flaw(*backup, error.duplicate())),
             (_, Err(error @ Error::Io { .. })) if !is_refusal(error) => return tail.map(drop),
             (_, Err(Error::Interrupted | Error::NoSpace { .. })) => return tail.map(drop),
+            (Holder::Files(_), Err(Error::NoKey { .. })) if !self.needs_keys => None,
+            (
+                Holder::Files(files),
+                Err(error @ (Error::Corrupt { path, .. } | Error::NoKey { path, .. } | Error::Io { path, .. })),
+            ) => {
+                let file = files.iter().find(|file| self.repository.changes.path_or_url_of(file) == *path);
+                file.map(|file| Fact::File(*file, FileState::Flawed(error.duplicate())))
+            }
             _ => None,
         };
         self.timeline.learn(flaw.into_iter().chain([Fact::Tail(holder, revision, tail)]));

@@ -98,6 +98,15 @@ impl Tail {
         has_common_change.then_some(true)
     }
 
+    /// Returns whether this tail has more changes or leases than another one, apart from those that were compacted.
+    pub(super) fn exceeds(&self, other: &Self) -> bool {
+        let count = |tail: &Self| -> usize {
+            let changes = tail.changes.range(self.complete_from.max(other.complete_from)..).flat_map(|(_, all)| all);
+            changes.map(|change| 1 + usize::from(change.lease != 0)).sum()
+        };
+        count(self) > count(other)
+    }
+
     /// Returns whether two tails have different changes at one revision. Changes and leases that only one of them has
     /// don't count, because a compaction or a restore can drop them.
     pub(super) fn contradicts(&self, other: &Self) -> bool {

@@ -21,7 +21,8 @@ def test_the_last_member_skips_the_backups_of_the_cluster_that_waits_for_it(scra
         repository.backup(**cluster.access)
         cluster.remove_data()
         [cluster_id] = {repository.restore(**without_token(member)).cluster_id for member in (first, second)}
-        cluster.start(first, second)
+        first.start(wait=False)
+        second.start()
         wait_for_next_second()
         newest = repository.backup(endpoints=first.client_url)
         assert newest.manifest.cluster_id == cluster_id
@@ -36,11 +37,12 @@ def test_the_last_member_skips_the_backups_of_the_cluster_that_waits_for_it(scra
         assert dcos_etcd.diagnose(**cluster.access).healthy
 
 
-@pytest.mark.parametrize("flags", [("--at", "0s"), ("--at", "now"), ("--revision", "latest")])
+@pytest.mark.parametrize("flags", [("--at", "1s"), ("--at", "now"), ("--revision", "latest")])
 def test_a_moving_moment_gets_a_warning_with_a_fixed_one(flags, scratch):
     repository = dcos_etcd.Repository(scratch / "backups")
     with Cluster(1, extra_args=QUICK_START) as cluster, repository.record_in_background(**cluster.access):
         cluster.etcdctl("put", "key", "value")
+    wait_for_next_second()
     wait_for_next_second()
     several = ["--name=a", "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2", "--dry-run"]
 

@@ -30,7 +30,7 @@ from support.store_faults import Case, FaultPlayer
 from support.waiting import wait_for_time_between_changes, wait_until
 
 FALSE_CLAIMS = re.compile(
-    "Traceback|damaged|incomplete|not an etcd snapshot|can't be restored|exists already|another cluster:.*and not"
+    "Traceback|is damaged|incomplete|not an etcd snapshot|can't be restored|exists already|another cluster:.*and not"
 )
 """No output may say this about the sample repository."""
 

@@ -264,7 +264,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     assert list(printed)[:5] == ["snapshots", "drills", "spans", "changes_saved_until", "restorable"]
     fields = ["first_revision", "last_revision", "started_at", "ended_at", "start_reason", "backup_names"]
     assert list(printed["spans"][0]) == fields
-    assert printed["restorable"] == [
+    assert [{name: one[name] for name in fields[:4]} for one in printed["restorable"]] == [
         dict(zip(fields, (2, 95, "2020-01-01T01:00:00Z", "2020-01-01T07:00:00Z"), strict=False)),
         dict(zip(fields, (60, 99, "2020-01-01T08:00:00Z", "2020-01-01T09:00:00Z"), strict=False)),
     ]

@@ -14,7 +14,7 @@ use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
 use crate::member::raft::{BootstrapConfig, derive_membership};
 use crate::repository::timeline::{Origin, Plan};
-use crate::repository::{Budget, Repository, Search, Selection, Source, Survey};
+use crate::repository::{Repository, Search, Selection, Source, Survey};
 use crate::storage::Location;
 use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
 
@@ -40,7 +40,7 @@ pub fn restore(
         search.plan()?;
         let mut warnings = review(&mut search, selection, options)?;
         // The repository is read before the restore, so that a slow store can't delay the report of a finished one.
-        let looked = search.look_for_newer_changes(Budget::USUAL);
+        let looked = search.look_for_newer_changes();
         let restored = search.open().and_then(|source| {
             restore_source(&source, &destination, &options_for(&source, options)?, progress, move_hooks)
         });
@@ -166,7 +166,7 @@ fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, options: &Rest
 
 fn advise_instead_of(survey: &mut Survey<'_>, bad: usize, at: Option<u64>) -> String {
     // Without the change files, an older backup can still be named.
-    let _ = survey.add_changes().and_then(|()| survey.check_changes(0, Budget::USUAL));
+    let _ = survey.add_changes();
     let advice = survey.ask(|timeline| timeline.advise_instead_of(bad, at));
     advice.unwrap_or_else(|error| format!("The search for an older good backup has failed: {error}"))
 }

@@ -28,17 +28,16 @@ impl<'a> BackupComparison<'a> {
     /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
     /// last compaction.
     pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, ReadError> {
-        let mut backup_entries = self.read_entries_of_revision(recorded.revision)?;
+        // Sub-revisions are not compared, because a restore with `--exclude-prefix` leaves holes between them.
+        let mut backup_values = self.read_entries_of_revision(recorded.revision)?.into_values().peekable();
         let compact_revision = self.backup.contents().meta.compact_revision();
         let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
         for (at, stored_value) in recorded.key_bucket_entries() {
-            let is_in_backup = match backup_entries.remove(&*at.to_bytes()) {
-                Some(value) if value == stored_value => true,
-                None if is_compacted => false,
-                _ => return Ok(false),
-            };
-            if !is_compacted {
-                continue;
+            let is_in_backup = backup_values.next_if(|value| value == stored_value).is_some();
+            match (is_compacted, is_in_backup) {
+                (false, true) => continue,
+                (false, false) => return Ok(false),
+                (true, _) => {}
             }
             let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
             if is_in_backup || at.tombstone {
@@ -47,7 +46,7 @@ impl<'a> BackupComparison<'a> {
                 self.keys_with_removed_change.insert(kv.key.to_vec());
             }
         }
-        Ok(backup_entries.is_empty())
+        Ok(backup_values.next().is_none())
     }
 
     /// Reads the entries of bucket `key` that have the main revision `revision`.

@@ -6,7 +6,7 @@ use super::revision::{Claim, History, Query, Way};
 use super::{BackupProblem, Holder, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
-use crate::repository::changes::{COMPARED_REVISIONS, GapReason};
+use crate::repository::changes::{ChangeFileName, GapReason};
 
 /// Number of revisions on each side of a refused one that are tried for advice.
 const MAX_TRIED: usize = 8;
@@ -41,34 +41,52 @@ impl Timeline {
         recording.map_or(stored.created_at, |recording| self.arrival_second(recording, revision))
     }
 
+    /// Wants the change files of a way, so that no damaged one is recommended.
+    fn vouch_for(&self, way: Way<'_>, revision: i64) {
+        let files = way.recording.map(|recording| recording.files_with(self.stored(way.backup).revision + 1, revision));
+        let mut budget = self.advice_budget;
+        for file in files.unwrap_or_default().iter().rev() {
+            if !budget.spend(self.files.get(file).map_or(0, |entry| entry.listed.size)) {
+                break;
+            }
+            self.header(file);
+        }
+    }
+
+    fn revision_flag(&self, revision: i64) -> String {
+        let repository = if self.names_repository { format!("{} ", self.repository) } else { String::new() };
+        format!("{repository}--revision{} {revision}", self.flag_suffix)
+    }
+
     pub(super) fn address(&self, way: Way<'_>, revision: i64) -> Address {
+        self.vouch_for(way, revision);
         let (time, suffix) = (self.time_of(way, revision), self.flag_suffix);
         let found = self.resolve(Query::new(revision, Some(time))).filter(|_| !self.is_future(time));
         if found.is_some_and(|(found, _)| found.backup == way.backup) {
-            Address::Flags(format!("--revision{suffix} {revision} --at{suffix} {}", format_rfc3339(time)))
+            Address::Flags(format!("{} --at{suffix} {}", self.revision_flag(revision), format_rfc3339(time)))
         } else {
             Address::Backup(format!("{} --revision{suffix} {revision}", self.stored(way.backup).location))
         }
     }
 
+    fn way_of(&self, plan: &Plan) -> Way<'_> {
+        let id = plan.changes.as_ref().map(|changes| changes.recording);
+        Way { backup: plan.backup, recording: self.recordings.iter().find(|recording| Some(recording.last.id) == id) }
+    }
+
     /// Returns how to get the data of a plan again at any later time. `verb` begins the text.
     #[must_use]
     pub fn advise_fixed(&self, plan: &Plan, verb: &str) -> String {
-        let id = plan.changes.as_ref().map(|changes| changes.recording);
-        let recording = self.recordings.iter().find(|recording| Some(recording.last.id) == id);
         let address = plan.revision.map_or_else(
             || Address::Backup(self.stored(plan.backup).location.to_string()),
-            |revision| self.address(Way { backup: plan.backup, recording }, revision),
+            |revision| self.address(self.way_of(plan), revision),
         );
         address.advice_with(verb)
     }
 
     /// Returns the time that chooses the history of a plan, together with its revision.
-    #[must_use]
-    pub fn fixed_time(&self, plan: &Plan) -> u64 {
-        let id = plan.changes.as_ref().map(|changes| changes.recording);
-        let recording = self.recordings.iter().find(|recording| Some(recording.last.id) == id);
-        self.time_of(Way { backup: plan.backup, recording }, plan.revision.unwrap_or_default())
+    pub(super) fn fixed_time(&self, plan: &Plan) -> u64 {
+        self.time_of(self.way_of(plan), plan.revision.unwrap_or_default())
     }
 
     /// Returns the flags for a revision of the history at `at`, and the time of the revision if the flags lack it.
@@ -77,9 +95,10 @@ impl Timeline {
         if self.is_incomplete(way.backup) {
             return None;
         }
+        self.vouch_for(way, revision);
         let is_plain = |(plain, is_ambiguous): (Way<'_>, bool)| plain.backup == way.backup && !is_ambiguous;
         if self.resolve(Query::new(revision, None)).is_some_and(is_plain) {
-            return Some((format!("--revision{} {revision}", self.flag_suffix), Some(self.time_of(way, revision))));
+            return Some((self.revision_flag(revision), Some(self.time_of(way, revision))));
         }
         let (Address::Flags(text) | Address::Backup(text)) = self.address(way, revision);
         Some((text, None))
@@ -122,7 +141,7 @@ impl Timeline {
     /// Returns how to choose each of these histories.
     fn offer(&self, histories: &[History<'_>], query: Query) -> Vec<String> {
         let offer = |history| {
-            let way = self.way(history, query)?;
+            let way = self.way(history, query).filter(|way| !self.is_incomplete(way.backup))?;
             let advice = self.address(way, query.revision).advice();
             Some(format!("For the one {}, {advice}", self.describe(way, query.revision)))
         };
@@ -155,17 +174,34 @@ impl Timeline {
         ))
     }
 
-    /// Names the damaged files that a plan avoids, although they have its revision or come before it.
+    /// Returns a warning if a change file that can't be used may have other data with this revision.
+    pub(super) fn warn_about_unread_history(&self, way: Way<'_>, query: Query) -> Option<String> {
+        let (_, flaw) = self.flawed_files().rfind(|(file, _)| {
+            file.contains_revision(query.revision)
+                && query.includes(file.first_arrival)
+                && file.last_arrival >= self.time_of(way, query.revision).min(self.start_of(way))
+                && !way.recording.is_some_and(|recording| recording.has_copy_of(file))
+        })?;
+        Some(format!(
+            "this is the revision {} {}. A file that can't be used has this revision too, perhaps with other data: {flaw}",
+            query.revision,
+            self.describe(way, query.revision)
+        ))
+    }
+
+    /// Names the damaged files that a plan has replaced by good ones.
     #[must_use]
     pub fn warn_about_avoided_files(&self, plan: &Plan) -> Vec<String> {
-        let Some(revision) = plan.revision else { return Vec::new() };
-        let needed = self.stored(plan.backup).revision + 1..=revision;
+        let (Some(revision), base) = (plan.revision, self.stored(plan.backup).revision) else { return Vec::new() };
+        let recording = self.way_of(plan).recording;
         let files = self.flawed_files().filter(|(file, _)| {
-            file.first_revision <= revision && file.last_revision >= *needed.start() && !needed.is_empty()
+            file.first_revision <= revision
+                && file.last_revision > base
+                && recording.is_some_and(|recording| recording.has_copy_of(file))
         });
         let flaws = self.backups.iter().filter_map(|backup| backup.flaw.as_ref()).chain(files.map(|(_, flaw)| flaw));
         let damage = flaws.filter(|flaw| flaw.is_damage());
-        damage.take(MAX_TRIED).map(|flaw| format!("{flaw}; other files with the same data were used")).collect()
+        damage.take(MAX_TRIED).map(|flaw| format!("{flaw}; other files were used")).collect()
     }
 
     fn start_of(&self, way: Way<'_>) -> u64 {
@@ -199,10 +235,14 @@ impl Timeline {
 
     /// Returns the flaw that keeps a revision from being restored.
     fn find_flaw(&self, revision: i64) -> Option<&Error> {
-        let usable = self.backups.iter().filter(|backup| backup.flaw.is_none()).map(|backup| backup.stored.revision);
-        let floor = usable.filter(|base| *base < revision - COMPARED_REVISIONS).max().unwrap_or(0);
-        let mut files = self.flawed_files();
-        let file = files.rfind(|(file, _)| file.first_revision <= revision && file.last_revision > floor);
+        // A file counts if it has the revision, or if a recording with the revision lacks the changes in it.
+        let is_continued = |file: &ChangeFileName| {
+            let mut recordings = self.recordings.iter();
+            recordings.any(|one| one.first.previous_id == file.id && revision <= one.last.last_revision)
+        };
+        let file = self.flawed_files().rfind(|(file, _)| {
+            file.contains_revision(revision) || (file.last_revision < revision && is_continued(file))
+        });
         let backup = || self.backups.iter().find_map(|backup| backup.flaw.as_ref());
         let locked = || {
             let mut errors =

@@ -79,7 +79,9 @@ impl Timeline {
     pub fn warn_about_newer_changes(&self, revision: i64, at: Option<u64>, verb: &str) -> Vec<String> {
         let Some(backup) = self.backup_at(at) else { return Vec::new() };
         let created_at = self.stored(backup).created_at;
-        let newer = self.newer_changes(backup, at).filter(|(recording, _)| recording.last.last_revision > revision);
+        let newer = self.newer_changes(backup, at);
+        let newer =
+            newer.filter(|(recording, way)| recording.last.last_revision > revision && !self.is_incomplete(way.backup));
         let mut warnings = Vec::from_iter(newer.map(|(recording, way)| {
             let (last, time) = (recording.last.last_revision, recording.last.last_arrival);
             let (order, condition) = if differ(self.cluster(recording), self.backup_cluster(backup)) {

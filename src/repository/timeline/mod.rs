@@ -42,7 +42,7 @@ pub use self::recording::FileFacts;
 use self::recording::Recording;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
 use super::tail::Tail;
-use super::{DrillResult, StoredBackup};
+use super::{Budget, DrillResult, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::storage::Location;
 
@@ -73,6 +73,10 @@ pub struct Timeline {
     mismatches: BTreeMap<(usize, ChangeFileId), Error>,
     /// Follows the flags in advice, as in `--revision-a`.
     flag_suffix: &'static str,
+    /// True if advice must name the repository, because the user has passed the path of a backup.
+    names_repository: bool,
+    /// Limit for the change files that are read to check one piece of advice.
+    advice_budget: Budget,
     wants: RefCell<BTreeSet<Want>>,
 }
 
@@ -192,6 +196,8 @@ impl Timeline {
             tails: BTreeMap::new(),
             mismatches: BTreeMap::new(),
             flag_suffix: "",
+            names_repository: false,
+            advice_budget: Budget::USUAL,
             wants: RefCell::default(),
         }
     }
@@ -209,6 +215,16 @@ impl Timeline {
     /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
     pub fn set_flag_suffix(&mut self, suffix: &'static str) {
         self.flag_suffix = suffix;
+    }
+
+    /// Lets advice name the repository together with its flags.
+    pub fn name_repository_in_advice(&mut self) {
+        self.names_repository = true;
+    }
+
+    /// Limits the change files that are read to check one piece of advice.
+    pub fn set_advice_budget(&mut self, budget: Budget) {
+        self.advice_budget = budget;
     }
 
     /// Returns the time at which the repository was listed.

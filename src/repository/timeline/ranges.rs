@@ -162,12 +162,7 @@ impl Timeline {
     #[must_use]
     pub fn damaged_files(&self) -> Vec<DamagedFile> {
         let describe = |(file, flaw): (&ChangeFileName, &Error)| {
-            let has_copy = self.recordings.iter().any(|recording| {
-                recording.file_with(file.first_revision).is_some()
-                    && recording.file_with(file.last_revision).is_some_and(|copy| {
-                        copy.first_arrival <= file.last_arrival + 1 && file.last_arrival <= copy.last_arrival + 1
-                    })
-            });
+            let has_copy = self.recordings.iter().any(|recording| recording.has_copy_of(file));
             DamagedFile { name: file.to_string(), message: flaw.to_string(), has_copy }
         };
         self.flawed_files().map(describe).collect()
@@ -294,7 +289,9 @@ impl Timeline {
             rest.started_at = doubt.until.saturating_add(1);
         }
         // The second after the last change has all changes, even if they were received late.
-        let is_caught_up = rest.started_at == rest.ended_at + 1 && !self.ends_behind(recording);
+        let is_caught_up = rest.started_at == rest.ended_at + 1
+            && !self.ends_behind(recording)
+            && self.plan_time(rest.started_at).is_ok();
         if rest.started_at <= rest.ended_at || is_caught_up {
             pieces.push(Range { ended_at: rest.ended_at.max(rest.started_at), ..rest });
         } else if let Some(last) = pieces.last_mut() {
@@ -306,8 +303,11 @@ impl Timeline {
     fn restorable_in(&self, recording: &Recording) -> Vec<Range> {
         let Some(base) = self.first_base(recording) else { return Vec::new() };
         let (stored, whole) = (self.stored(base), self.whole(recording));
-        let reached = self.arrival(recording, stored.revision).map_or(0, |(_, latest)| latest.div_ceil(1000));
         let is_timely = self.fit(base, recording) == Fit::Timely;
+        // The name of a merged file says less about the time of a revision than a timely backup does.
+        let is_vague = is_timely && recording.file_with(stored.revision).is_some_and(|file| self.peek(file).is_none());
+        let reached = self.arrival(recording, stored.revision).filter(|_| !is_vague);
+        let reached = reached.map_or(0, |(_, latest)| latest.div_ceil(1000));
         // If the first change follows the backup, it proves the time between them.
         let begun = if is_timely && stored.revision < whole.first_revision { 0 } else { whole.started_at + 1 };
         let started_at = reached.max(begun).max(if is_timely { stored.created_at + 1 } else { 0 });

@@ -56,6 +56,14 @@ impl Recording {
         self.files.get(position).filter(|file| file.contains_revision(revision))
     }
 
+    /// Returns whether the recording has all revisions of a file, and has received the last one at the same time.
+    pub(super) fn has_copy_of(&self, file: &ChangeFileName) -> bool {
+        let is_simultaneous = |copy: &ChangeFileName| {
+            copy.first_arrival <= file.last_arrival + 1 && file.last_arrival <= copy.last_arrival + 1
+        };
+        self.file_with(file.first_revision).is_some() && self.file_with(file.last_revision).is_some_and(is_simultaneous)
+    }
+
     /// Returns the files that contain any of these revisions.
     pub(super) fn files_with(&self, first: i64, last: i64) -> &[ChangeFileName] {
         let start = self.files.partition_point(|file| file.last_revision < first);

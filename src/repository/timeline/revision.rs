@@ -10,6 +10,8 @@ use super::bases::Fit;
 use super::recording::Recording;
 use super::{Holder, Plan, PlannedChanges, Timeline, differ};
 use crate::base::error::{Error, Result};
+use crate::repository::changes::GapReason;
+use crate::repository::tail::Tail;
 
 /// A recording or a backup that contains a revision.
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +45,7 @@ impl Query {
         Self { revision, at, base: None }
     }
 
-    fn includes(&self, time: u64) -> bool {
+    pub(super) fn includes(&self, time: u64) -> bool {
         self.at.is_none_or(|at| time <= at)
     }
 }
@@ -64,6 +66,7 @@ impl Timeline {
         let mut plan = self.plan(way, revision);
         if base.is_none() {
             plan.warnings.extend(self.warn_about_histories(way, others, query));
+            plan.warnings.extend(self.warn_about_unread_history(way, query));
         }
         Ok(plan)
     }
@@ -79,7 +82,10 @@ impl Timeline {
     pub(super) fn plan(&self, way: Way<'_>, revision: i64) -> Plan {
         let changes = way.recording.filter(|_| self.stored(way.backup).revision < revision).map(|recording| {
             let files = recording.files_with(0, revision).to_vec();
-            let is_timely = self.fit(way.backup, recording) == Fit::Timely;
+            // An ordinary recording can begin long after a backup, with changes that it receives late.
+            let is_before = self.stored(way.backup).created_at <= recording.first.first_arrival;
+            let is_timely = self.fit(way.backup, recording) == Fit::Timely
+                || (is_before && recording.reason != GapReason::ClusterRestored);
             PlannedChanges { recording: recording.last.id, files, is_timely }
         });
         Plan { backup: way.backup, revision: Some(revision), changes, warnings: Vec::new() }
@@ -98,6 +104,7 @@ impl Timeline {
         for claim in claims {
             let continues = |history: &&mut History<'_>| {
                 history.last().is_some_and(|newer| self.has_same_data(*newer, claim, query.revision))
+                    && (history.len() == 1 || !history.iter().any(|one| self.contradict(*one, claim, query.revision)))
             };
             match histories.iter_mut().find(continues) {
                 Some(history) => history.push(claim),
@@ -133,6 +140,11 @@ impl Timeline {
             Claim::Recording(recording) => Reverse((recording.first.first_arrival, false, recording.last.last_arrival)),
             Claim::Backup(backup) => Reverse((self.stored(*backup).created_at, true, *backup as u64)),
         });
+        if let Some(base) = query.base {
+            // Two restores with the same command give the same id. A backup belongs to the first recording after it.
+            claims.reverse();
+            claims.sort_by_key(|claim| matches!(claim, Claim::Recording(one) if self.fit(base, one) != Fit::Timely));
+        }
         claims
     }
 
@@ -204,11 +216,11 @@ impl Timeline {
             // Two recorders have received the same change.
             return true;
         }
-        let [newer, older] = [newer, older].map(|claim| match claim {
-            Claim::Recording(recording) => self.tail(recording.holder(revision), revision),
-            Claim::Backup(backup) => self.tail(Holder::Backup(backup), revision),
-        });
-        !matches!((newer, older), (Some(Ok(newer)), Some(Ok(older))) if newer.contradicts(older))
+        !self.contradict(newer, older, revision)
+    }
+
+    fn contradict(&self, a: Claim<'_>, b: Claim<'_>, revision: i64) -> bool {
+        self.claim_tail(a, revision).zip(self.claim_tail(b, revision)).is_some_and(|(a, b)| a.contradicts(b))
     }
 
     /// Returns whether only old backups have the revision, and the cluster has not reached it since it was restored.
@@ -243,11 +255,41 @@ impl Timeline {
                 Some(Way { backup: self.base(recording, query, recorded_at)?, recording: Some(recording) })
             }
         };
-        let mut ways: Vec<_> = history.iter().rev().filter_map(find_way).collect();
-        if let [oldest, _, ..] = ways[..] {
-            ways.retain(|way| !differ(self.backup_cluster(way.backup), self.backup_cluster(oldest.backup)));
+        let mut ways: Vec<_> = history.iter().rev().filter_map(|claim| Some((*claim, find_way(claim)?))).collect();
+        if let [first, _, ..] = ways[..] {
+            // The times can be wrong, so the cluster that has more of the data counts as older.
+            let origin = ways.iter().fold(first, |origin, other| {
+                let is_older = differ(self.claim_cluster(other.0), self.claim_cluster(origin.0))
+                    && self.is_source_of(other.0, origin.0, query.revision);
+                if is_older { *other } else { origin }
+            });
+            ways.retain(|(_, way)| !differ(self.backup_cluster(way.backup), self.backup_cluster(origin.1.backup)));
         }
-        ways.into_iter().min_by_key(|way| self.rank(way.backup, query, recorded_at))
+        ways.into_iter().map(|(_, way)| way).min_by_key(|way| self.rank(way.backup, query, recorded_at))
+    }
+
+    /// Returns whether `other` has inherited a revision from `claim`: it lacks keys or leases, or only `claim` was
+    /// recorded when the revision was written.
+    fn is_source_of(&self, claim: Claim<'_>, other: Claim<'_>, revision: i64) -> bool {
+        let is_witness = |claim| match claim {
+            Claim::Recording(recording) => recording
+                .file_with(revision)
+                .is_some_and(|file| self.header(file).is_some() && self.written_after(file, revision) != Some(0)),
+            Claim::Backup(_) => false,
+        };
+        let has_more = || match (self.claim_tail(claim, revision), self.claim_tail(other, revision)) {
+            (Some(tail), Some(other)) => tail.exceeds(other),
+            _ => false,
+        };
+        !is_witness(other) && (is_witness(claim) || has_more())
+    }
+
+    fn claim_tail(&self, claim: Claim<'_>, revision: i64) -> Option<&Tail> {
+        let holder = match claim {
+            Claim::Recording(recording) => recording.holder(revision),
+            Claim::Backup(backup) => Holder::Backup(backup),
+        };
+        self.tail(holder, revision)?.as_ref().ok()
     }
 
     /// Returns a lower value for a backup that is preferred.

@@ -56,7 +56,7 @@ impl Timeline {
         if let Some((reading, way)) = found
             && exact.is_none_or(|backup| self.is_more_exact(&reading, way, backup, at))
         {
-            return Ok(self.plan_reading(&reading, way, at));
+            return Ok(self.plan_reading(&reading, &readings, way, at));
         }
         // The time of a backup is never refused.
         if exact.is_some() {
@@ -72,7 +72,7 @@ impl Timeline {
                 let known = Known { revision, since: self.since(reading), cluster: self.cluster(recording) };
                 let warning = self.check_gap(known, Some(reading), at)?;
                 let way = self.way_at(reading, at).ok_or_else(|| self.refuse_baseless(revision, at))?;
-                let mut plan = self.plan_reading(reading, way, at);
+                let mut plan = self.plan_reading(reading, &readings, way, at);
                 plan.warnings.extend(warning);
                 Ok(plan)
             }
@@ -111,7 +111,13 @@ impl Timeline {
         let begun = || self.recordings.iter().filter(|one| one.files.iter().any(|file| file.first_arrival < at));
         let mut recordings: Vec<_> = begun().filter(|recording| end(recording) >= at).collect();
         recordings.sort_by_key(|recording| recording.first);
-        let first = recordings.first().copied();
+        let has_base = |recording: &&&Recording| {
+            let base = self.first_base(recording).map(|base| self.stored(base).revision);
+            base.is_some() && base <= self.revision_at(recording, at)
+        };
+        let has_choice =
+            recordings.iter().zip(recordings.iter().skip(1)).any(|(a, b)| differ(self.cluster(a), self.cluster(b)));
+        let first = has_choice.then(|| recordings.iter().find(has_base)).flatten().or(recordings.first()).copied();
         // Of the recordings that have ended, only the last one can have the last known data.
         let ended = begun().filter(|recording| end(recording) < at);
         recordings.extend(ended.max_by_key(|recording| (end(recording), recording.first.first_arrival)));
@@ -170,11 +176,11 @@ impl Timeline {
         }
     }
 
-    fn plan_reading(&self, reading: &Reading<'_>, way: Way<'_>, at: u64) -> Plan {
+    fn plan_reading(&self, reading: &Reading<'_>, all: &[Reading<'_>], way: Way<'_>, at: u64) -> Plan {
         let (recording, mut plan) = (reading.recording, self.plan(way, reading.revision));
         let lifetime = (recording.first.first_arrival, recording.last.last_arrival);
         plan.warnings.extend(self.warn_about_rival(self.cluster(recording), lifetime, at));
-        plan.warnings.extend(self.warn_about_clock(reading, at));
+        plan.warnings.extend(self.warn_about_clock(reading, all, at));
         plan
     }
 
@@ -202,18 +208,32 @@ impl Timeline {
     }
 
     /// Returns a warning if the repository shows that the clock of the recorder, or another one, was wrong.
-    fn warn_about_clock(&self, reading: &Reading<'_>, at: u64) -> Option<String> {
+    fn warn_about_clock(&self, reading: &Reading<'_>, all: &[Reading<'_>], at: u64) -> Option<String> {
         let Reading { recording, revision, .. } = *reading;
+        let since = self.since(reading);
+        let is_ahead = |other: &Reading<'_>| {
+            reading.is_proven()
+                && other.revision > revision
+                && other.recording.last.last_arrival >= recording.first.first_arrival
+                && other.recording.file_with(revision + 1).is_some()
+                && self.arrival_second(other.recording, revision + 1) + MIN_CLOCK_ERROR
+                    < self.arrival_second(recording, revision + 1)
+                && self
+                    .written_after(recording.file_with(revision + 1).unwrap_or(&recording.last), revision + 1)
+                    .is_none()
+        };
         let contradicts = |backup: &usize| {
             let stored = self.stored(*backup);
             let is_early = stored.revision > revision && stored.created_at + MIN_CLOCK_ERROR < at;
-            let is_late = stored.revision < revision && stored.created_at > at.saturating_add(MIN_CLOCK_ERROR);
+            let is_late = stored.revision < revision && stored.created_at > since + MIN_CLOCK_ERROR && since > 0;
             (is_early || is_late) && self.fit(*backup, recording) >= Fit::Equal
         };
         let evidence = if self.is_future(recording.last.last_arrival) {
             "the recording ends in the future".to_owned()
         } else if !reading.is_proven() && self.ends_behind(recording) {
             "it was set back while the changes were recorded".to_owned()
+        } else if all.iter().any(is_ahead) {
+            "two recorders have different times for the same changes".to_owned()
         } else {
             let backup = self.backups_within(recording).into_iter().find(contradicts)?;
             format!("the time of the backup {} does not fit the recorded times", self.stored(backup).name)
@@ -267,18 +287,7 @@ impl Timeline {
                 return Ok(None);
             }
         }
-        // Before the first recording, a repository is only a list of backups.
-        let has_lost_files = match next {
-            Some(next) => next.reason == GapReason::FilesDeleted,
-            None => {
-                self.recordings.is_empty() && self.status.is_some_and(|status| status.last_revision > known.revision)
-            }
-        };
-        Ok((last.is_some()
-            || has_lost_files
-            || self.flawed_files().any(|(file, _)| file.contains_revision(known.revision + 1)))
-        .then(|| self.warn_about_gap(known, at))
-        .flatten())
+        Ok(self.warn_about_gap(known, at))
     }
 
     /// Returns the first recording that began after a time, unless the cluster was restored before it.
