@@ -204,6 +204,9 @@ impl<'a> Survey<'a> {
             Holder::Backup(backup) => {
                 Tail::of_backup(&self.timeline.stored(*backup).location, revision, self.identities, self.progress)
             }
+            Holder::Files(files) if !self.needs_keys && !files.iter().all(|file| self.can_decrypt(file)) => {
+                Err(Error::NoKey { path: self.repository.location.to_path(), message: String::new() })
+            }
             Holder::Files(files) => Tail::of_files(&self.repository.changes, files, revision, self.identities),
         };
         let flaw = match (&holder, &tail) {

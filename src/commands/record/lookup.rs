@@ -91,9 +91,7 @@ pub(super) fn resume(repository: &Repository, is_encrypted: bool) -> std::result
     }
     let open = OpenRecording { last_file: Some(last_file), ..OpenRecording::default() };
     // A damaged file after the newest good backup makes all later changes useless.
-    if let Some(base) = find_bases(&mut survey, &open).map_err(failed)?.iter().rfind(|base| base.is_good) {
-        survey.check_changes(base.created_at, Budget::USUAL).map_err(failed)?;
-    }
+    survey.check_changes(Budget::USUAL).map_err(failed)?;
     let bases = find_bases(&mut survey, &open).map_err(failed)?;
     let files = find_files(&mut survey).map_err(failed)?;
     let names = files.into_iter().rev().take_while(|name| !name.is_encrypted);
