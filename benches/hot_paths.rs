@@ -13,8 +13,8 @@ use bbolt::{
     BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, visit_entries_and_defects,
 };
 use dcos_etcd::base::progress::NoProgress;
-use dcos_etcd::member::raft::{BootstrapConfig, InitialMembership, derive_membership, wal};
 use dcos_etcd::snapshot::file::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, Manifest, SnapshotFile};
+use dcos_etcd::snapshot::raft::{BootstrapConfig, InitialMembership, derive_membership, wal};
 use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
 use dcos_etcd::snapshot::schema::{KeyValue, Revision};
 use dcos_etcd::snapshot::verify::{DatabaseSummary, VerifyOptions, verify};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::commands::restore::{AuthAndLeaseOptions, NoMoveHooks, RestoreOptions, RewriteOptions, restore};
-use dcos_etcd::member::raft::BootstrapConfig;
+use dcos_etcd::snapshot::raft::BootstrapConfig;
 use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::snapshot::schema::KeyVersion;
 use dcos_etcd::snapshot::verify::{VerifyReport, check_database_and_get_status};

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use dcos_etcd::member::raft::snap;
+use dcos_etcd::snapshot::raft::snap;
 use dcos_etcd_fuzz::{log, memory_limit, run_mutator};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 

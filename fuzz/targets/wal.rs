@@ -9,7 +9,7 @@ use std::fs;
 
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::member::inspect_member_dir;
-use dcos_etcd::member::raft::wal::read_wal_dir;
+use dcos_etcd::snapshot::raft::wal::read_wal_dir;
 use dcos_etcd_fuzz::{log, memory_limit, run_mutator, temp_files};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 

@@ -16,8 +16,8 @@ use super::verify::open_if_regular_file;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
-use crate::member::raft::wal::{self, WalSummary};
-use crate::member::raft::{ConfChange, snap};
+use crate::snapshot::raft::wal::{self, WalSummary};
+use crate::snapshot::raft::{ConfChange, snap};
 use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_bucket_and_read_meta};
 use crate::snapshot::verify::DatabaseSummary;
 
@@ -311,7 +311,7 @@ mod tests {
 
     use super::*;
     use crate::base::progress::NoProgress;
-    use crate::member::raft::fixture::create_three_member_cluster;
+    use crate::snapshot::raft::fixture::create_three_member_cluster;
 
     #[test]
     fn returns_an_empty_result_for_a_missing_directory() {

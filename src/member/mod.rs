@@ -1,6 +1,5 @@
 //! The data directory of a member.
 //!
-//! - [`raft`] reads and writes the WAL and the `.snap` files, and derives the membership of a new cluster.
 //! - [`find_member_lock`] detects a running etcd.
 //! - [`inspect_member_dir`] reads the state of any member.
 //! - [`verify_raft_files_and_membership`] checks that a directory contains exactly the files that a restore writes.
@@ -17,11 +16,10 @@
 //! (`wal-torn-inside`). Problems that etcd repairs itself are listed in [`MemberInspection::repaired_at_start`].
 //!
 //! Damaged files are safe to read: the functions return defects and never panic. The memory use is limited as described
-//! in [`bbolt`] and [`raft`].
+//! in [`bbolt`] and [`raft`](crate::snapshot::raft).
 
 mod in_use;
 mod inspect;
-pub mod raft;
 mod verify;
 
 #[cfg(test)]

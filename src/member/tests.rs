@@ -10,8 +10,8 @@ use tempfile::TempDir;
 
 use super::verify_raft_files_and_membership;
 use crate::base::hex::hex_id;
-use crate::member::raft::fixture::{create_test_config, create_three_member_cluster};
-use crate::member::raft::{InitialMembership, derive_membership, snap, wal};
+use crate::snapshot::raft::fixture::{create_test_config, create_three_member_cluster};
+use crate::snapshot::raft::{InitialMembership, derive_membership, snap, wal};
 use crate::snapshot::schema::{buckets, encode_conf_state_json};
 
 type BucketMap = BTreeMap<Vec<u8>, EntryMap>;

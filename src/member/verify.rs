@@ -9,8 +9,8 @@ use bbolt::{Database, Defect, FileSource, ReadError};
 
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::member::raft::wal::{encode_restored_wal_records, find_nonzero_byte, restored_wal_segment_name};
-use crate::member::raft::{InitialMembership, RESTORED_TERM, SEGMENT_SIZE, snap};
+use crate::snapshot::raft::wal::{encode_restored_wal_records, find_nonzero_byte, restored_wal_segment_name};
+use crate::snapshot::raft::{InitialMembership, RESTORED_TERM, SEGMENT_SIZE, snap};
 use crate::snapshot::schema::{buckets, encode_conf_state_json, open_key_bucket_and_read_meta};
 use crate::storage::disk;
 

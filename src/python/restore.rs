@@ -10,7 +10,7 @@ use crate::base::error::{Error, Result};
 use crate::commands::restore::{
     AuthAndLeaseOptions, MoveHooks, NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions, restore,
 };
-use crate::member::raft::BootstrapConfig;
+use crate::snapshot::raft::BootstrapConfig;
 use crate::storage::Location;
 
 /// Options of a restore, from a Python dictionary.

@@ -10,13 +10,13 @@ use super::*;
 use crate::base::progress::NoProgress;
 use crate::commands::list::{ListOptions, Listing};
 use crate::commands::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
-use crate::member::raft::fixture::create_single_member_config;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::changes::{
     ChangeFile, ChangeFileId, GapReason, LateRevisions, MemberHash, MergedChangeFile, RecordedChange,
     RecordedCompaction, RecordingStatus, encode_revision,
 };
 use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+use crate::snapshot::raft::fixture::create_single_member_config;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions};

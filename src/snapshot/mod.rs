@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`schema`] | the buckets and entries of etcd |
+//! | [`raft`] | the WAL and the `.snap` files that go with a database, and the membership of a new cluster |
 //! | [`file`](mod@file) | the formats of snapshot files: plain, compressed, and archives with a manifest |
 //! | [`verify`] | all checks that a snapshot must pass before a restore |
 //! | [`read`] | keys, their history and statistics, at any stored revision |
@@ -10,6 +11,7 @@
 
 pub mod compose;
 pub mod file;
+pub mod raft;
 pub mod read;
 pub mod schema;
 pub mod verify;

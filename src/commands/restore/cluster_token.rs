@@ -88,7 +88,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::member::raft::fixture::create_single_member_config;
+    use crate::snapshot::raft::fixture::create_single_member_config;
 
     fn options(rewrite: RewriteOptions) -> RestoreOptions {
         RestoreOptions { rewrite, ..RestoreOptions::new("m".into(), create_single_member_config()) }

@@ -25,7 +25,7 @@ use bbolt::{AppendedEntry, Database, DatabasePatch, EntryMap, ReadAt, ReadError}
 
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::member::raft::{InitialMembership, RESTORED_TERM};
+use crate::snapshot::raft::{InitialMembership, RESTORED_TERM};
 use crate::snapshot::schema::{Revision, buckets, encode_conf_state_json};
 use crate::snapshot::verify::DatabaseSummary;
 

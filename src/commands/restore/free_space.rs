@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::inputs::{CheckedRestoreInputs, WalDestination};
 use crate::base::error::{Error, Result};
-use crate::member::raft::SEGMENT_SIZE;
 use crate::repository::Source;
+use crate::snapshot::raft::SEGMENT_SIZE;
 use crate::snapshot::verify::temp_file_dirs;
 use crate::storage::disk::{create_unnamed_file, read_free_bytes};
 

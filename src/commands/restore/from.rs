@@ -12,9 +12,9 @@ use crate::base::clock::{current_unix_seconds, format_rfc3339};
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
-use crate::member::raft::{BootstrapConfig, derive_membership};
 use crate::repository::timeline::{Origin, Plan};
 use crate::repository::{Repository, Search, Selection, Source, Survey};
+use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::storage::Location;
 use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
 

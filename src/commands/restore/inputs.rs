@@ -10,9 +10,9 @@ use super::old_revisions::{SeenRevision, find_highest_local_revision};
 use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
-use crate::member::raft::derive_membership;
 use crate::member::{MemberInspection, find_member_lock, inspect_member_dir};
 use crate::repository::Source;
+use crate::snapshot::raft::derive_membership;
 use crate::storage::disk::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
 
 /// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with

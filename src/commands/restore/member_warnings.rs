@@ -8,7 +8,7 @@ use bbolt::{Database, ReadAt};
 use super::inputs::resolve_possibly_missing_path;
 use super::plan::RestorePlan;
 use crate::base::hex::hex_id;
-use crate::member::raft::{BootstrapConfig, derive_membership};
+use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::snapshot::schema::{StoredMember, buckets};
 
 /// Returns all warnings about the members of the new cluster.

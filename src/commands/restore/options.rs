@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use super::old_revisions::SeenRevision;
 use crate::base::error::{Error, Result};
-use crate::member::raft::BootstrapConfig;
+use crate::snapshot::raft::BootstrapConfig;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::encryption::Identities;
 

@@ -9,7 +9,7 @@ use bbolt::{DatabasePatch, Defect};
 
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::progress::Progress;
-use crate::member::raft::{BootstrapConfig, InitialMembership, derive_membership};
+use crate::snapshot::raft::{BootstrapConfig, InitialMembership, derive_membership};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
 use crate::storage::disk::run_while_repeatedly_syncing_file;
 

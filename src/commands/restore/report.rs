@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use crate::base::hex::hex_id;
 use crate::base::size::format_size;
-use crate::member::raft::snap;
 use crate::repository::Source;
 use crate::repository::changes::BuiltDatabaseFacts;
+use crate::snapshot::raft::snap;
 use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember, USUAL_BUMP};
 
 use super::member_warnings::warn_about_members;

@@ -10,9 +10,9 @@ use super::rewrite::RewriteOutcome;
 use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
-use crate::member::raft::{snap, wal};
 use crate::member::{find_member_lock, verify_raft_files_and_membership};
 use crate::repository::Source;
+use crate::snapshot::raft::{snap, wal};
 use crate::storage::disk::{OldDirDeletionError, StagedDir};
 
 /// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
@@ -150,8 +150,8 @@ mod tests {
 
     use super::super::{NoMoveHooks, restore};
     use super::*;
-    use crate::member::raft::fixture::create_single_member_config;
     use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::snapshot::raft::fixture::create_single_member_config;
     use crate::storage::Location;
 
     /// Progress callback that cancels after `accepted_calls` calls, counted from the moment when the member is in

@@ -17,7 +17,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::base::error::{Error, Result};
-use crate::member::raft::wal;
+use crate::snapshot::raft::wal;
 use crate::storage::disk::{StagedDir, sync_dir};
 
 use super::extras::copy_extra_files;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bbolt::{Database, ReadAt};
 
-use crate::member::raft::wal::{WalSummary, read_wal_dir};
+use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::open_key_bucket_and_read_meta;
 use crate::storage::disk::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
 
@@ -93,7 +93,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::member::raft::HardState;
+    use crate::snapshot::raft::HardState;
 
     #[test]
     fn separates_committed_writes_from_later_ones() {

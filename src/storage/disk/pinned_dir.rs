@@ -23,7 +23,7 @@
 //! | `restore`, `--replace`, `--discard-old`, `--owner` | [`StagedDir`](super::StagedDir), `private_dir.rs` |
 //! | missing parent directories | `private_dir.rs` |
 //! | copies of `fixtures` | `restore/extras.rs` |
-//! | look-ups in an existing member: locks, log, database | `member/`, `member/raft/wal/reader.rs` |
+//! | look-ups in an existing member: locks, log, database | `member/`, `snapshot/raft/wal/reader.rs` |
 //! | archives and snapshots that are written | [`NewFile`](super::NewFile) |
 //! | archives and snapshots that are read | `snapshot/file/snapshot_file.rs`, `snapshot/verify/bare_database.rs` |
 //! | temporary files without a name, removal of old temporary files | `temp_files.rs` |

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::member::raft::messages::WalRecord;
+use crate::snapshot::raft::messages::WalRecord;
 use crate::snapshot::schema::proto::{FieldValue, parse_fields};
 
 /// Size of a WAL segment in bytes: 64 million, not 64 MiB. etcd allocates the whole segment before it writes records to

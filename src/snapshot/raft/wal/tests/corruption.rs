@@ -1,8 +1,8 @@
 //! Replaces every number in a WAL by extreme values. Each change must cause a defect or a different result.
 
 use super::{WalEncoder, encode_restored_wal_records, read_one_segment};
-use crate::member::raft::fixture::create_three_member_cluster;
-use crate::member::raft::messages::WalRecord;
+use crate::snapshot::raft::fixture::create_three_member_cluster;
+use crate::snapshot::raft::messages::WalRecord;
 use crate::snapshot::schema::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
 
 /// Type and data of a WAL record.

@@ -204,7 +204,9 @@ fn can_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::raft::fixture::{create_single_member_config, create_test_config, create_three_member_cluster};
+    use crate::snapshot::raft::fixture::{
+        create_single_member_config, create_test_config, create_three_member_cluster,
+    };
 
     fn error_message(name: &str, initial_cluster: &str, advertised_urls: &str) -> String {
         match derive_membership(&create_test_config(name, initial_cluster, advertised_urls)) {

@@ -213,8 +213,8 @@ mod tests {
 
     use super::*;
     use crate::base::hex::hex;
-    use crate::member::raft::fixture::{create_single_member_config, create_three_member_cluster};
-    use crate::member::raft::membership::derive_membership;
+    use crate::snapshot::raft::fixture::{create_single_member_config, create_three_member_cluster};
+    use crate::snapshot::raft::membership::derive_membership;
 
     /// Encodes a `.snap` file with this v2 store and a correct checksum.
     fn encode_snap_file(store: &[u8], metadata: SnapshotMetadata) -> Vec<u8> {

@@ -11,8 +11,8 @@ use rustix::io::Errno;
 
 use super::frame::{SEGMENT_SIZE, WalEncoder, restored_wal_segment_name};
 use crate::base::error::{Error, Result};
-use crate::member::raft::membership::InitialMembership;
-use crate::member::raft::messages::{
+use crate::snapshot::raft::membership::InitialMembership;
+use crate::snapshot::raft::messages::{
     ConfChange, ConfState, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord,
 };
 use crate::storage::disk::sync_dir;
@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
     use crate::base::hex::hex;
-    use crate::member::raft::fixture::create_three_member_cluster;
+    use crate::snapshot::raft::fixture::create_three_member_cluster;
 
     #[test]
     fn encodes_the_same_records_as_etcdutl() {

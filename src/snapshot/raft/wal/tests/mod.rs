@@ -10,8 +10,8 @@ use tempfile::TempDir;
 
 use super::frame::{SEGMENT_SIZE, WalEncoder, wal_segment_name};
 use super::{WalSummary, encode_restored_wal_records, read_wal_dir, restored_wal_segment_name, write_restored_wal};
-use crate::member::raft::fixture::create_three_member_cluster;
-use crate::member::raft::messages::{
+use crate::snapshot::raft::fixture::create_three_member_cluster;
+use crate::snapshot::raft::messages::{
     ConfChange, ConfState, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord,
 };
 

@@ -15,7 +15,7 @@ use super::frame::{
     EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
 };
 use crate::base::error::{DefectCodeAndMessage, Error, Result};
-use crate::member::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
+use crate::snapshot::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 use crate::storage::disk::{PinnedDir, open_regular_file_unless_untrusted_symlink};
 
 /// Maximum size of a WAL record in bytes. The limit prevents a large memory allocation if a length word is damaged.
