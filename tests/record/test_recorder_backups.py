@@ -142,6 +142,22 @@ def test_backs_up_after_authentication_was_enabled(release_line: str, scratch: P
     assert "authentication was enabled after the backup" in list_warnings(repository, after)
 
 
+def test_backs_up_after_a_restart_with_a_user(scratch: Path) -> None:
+    """A running watch goes on after authentication was enabled, but a backup needs a user."""
+    repository = scratch / "backups"
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        with record(repository, cluster.endpoints, "--max-delay=1h") as recorder:
+            cluster.enable_auth()
+            secret = connect(cluster).put(b"key", b"secret")
+            recorder.wait_for_message("authentication is enabled: give a user")
+        with record(repository, cluster.endpoints, "--user=root:root") as recorder:
+            recorder.wait_for_message("backup: ")
+            recorder.wait_for(secret)
+            recorder.stop()
+
+    assert "authentication is enabled" in str(dcos_etcd.verify(repository).warnings)
+
+
 @pytest.mark.parametrize("version", ["3.5.1", None], ids=["status needs a token", "default"])
 def test_backs_up_after_a_user_was_deleted(version: str | None, scratch: Path) -> None:
     repository = scratch / "backups"

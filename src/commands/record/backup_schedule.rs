@@ -217,7 +217,7 @@ mod tests {
                 if job == Job::Check {
                     schedule.checked(Some(&bases), Moment { instant, unix_millis: time * 1000 });
                 } else {
-                    bases.push(Base { name: second.to_string(), created_at: time, is_good: true });
+                    bases.push(Base { name: second.to_string(), created_at: time, revision: 1, is_good: true });
                     schedule.backed_up(second.to_string(), instant);
                     times.push(second);
                 }
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn counts_backups_of_other_programs_unless_they_are_from_the_future() {
         for (created_at, first) in [(START - 400, 600), (START - 1400, 0), (START + 500, 0)] {
-            let bases = vec![Base { name: "other".to_owned(), created_at, is_good: true }];
+            let bases = vec![Base { name: "other".to_owned(), created_at, revision: 1, is_good: true }];
             assert_eq!(simulate(1700, bases, |second, _, _| START + second), [first, first + 1000]);
         }
     }

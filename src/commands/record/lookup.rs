@@ -94,9 +94,16 @@ pub(super) fn resume(repository: &Repository, is_encrypted: bool) -> std::result
     survey.check_changes(Budget::USUAL).map_err(failed)?;
     let bases = find_bases(&mut survey, &open).map_err(failed)?;
     let files = find_files(&mut survey).map_err(failed)?;
-    let names = files.into_iter().rev().take_while(|name| !name.is_encrypted);
+    let names = files.iter().copied().rev().take_while(|name| !name.is_encrypted);
     let read = names.map(|name| Ok((name, changes.read_file(&name, &identities)?)));
-    let position = Position::after(read, changes.read_status().ok().flatten()).map_err(failed)?;
+    let mut position = Position::after(read, changes.read_status().ok().flatten()).map_err(failed)?;
+    // The last file can have a newer state than the backup: a recorder without a user can't back up a cluster that has
+    // enabled authentication.
+    if let Some(base) = bases.iter().rfind(|base| base.is_good)
+        && let Some(name) = files.iter().find(|name| name.contains_revision(base.revision))
+    {
+        position.auth = changes.read_file(name, &identities).ok().and_then(|file| file.header.auth_at(base.revision));
+    }
     Ok(Resumed { position, last_file, bases })
 }
 

@@ -65,7 +65,7 @@ pub(super) struct Position {
     pub(super) has_backup: bool,
     /// Last known compaction.
     pub(super) compaction: RecordedCompaction,
-    /// Last known state of authentication.
+    /// State of authentication in the last backup that was taken or requested.
     pub(super) auth: Option<AuthStatus>,
     /// CRC-32C of the changes of each of the last revisions.
     recent_hashes: BTreeMap<i64, u32>,
@@ -92,7 +92,6 @@ impl Position {
             let (name, file) = file?;
             let position = position.get_or_insert_with(|| Self::after_last_file(&name, &file, status));
             let first_compared = position.last_revision + 1 - COMPARED_REVISIONS;
-            position.auth = position.auth.or(file.header.auth_at(i64::MAX));
             file.visit_revisions(i64::MAX, |recorded| {
                 if recorded.revision >= first_compared {
                     position.add_hash(recorded.revision, recorded.encoded);

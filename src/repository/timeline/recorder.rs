@@ -23,6 +23,8 @@ pub struct Base {
     pub name: String,
     /// Unix time in seconds.
     pub created_at: u64,
+    /// Revision in its name.
+    pub revision: i64,
     /// False if the backup is known to be bad. A backup that can't be read may be good.
     pub is_good: bool,
 }
@@ -96,7 +98,12 @@ impl Timeline {
             if is_base {
                 let is_good = matches!(self.problem(backup), None | Some(BackupProblem::Unreadable));
                 has_good |= is_good && stored.created_at <= self.now;
-                bases.push(Base { name: stored.name.clone(), created_at: stored.created_at, is_good });
+                bases.push(Base {
+                    name: stored.name.clone(),
+                    created_at: stored.created_at,
+                    revision: stored.revision,
+                    is_good,
+                });
             }
         }
         if !open.known_bases.is_empty() {
