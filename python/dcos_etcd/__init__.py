@@ -1,9 +1,9 @@
 """Back up, verify, restore and inspect etcd v3 clusters. No `etcdctl` is needed.
 
     >>> import dcos_etcd
-    >>> report = dcos_etcd.backup("etcd.tar.gz", endpoints=["https://10.0.0.1:2379"])  # doctest: +SKIP
-    >>> dcos_etcd.verify("etcd.tar.gz").status.revision  # doctest: +SKIP
-    1042
+    >>> report = dcos_etcd.backup("etcd.tar.gz", endpoints=["http://127.0.0.1:2379"])
+    >>> dcos_etcd.verify("etcd.tar.gz").status.revision
+    6
 
 - `backup` saves a cluster to one archive. `verify` and `status` check a snapshot file.
 - `restore` creates a data directory from a snapshot.

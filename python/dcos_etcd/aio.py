@@ -2,7 +2,7 @@
 
     >>> import asyncio
     >>> from dcos_etcd import aio
-    >>> report = asyncio.run(aio.backup("etcd.tar.gz", endpoints="http://10.0.0.1:2379"))  # doctest: +SKIP
+    >>> report = asyncio.run(aio.backup("etcd.tar.gz", endpoints="http://127.0.0.1:2379"))
 
 Each coroutine has the same arguments, results and exceptions as the function with the same name in `dcos_etcd`.
 `await apply(plan)` does the same as `plan.apply()`.

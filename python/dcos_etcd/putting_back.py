@@ -1,10 +1,10 @@
 """Writes keys of a snapshot to a live cluster.
 
 >>> import dcos_etcd
->>> plan = dcos_etcd.plan_put_back("etcd.tar.gz", ["http://10.0.0.1:2379"], prefix="/calico/")  # doctest: +SKIP
->>> [(change.action, change.key) for change in plan]  # doctest: +SKIP
-[("create", b"/calico/ready")]
->>> plan.apply().created  # doctest: +SKIP
+>>> plan = dcos_etcd.plan_put_back("monday.tar.gz", ["http://127.0.0.1:2379"], prefix="/calico/")
+>>> [(change.action, change.key) for change in plan]
+[('create', b'/calico/ready')]
+>>> plan.apply().created
 1
 """
 

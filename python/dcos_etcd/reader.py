@@ -1,10 +1,13 @@
 """Reads the keys and the state of a snapshot without a server, at any revision that the snapshot still contains.
 
 >>> import dcos_etcd
->>> with dcos_etcd.open("etcd.tar.gz") as snapshot:  # doctest: +SKIP
+>>> with dcos_etcd.open("monday.tar.gz") as snapshot:
 ...     snapshot["/calico/ready"].value
-...     for entry in snapshot.at_revision(1200).range(prefix="/calico/"):
+...     for entry in snapshot.at_revision(3).range(prefix="/calico/"):
 ...         print(entry.key, entry.mod_revision)
+b'true'
+b'/calico/pool/10.0.0.0-8' 3
+b'/calico/ready' 2
 """
 
 from __future__ import annotations

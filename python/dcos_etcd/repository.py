@@ -2,9 +2,9 @@
 
 >>> import dcos_etcd
 >>> repository = dcos_etcd.Repository("s3://backups/etcd")
->>> repository.backup(endpoints="http://10.0.0.1:2379")  # doctest: +SKIP
->>> repository.list().snapshots[-1].revision  # doctest: +SKIP
-1042
+>>> report = repository.backup(endpoints="http://127.0.0.1:2379")
+>>> repository.list().snapshots[-1].revision
+6
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
     """Create a snapshot file with the data that a server would have after writing these keys in this order.
 
-        >>> make_snapshot("etcd.db", {"/a": "1", "/b": ["old", "new"], "/c": [b"1", None]})  # doctest: +SKIP
+        >>> make_snapshot("etcd.db", {"/a": "1", "/b": ["old", "new"], "/c": [b"1", None]})
         6
 
     Each version gets its own revision, starting with 2. The file has the format of `etcdctl snapshot save` in etcd 3.5,

@@ -1,24 +1,28 @@
-"""Starts real etcd clusters on 127.0.0.1 for tests. The pytest fixtures are in `dcos_etcd.pytest_plugin`.
+r"""Starts real etcd clusters on 127.0.0.1 for tests. The pytest fixtures are in `dcos_etcd.pytest_plugin`.
 
-    >>> from dcos_etcd.testing import Cluster
-    >>> with Cluster(members=3) as cluster:  # doctest: +SKIP
+    >>> import dcos_etcd
+    >>> from dcos_etcd.testing import Cluster, make_snapshot
+    >>> with Cluster(members=3) as cluster:
     ...     cluster.etcdctl("put", "key", "value")
-    ...     dcos_etcd.backup("etcd.tar.gz", **cluster.access)
+    ...     report = dcos_etcd.backup("etcd.tar.gz", **cluster.access)
+    'OK\n'
 
 In coroutines, use `async with Cluster(members=3) as cluster`. Snapshots can be created without a server, and a cluster
 can start from a snapshot:
 
-    >>> make_snapshot("etcd.db", {"/a": "1", "/b": ["old", "new"]})  # doctest: +SKIP
+    >>> make_snapshot("etcd.db", {"/a": "1", "/b": ["old", "new"]})
     4
-    >>> with Cluster.restored("etcd.db", members=3) as cluster:  # doctest: +SKIP
+    >>> with Cluster.restored("etcd.db", members=3) as cluster:
     ...     cluster.etcdctl("get", "/b")
+    '/b\nnew\n'
 
 A `Cluster` has its names and URLs before it is started, so a test can restore the data directories for it:
 
-    >>> cluster = Cluster(members=3)  # doctest: +SKIP
-    >>> for member in cluster.members:  # doctest: +SKIP
-    ...     dcos_etcd.restore("etcd.tar.gz", **member.restore_arguments)
-    >>> cluster.start()  # doctest: +SKIP
+    >>> cluster = Cluster(members=3)
+    >>> for member in cluster.members:
+    ...     report = dcos_etcd.restore("etcd.tar.gz", **member.restore_arguments)
+    >>> cluster.start()
+    >>> cluster.close()
 
 Servers listen only on 127.0.0.1. Their ports are reserved as long as the `Cluster` exists. They are killed when the
 process that started them ends, even if it is killed. Only `Certificates.create` needs another package (trustme).
