@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import random
 import subprocess
 import sys
 import threading
@@ -40,7 +41,7 @@ def small_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
         1, binaries=find_etcd(request.param), directory=tmp_path_factory.mktemp("small_cluster"), extra_args=QUICK_START
     ) as cluster:
         for number in range(5):
-            cluster.etcdctl("put", f"key{number}", stdin=os.urandom(50_000))
+            cluster.etcdctl("put", f"key{number}", stdin=random.Random(number).randbytes(50_000))
         cluster.etcdctl("del", "key0")
         cluster.etcdctl("put", "/calico/a", "")
         cluster.add_member(learner=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pty
+import random
 import subprocess
 from pathlib import Path
 
@@ -224,7 +225,7 @@ def test_keeps_leases_of_the_cluster(etcd_state: Cluster, tmp_path: Path) -> Non
 
 def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
-    make_snapshot(archive, {f"/a/{number:02}": os.urandom(1_000_000) for number in range(12)})
+    make_snapshot(archive, {f"/a/{number:02}": random.Random(number).randbytes(1_000_000) for number in range(12)})
     # etcd updates the used space when it commits to the database, which it does here after each write.
     with etcd_cluster(
         1, extra_args=[*QUICK_START, "--quota-backend-bytes=5000000", "--backend-batch-limit=1"]

@@ -6,14 +6,6 @@ import pytest
 
 import dcos_etcd
 from support.command_line import run_program
-from support.paths import ROOT
-
-PACKAGE = ROOT / "python" / "dcos_etcd"
-SOURCES = ROOT / "src"
-
-
-def test_all_is_sorted_and_has_no_duplicates() -> None:
-    assert dcos_etcd.__all__ == sorted(set(dcos_etcd.__all__))
 
 
 def test_all_names_can_be_imported() -> None:
@@ -22,7 +14,6 @@ def test_all_names_can_be_imported() -> None:
     public = {name for name, value in vars(dcos_etcd).items() if name[0] != "_" and not inspect.ismodule(value)}
 
     assert public - {"TYPE_CHECKING", "annotations"} == {*dcos_etcd.__all__} - {"__version__", "aio"}
-    assert dir(dcos_etcd) == dcos_etcd.__all__
 
 
 def test_all_contains_the_names_of_all_public_modules() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -30,7 +30,7 @@ class BackgroundWriter:
 
     def _write_keys(self) -> None:
         while not self._stop.is_set():
-            self._gateway.put(b"key%d" % (self._count % 7), os.urandom(9000))
+            self._gateway.put(b"key%d" % (self._count % 7), random.Random(self._count).randbytes(9000))
             self._count += 1
             time.sleep(PAUSE)
 
