@@ -1,7 +1,7 @@
 """Creates the first corpus for every fuzz target from snapshots, logs and archives of real etcd servers.
 
 The script starts a small cluster for each installed release line and stores one example of every kind of data. The
-corpus is not committed.
+corpus is not committed. Change files and encrypted archives are copied from the test files of a release.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import argparse
 import gzip
 import hashlib
 import io
+import shutil
 import sys
 import tarfile
 import tempfile
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
 
 SEGMENT = b"\nSEGMENT"
 """Separator between WAL segments in one input; the same as `dcos_etcd_fuzz::log::SEGMENT`."""
+
+RELEASE = Path(__file__).parent.parent / "tests/project/releases/205dcd449a"
+"""The same as `dcos_etcd_fuzz::RELEASE`."""
 
 LINES = ("3.4", "3.5", "3.6", "3.7")
 
@@ -57,6 +61,11 @@ def main() -> None:
                 seeds += 1
     if not seeds:
         sys.exit("found no etcd binaries; run `make etcd-binaries` to download them")
+    for target, pattern in (("archive", "*.age"), ("changes", "repository/changes/*.zst")):
+        (directory / target).mkdir(exist_ok=True)
+        for path in RELEASE.glob(pattern):
+            shutil.copy(path, directory / target)
+            seeds += 1
     print(f"{seeds} corpus files in {directory}")
 
 

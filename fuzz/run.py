@@ -20,12 +20,14 @@ HERE = Path(__file__).parent
 CORPUS = HERE / "corpus"
 FINDINGS = HERE / "findings"
 
-TARGETS = ("bbolt", "snapshot", "archive", "wal", "snap")
+TARGETS = ("bbolt", "snapshot", "archive", "changes", "wal", "snap")
 
 LIMITS = ("-max_len=65536", "-rss_limit_mb=2048", "-timeout=30")
 """Limits: input size in bytes, memory of the process in MiB, and seconds per input. The targets also have their own
 memory limits.
 """
+
+BUILD = ("cargo", "build", "--profile=fuzz", "--features=libfuzzer", "--quiet", "--locked")
 
 PARALLEL_TARGETS = 2
 
@@ -41,8 +43,8 @@ def main() -> int:
     targets = arguments.targets or list(TARGETS)
     if unknown := set(targets) - set(TARGETS):
         parser.error(f"unknown target: {', '.join(sorted(unknown))}")
-    subprocess.run(["cargo", "build", "--release", "--quiet", "--locked"], cwd=HERE, check=True)
-    if not CORPUS.is_dir():
+    subprocess.run(BUILD, cwd=HERE, check=True)
+    if not all((CORPUS / target).is_dir() for target in targets):
         subprocess.run([sys.executable, HERE / "corpus.py", CORPUS], check=True)
     FINDINGS.mkdir(exist_ok=True)
     with ThreadPoolExecutor(PARALLEL_TARGETS) as pool:
@@ -89,7 +91,7 @@ def run_target(target: str, seconds: int) -> bool:
 
 def find_target_binary(target: str) -> Path:
     """Return the path of a built target. The directory depends on the platform."""
-    [found] = HERE.glob(f"target/*/release/{target}")
+    [found] = HERE.glob(f"target/*/fuzz/{target}")
     return found
 
 

@@ -1,4 +1,4 @@
-//! Mutates archives in one place: in the compression, in the tar, or in the block index.
+//! Mutates archives in one place: in the encryption, in the compression, in the tar, or in the block index.
 
 use std::io::{Read, Write};
 
@@ -23,7 +23,7 @@ const KEY_REVISIONS: &[u8] = b"key_revisions.bin\0";
 
 /// Mutates an archive or a compressed database.
 pub fn mutate(bytes: &mut Vec<u8>, max_len: usize, rng: &mut Rng) {
-    if rng.u8(..4) == 0 {
+    if bytes.starts_with(b"age-encryption.org/") || rng.u8(..4) == 0 {
         mutate_compressed_bytes(bytes, max_len, rng);
         return;
     }

@@ -4,6 +4,7 @@
 //! checksums after each change; the targets change nothing.
 
 pub mod archive;
+pub mod changes;
 pub mod database;
 pub mod log;
 pub mod memory_limit;
@@ -11,7 +12,18 @@ pub mod mutations;
 pub mod readers;
 pub mod temp_files;
 
+use std::path::Path;
+use std::sync::LazyLock;
+
+use dcos_etcd::storage::encryption::Identities;
 use fastrand::Rng;
+
+/// Directory with the files that a release has written.
+pub const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/project/releases/205dcd449a");
+
+/// The key of the encrypted files in [`RELEASE`].
+pub static IDENTITIES: LazyLock<Identities> =
+    LazyLock::new(|| Identities::read_file(&Path::new(RELEASE).join("identity.txt")).expect("the release has a key"));
 
 /// Mutates the first `size` bytes of `data` with the function `mutate`, for libFuzzer's `fuzz_mutator!`. Returns the
 /// new size of the input in `data`.

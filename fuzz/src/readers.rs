@@ -12,10 +12,9 @@ use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan
 use dcos_etcd::snapshot::schema::KeyVersion;
 use dcos_etcd::snapshot::verify::{VerifyReport, check_database_and_get_status};
 use dcos_etcd::storage::Location;
-use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd::{Error, Result};
 
-use crate::temp_files;
+use crate::{IDENTITIES, temp_files};
 
 /// Number of keys that are also read one by one.
 const SINGLE_KEYS: usize = 8;
@@ -30,13 +29,13 @@ pub fn read_snapshot_with_all_readers(path: &Path, verify_report: Option<&Verify
         Ok(count) => assert!((count..=count + 1).contains(&report.status.total_key), "{count} live keys in {report:?}"),
         Err(error) => panic!("verified, but {error}"),
     }
-    let found = check_database_and_get_status(&Location::local(path), &Identities::default(), &NoProgress)
+    let found = check_database_and_get_status(&Location::local(path), &IDENTITIES, &NoProgress)
         .expect("a verified snapshot has figures");
     assert_eq!(found.status, report.status);
 }
 
 fn compare_readers_and_count_keys(path: &Path, is_verified: bool) -> Result<u64> {
-    let store = Arc::new(SnapshotReader::open_snapshot(&Location::local(path), &Identities::default(), &NoProgress)?);
+    let store = Arc::new(SnapshotReader::open_snapshot(&Location::local(path), &IDENTITIES, &NoProgress)?);
     let mut expected_keys = ExpectedKeys::default();
     let mut scan = RevisionScan::create_scan_of_all_revisions(Arc::clone(&store), KeyRange::with_prefix(b""));
     scan.visit_remaining_entries_until_break(&NoProgress, &mut |stored| {
@@ -161,8 +160,7 @@ impl ExpectedKeys {
 /// Restores a verified snapshot and compares the restored keys. The restore must not fail. `options_seed` selects the
 /// options of the restore.
 pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32) {
-    let Ok(store) =
-        SnapshotReader::open_snapshot(&Location::local(path), &Identities::default(), &NoProgress).map(Arc::new)
+    let Ok(store) = SnapshotReader::open_snapshot(&Location::local(path), &IDENTITIES, &NoProgress).map(Arc::new)
     else {
         return;
     };
@@ -208,12 +206,9 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         Err(error) => panic!("verified, but {error} with {rewrite:?} and a bump by {bump:?}"),
     }
     if !dry_run {
-        let after = SnapshotReader::open_snapshot(
-            &Location::local(data_dir.join("member/snap/db")),
-            &Identities::default(),
-            &NoProgress,
-        )
-        .map(Arc::new);
+        let after =
+            SnapshotReader::open_snapshot(&Location::local(data_dir.join("member/snap/db")), &IDENTITIES, &NoProgress)
+                .map(Arc::new);
         let after = after.expect("a restored database opens");
         let at = rewrite.revision.unwrap_or(current);
         if rewrite.prefixes.is_empty() && rewrite.exclude_prefixes.is_empty() && current > 0 && bump.is_none() {

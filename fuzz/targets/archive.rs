@@ -1,4 +1,5 @@
 //! Fuzz target for archives and database files: detects, extracts and verifies them, and reads them with random access.
+//! The files can be encrypted for the key in `IDENTITIES`.
 
 #![no_main]
 
@@ -12,8 +13,7 @@ use dcos_etcd::snapshot::file::{RandomAccessArchive, SnapshotFile};
 use dcos_etcd::snapshot::read::SnapshotReader;
 use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
 use dcos_etcd::storage::Location;
-use dcos_etcd::storage::encryption::Identities;
-use dcos_etcd_fuzz::{archive, memory_limit, readers, run_mutator, temp_files};
+use dcos_etcd_fuzz::{IDENTITIES, archive, memory_limit, readers, run_mutator, temp_files};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 
 fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
@@ -24,7 +24,7 @@ fuzz_target!(|bytes: &[u8]| {
     let path = temp_files::write_temp_file("archive", bytes);
     // The limit is the memory that the documentation of `archive` allows.
     memory_limit::set_memory_limit(bytes, 160 << 20, 16);
-    let Ok(file) = SnapshotFile::open(&Location::local(&path), &Identities::default()) else { return };
+    let Ok(file) = SnapshotFile::open(&Location::local(&path), &IDENTITIES) else { return };
     let target = temp_files::create_temp_file("database");
     let extracted = file.extract_database(&target, &channel().0, &NoProgress);
     let database = fs::read(temp_files::temp_dir().join("database")).expect("the file was created");
@@ -35,11 +35,11 @@ fuzz_target!(|bytes: &[u8]| {
         check_random_reads(&random, extracted.is_ok().then_some(&database));
     }
     if extracted.is_ok() {
-        let verified = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).ok();
+        let options = VerifyOptions { identities: IDENTITIES.clone(), ..VerifyOptions::default() };
+        let verified = verify(&Location::local(&path), &options, &NoProgress).ok();
         readers::read_snapshot_with_all_readers(&path, verified.as_ref());
     } else {
-        let _ =
-            SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress).map(Arc::new);
+        let _ = SnapshotReader::open_snapshot(&Location::local(&path), &IDENTITIES, &NoProgress).map(Arc::new);
     }
 });
 
