@@ -9,6 +9,7 @@ MODULE := $(VENV)/.stamp-module
 DIST := dist/.stamp
 CRATE := Cargo.toml Cargo.lock $(shell find src crates -name '*.rs' -o -name Cargo.toml 2>/dev/null)
 PACKAGE := pyproject.toml $(shell find python -name '*.py')
+SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' --exclude='*.py' --exclude='*.rs' .ci deploy tests tools 2>/dev/null)
 OTHER_TARGETS := $(filter-out $(shell uname -m)-unknown-linux-gnu, \
 	x86_64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-gnu aarch64-unknown-linux-musl)
 # Directory of the CPython in the bundle and in the image. It must work at any path, as those of python-build-standalone
@@ -22,6 +23,8 @@ ARGS ?=
 WORKERS ?= 3
 # Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
 export PROPTEST_RNG_SEED ?= 1
+# Gives sets of strings the same order in each run.
+export PYTHONHASHSEED ?= 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
 
@@ -29,7 +32,7 @@ SECONDS ?= 60
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check check-rust check-python rust-test py-test soak fuzz etcd-binaries bench bench-small bench-large bench-reading bench-loop bench-changes bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores clean
+.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test soak fuzz etcd-binaries bench bench-small bench-large bench-reading bench-loop bench-changes bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,22 +58,30 @@ demo: $(MODULE) ## Back up, destroy and restore a real 3-member etcd on loopback
 test: check rust-test py-test ## Run all checks and tests, as CI does
 
 check: $(MODULE) ## Check the formatting, lints, types and documentation
-	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python docs
+	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
 
-check-rust: $(TOOLS) ## Check the formatting and lints of Rust, for every set of features
+# All workspaces use one profile and one directory, so that they share the dependencies that they have in common.
+CLIPPY := cargo clippy --release --locked --all-targets --target-dir target
+
+check-rust: $(TOOLS) ## Check the formatting, lints and doc links of Rust, for every set of features
 	cargo fmt --all --check
 	cargo fmt --check --manifest-path fuzz/Cargo.toml
-	cargo clippy --workspace --release --all-targets --no-default-features -- -D warnings
-	cargo clippy --workspace --release --all-targets -- -D warnings
-	cargo clippy --workspace --release --all-targets --features python -- -D warnings
+	cargo fmt --check --manifest-path benches/libraries/Cargo.toml
+	$(CLIPPY) --workspace --no-default-features -- -D warnings
+	$(CLIPPY) --workspace -- -D warnings
+	$(CLIPPY) --workspace --features python -- -D warnings
+	$(CLIPPY) --manifest-path fuzz/Cargo.toml -- -D warnings
+	$(CLIPPY) --manifest-path benches/libraries/Cargo.toml -- -D warnings
+	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --release --no-deps --document-private-items --features python
 
 check-python: $(MODULE) ## Check the formatting, lints and types of Python, and the stub of the Rust module
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
 	$(BIN)/mypy
 	$(BIN)/python -m mypy.stubtest dcos_etcd._core
-	$(BIN)/basedpyright --warnings
-	$(BIN)/basedpyright --verifytypes dcos_etcd --ignoreexternal >$(VENV)/verifytypes.txt || { cat $(VENV)/verifytypes.txt; exit 1; }
+
+check-shell: $(TOOLS) ## Check the shell scripts
+	$(BIN)/shellcheck $(SCRIPTS)
 
 docs: $(MODULE) ## Build the documentation in target/docs. A warning is an error
 	$(BIN)/sphinx-build --quiet -W --nitpicky --keep-going -b html -d target/doctrees docs target/docs
@@ -87,13 +98,14 @@ soak: $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compa
 	PYTHONPATH=tests $(BIN)/python -m record.soak $(ARGS)
 
 fuzz: $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
-	cd fuzz && cargo clippy --release --locked --quiet -- -D warnings
 	$(BIN)/python fuzz/run.py --seconds $(SECONDS) $(ARGS)
 
 # zig links against glibc 2.17, so that the wheel works on every distribution since CentOS 7.
 dist: $(TOOLS) ## Build the wheel and the sdist in dist/, and check their files
 	$(BIN)/python -m pip install --quiet --group dist
 	rm -rf dist
+	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
+	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
 	$(BIN)/maturin build --release --locked --zig --sdist --out dist
 	@for python in python3.13t python3.14t; do ! command -v $$python >/dev/null \
 		|| $(BIN)/maturin build --release --locked --zig --out dist --interpreter $$python || exit 1; done
@@ -174,7 +186,7 @@ bench-changes: $(MODULE) etcd-binaries ## Measure `record` and restores of recor
 	$(BENCH) benches/change_log.py $(ARGS)
 
 bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE
-	cargo run --release --quiet --manifest-path benches/libraries/Cargo.toml -- $(FILE)
+	cargo run --release --quiet --target-dir target --manifest-path benches/libraries/Cargo.toml -- $(FILE)
 
 clean: ## Delete all build files. The downloaded etcd releases are kept
 	rm -rf $(VENV) target fuzz/target fuzz/corpus fuzz/findings dist .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -1,7 +1,6 @@
 """Tests whether a backup, or the recorded data of any moment, can be restored (`Repository.drill`)."""
 
 # The unused imports are released names of this module.
-# pyright: reportUnusedImport=false
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
 """Draws charts of statistics and diagnoses with matplotlib."""
 
-# Pyright reports no unknown types here, because matplotlib does not declare most types of its keyword arguments.
-# pyright: reportUnknownMemberType=false
-
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal

@@ -57,13 +57,12 @@ class History:
 
     def observe_past(self, gateway: Gateway) -> None:
         """Reads the inherited revisions, back to the last compaction. A restore can have changed them."""
-        for revision in range(self.inherited - 1, 0, -1):
-            try:
+        try:
+            for revision in range(self.inherited - 1, 0, -1):
                 self.fingerprints[revision] = fingerprint(gateway.range(*COMPARED_KEYS, revision=str(revision)))
-            except GatewayError as error:
-                if "compacted" not in str(error):
-                    raise
-                return
+        except GatewayError as error:
+            if "compacted" not in str(error):
+                raise
 
     def find_error(self, revision: int, at: float) -> float:
         """Returns the seconds by which a revision is certainly too new for a time, or as a negative number too old."""
