@@ -11,7 +11,7 @@ from pathlib import Path
 import dcos_etcd
 
 _FLAGS = r"--revision (?P<revision>\d+)|--at (?P<at>\d{4}-[\d-]+T[\d:]+)Z"
-_ADVICE = re.compile(rf"(?:(?P<path>/\S+/snapshots/[\w.-]+)'? )?(?P<flags>(?:(?:{_FLAGS}) ?)+)")
+_ADVICE = re.compile(rf"(?:(?P<path>/[^\s']+)'? )?(?P<flags>(?:(?:{_FLAGS}) ?)+)")
 
 
 @dataclass(frozen=True)
