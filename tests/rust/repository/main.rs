@@ -1,0 +1,143 @@
+//! Tests random repositories against a model, without servers.
+//!
+//! A seed gives a [`World`]: clusters that write, are restored and are recorded, and files that get lost or damaged. A
+//! [`Trial`] compares the answers of the product with what the clusters had. `DCOS_ETCD_TEST_SEEDS=100..2000` chooses
+//! other seeds, and `DCOS_ETCD_TEST_SEEDS=7` a single one, whose repository is kept if it fails.
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    clippy::print_stderr,
+    reason = "a failed unwrap in a test is a failed test, and a failed seed prints its story"
+)]
+
+mod advice;
+mod dice;
+mod files;
+mod history;
+mod oracle;
+mod product;
+mod recorder;
+mod trial;
+mod world;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::dice::Dice;
+use crate::product::{KeepRules, Product, Query};
+use crate::trial::Trial;
+use crate::world::{World, random_rewrite};
+
+const DEFAULT_SEEDS: Range<u64> = 0..20;
+
+/// Number of revisions, and of seconds, that a trial asks for.
+const SAMPLES: usize = 12;
+
+/// Of this many seeds, one asks for all revisions and seconds.
+const EXHAUSTIVE_EVERY: u64 = 20;
+
+type Faults = BTreeMap<&'static str, String>;
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = std::env::var("DCOS_ETCD_TEST_SEEDS") else { return DEFAULT_SEEDS };
+    let parse = |text: &str| text.parse::<u64>().unwrap();
+    text.split_once("..").map_or_else(|| parse(&text)..parse(&text) + 1, |(start, end)| parse(start)..parse(end))
+}
+
+/// Runs a test with the world of each seed. Prints the story and the faults of each seed that fails.
+fn for_each_world(test: impl Fn(u64, &mut World, &Product) -> Faults) {
+    let mut failed = BTreeMap::<_, Vec<_>>::new();
+    for seed in seeds() {
+        let (mut world, product) = (World::generate(seed), Product::new());
+        world.scene.files.write(&product.repository());
+        let faults = test(seed, &mut world, &product);
+        if faults.is_empty() {
+            continue;
+        }
+        eprintln!("\nseed {seed}:\n  {}", world.story.join("\n  "));
+        for (property, example) in faults {
+            eprintln!("  seed {seed} breaks \"{property}\": {example}");
+            failed.entry(property).or_default().push(seed);
+        }
+        if seeds().count() == 1 {
+            eprintln!("  the repository is kept in {}", product.keep().display());
+        }
+    }
+    assert!(failed.is_empty(), "broken properties and their seeds: {failed:?}");
+}
+
+fn samples(seed: u64) -> usize {
+    if seed.is_multiple_of(EXHAUSTIVE_EVERY) { usize::MAX } else { SAMPLES }
+}
+
+#[test]
+fn answers_are_true() {
+    for_each_world(|seed, world, product| {
+        let mut trial = Trial::new(world, product, seed, samples(seed));
+        trial.run();
+        trial.faults
+    });
+}
+
+#[test]
+fn prune_keeps_what_the_kept_backups_need() {
+    for_each_world(|seed, world, product| {
+        let mut dice = Dice(!seed);
+        let rules = match dice.number(0..=5) {
+            0 => KeepRules { hourly: 1 + dice.index(3), ..KeepRules::default() },
+            1 => KeepRules { within_seconds: dice.pick(&[10, 100, 3600]), ..KeepRules::default() },
+            _ => KeepRules { last: dice.pick(&[1, 1, 2, 3, 100]), ..KeepRules::default() },
+        };
+        let has_key = dice.chance(50);
+        let kept = match product.prune(rules, has_key, true) {
+            Ok(kept) => kept,
+            Err(error) => return Faults::from([("prune works", error)]),
+        };
+        let queries = dice.sample(world.queries_of_backups(&kept), samples(seed));
+        let before: Vec<_> = queries.iter().map(|query| product.read(query)).collect();
+
+        assert_eq!(product.prune(rules, has_key, false), Ok(kept.clone()));
+
+        world.scene.files.note_deletions(&product.repository());
+        world.tell(&format!("prune with {rules:?} and has_key: {has_key} keeps {kept:?}"));
+        let mut trial = Trial::new(world, product, !seed, samples(seed));
+        for (query, before) in queries.iter().zip(before) {
+            let (Ok(before), after) = (before, trial.ask(query)) else { continue };
+            let is_kept = after.as_ref().is_ok_and(|after| after.data == before.data);
+            let was_right = query.at.is_none_or(|at| world.is_data_at(at, before.revision, &before.data));
+            trial.judge(is_kept || !was_right || !before.warnings.is_empty(), "prune loses nothing", query, &after);
+        }
+        trial.run();
+        trial.faults
+    });
+}
+
+#[test]
+fn all_members_get_the_same_cluster() {
+    for_each_world(|seed, world, product| {
+        let mut dice = Dice(!seed);
+        let files = &world.scene.files;
+        let revisions = files.changes.iter().map(|it| it.last).chain(files.backups.iter().map(|it| it.revision));
+        let seconds = files.backups.iter().map(|it| it.file.written_at / 1000).chain(world.recorded_seconds());
+        let mut queries: Vec<_> = revisions.map(Query::revision).collect();
+        if dice.chance(40) {
+            queries = seconds.map(Query::at).collect();
+        }
+        let (query, rewrite) = (dice.pick(&queries), random_rewrite(&mut dice));
+        let Ok(answer) = product.read(&query) else { return Faults::new() };
+        let Some(source) = world.histories_with(answer.revision, &answer.data).pop() else { return Faults::new() };
+        let first = product.plan_restore(&query, rewrite);
+
+        world.tell(&format!("the first member is restored with {query}"));
+        world.continue_from(source, answer.revision, rewrite);
+        world.scene.files.write(&product.repository());
+
+        let last = product.plan_restore(&query, rewrite);
+        let is_same = first.is_ok() && first == last;
+        Faults::from_iter(
+            (!is_same).then(|| ("a later member gets the same cluster", format!("{first:?}, then {last:?}"))),
+        )
+    });
+}
