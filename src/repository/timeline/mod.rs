@@ -111,7 +111,7 @@ pub enum FileState {
     Gone,
 }
 
-/// The files that contain a [`Tail`].
+/// The files that contain a `Tail`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     /// The archive of a backup.

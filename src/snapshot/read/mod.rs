@@ -23,7 +23,7 @@
 //!
 //! No input causes a panic. Damaged data causes an error and never a wrong answer. A snapshot that
 //! [`verify`](super::verify::verify) accepts causes no errors. Memory is limited to the index, a batch of
-//! keys ([`KeyCursor`]), the keys with leases, and the limits of [`bbolt`](bbolt) and [`archive`](crate::snapshot::file).
+//! keys ([`KeyCursor`]), the keys with leases, and the limits of [`bbolt`] and [`file`](crate::snapshot::file).
 //!
 //! # Compatibility with etcd
 //!

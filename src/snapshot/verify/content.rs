@@ -158,7 +158,7 @@ impl DatabaseSummary {
     /// more than 10,000 defects, the last one in the list says how many are left out.
     ///
     /// # Errors
-    /// The errors of [`check_pages_with_progress`].
+    /// The errors of `check_pages_with_progress`.
     pub fn read_and_check<R: ReadAt>(
         database: &Database<R>,
         progress: &dyn Progress,

@@ -30,7 +30,7 @@ pub struct StatusAndWarnings {
 /// uncompressed database is ignored; use [`verify`](super::verify) to check it.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the database has defects.
+/// [`Error::Corrupt`](crate::Error::Corrupt) if the database has defects.
 pub fn check_database_and_get_status(
     location: &Location,
     identities: &Identities,
