@@ -7,4 +7,5 @@ pub mod hex;
 pub mod progress;
 pub(crate) mod size;
 pub(crate) mod threads;
+pub(crate) mod timing;
 pub mod version;

@@ -76,6 +76,16 @@ impl EndpointConnector {
     /// # Errors
     /// The reason why the endpoint could not be used.
     pub async fn connect(&self, endpoint: &EndpointUrl) -> RequestResult<Connection> {
+        log::debug!("connecting to {endpoint}");
+        let connected = Box::pin(self.dial(endpoint)).await;
+        match &connected {
+            Ok(_) => log::info!("connected to {endpoint}"),
+            Err(failure) => log::info!("can't connect to {endpoint}: {failure}"),
+        }
+        connected
+    }
+
+    async fn dial(&self, endpoint: &EndpointUrl) -> RequestResult<Connection> {
         let connection_state = ConnectionState {
             tls: endpoint.is_tls,
             client_certificate: self.access.tls.as_ref().is_some_and(|tls| tls.cert.is_some()),
@@ -233,8 +243,15 @@ pub(super) async fn try_endpoints_in_order<T, R: Future<Output = RequestResult<T
     let mut failures = Vec::new();
     for endpoint in connector.endpoints() {
         match Box::pin(async { send_request(connector.connect(endpoint).await?).await }).await {
-            Ok(answer) => return Ok(answer),
-            Err(failure) => failures.push((endpoint.to_string(), failure)),
+            Ok(answer) => {
+                log::info!("using {endpoint}");
+                return Ok(answer);
+            }
+            Err(failure) => {
+                // The failure can quote a key. `connect` and `send_request` have logged its cause.
+                log::warn!("skipping {endpoint}");
+                failures.push((endpoint.to_string(), failure));
+            }
         }
     }
     Err(all_endpoints_failed_error(&failures))

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, GetResponse, KvClient, WatchStream};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::access::ClusterAccess;
 use super::connect::{Connection, EndpointConnector, try_endpoints_in_order};
@@ -126,10 +126,13 @@ impl Connection {
         request_name: &str,
         request: impl Future<Output = std::result::Result<T, etcd_client::Error>>,
     ) -> RequestResult<T> {
-        let Ok(outcome) = timeout(self.command_timeout, request).await else {
-            return Err(RequestFailure::from_request_timeout(request_name, self.command_timeout));
+        let (endpoint, started) = (self.endpoint(), Instant::now());
+        let answer = match timeout(self.command_timeout, request).await {
+            Ok(outcome) => self.convert_result_and_mark_answered(outcome),
+            Err(_) => Err(RequestFailure::from_request_timeout(request_name, self.command_timeout)),
         };
-        let answer = self.convert_result_and_mark_answered(outcome)?;
+        let answer = answer.inspect_err(|failure| log::info!("{request_name} to {endpoint} failed: {failure}"))?;
+        log::debug!("{request_name} to {endpoint} took {:.3} s", started.elapsed().as_secs_f64());
         match (self.expected_cluster_id, answer.cluster_id()) {
             (Some(expected), Some(found)) if expected != found => {
                 let (expected, found) = (hex_id(expected), hex_id(found));

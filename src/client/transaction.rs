@@ -152,6 +152,7 @@ impl ClusterWriter {
         }
         while *retry_count < MAX_RETRIES {
             *retry_count += 1;
+            log::warn!("{}: {failure}; retry {retry_count} of {MAX_RETRIES}", self.connection.endpoint());
             sleep(RETRY_PAUSE).await;
             if let Ok((connection, _)) = connect_and_read_newest_revision(&self.access, &self.readable_key).await
                 && connection.expected_cluster_id == self.connection.expected_cluster_id

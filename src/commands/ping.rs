@@ -8,6 +8,7 @@ use reqwest::{Client, Response, StatusCode, Url};
 use tokio::time::sleep;
 
 use crate::base::error::innermost_message;
+use crate::base::timing::timed;
 
 /// Time limit for one request. It is short, because the command ends only after the last attempt.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,8 +57,11 @@ pub async fn report_result(url: &str, failure: Option<String>) -> Result<(), Str
     }
     let mut pauses = RETRY_PAUSES.into_iter();
     loop {
-        let Err(rejection) = send_report(&url, failure.as_deref()).await else { return Ok(()) };
-        sleep(pauses.next().filter(|_| rejection.is_transient).ok_or(rejection.reason)?).await;
+        let sent = timed!("reporting the result", send_report(&url, failure.as_deref()).await);
+        let Err(Rejection { reason, is_transient }) = sent else { return Ok(()) };
+        let Some(pause) = pauses.next().filter(|_| is_transient) else { return Err(reason) };
+        log::warn!("{reason}; trying again in {} s", pause.as_secs());
+        sleep(pause).await;
     }
 }
 

@@ -68,7 +68,7 @@ pub(super) fn record_changes_and_back_up(
     let work = |reporter: Arc<TaskReporter>| async move {
         let (notice_reporter, start_reporter) = (Arc::clone(&reporter), Arc::clone(&reporter));
         let notify: NoticeFunction =
-            Arc::new(move |message: String| notice_reporter.send_event_without_pause("notice", (message,)));
+            Arc::new(move |_, message: String| notice_reporter.send_event_without_pause("notice", (message,)));
         let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
         crate::commands::record::record_changes_and_back_up(
             &Location::parse(&path)?,

@@ -16,6 +16,7 @@ mod compare;
 mod error;
 mod files;
 mod location;
+mod logging;
 mod put_back;
 mod repository;
 mod restore;
@@ -42,6 +43,8 @@ mod _core {
     use super::files::{create_or_replace_file, find_lock_holder, inspect_member_dir, read_small_file};
     #[pymodule_export]
     use super::location::{clean_local_path, clean_repository_path, is_object_url, is_repository, resolve_path};
+    #[pymodule_export]
+    use super::logging::{next_log_record, set_log_level};
     #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
     #[pymodule_export]

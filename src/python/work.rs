@@ -22,6 +22,7 @@ use tokio::runtime::Builder;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_start_error;
+use super::logging;
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
@@ -94,7 +95,10 @@ impl PyStartableTask {
     }
 
     fn new<T: ValueForPython>(work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static) -> Self {
-        let function: TaskFunction = Box::new(move |reporter| Ok(Box::new(work(reporter)?)));
+        let function: TaskFunction = Box::new(move |reporter| {
+            logging::subscribe(&reporter);
+            Ok(Box::new(work(reporter)?))
+        });
         Self {
             state: Mutex::new(TaskState::Unstarted(function)),
             is_cancelled: Arc::default(),

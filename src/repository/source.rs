@@ -8,6 +8,7 @@ use super::timeline::Plan;
 use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::timing::timed;
 use crate::snapshot::file::SnapshotFile;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
@@ -60,6 +61,7 @@ impl Source {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let stored = stored.clone();
+        log::info!("chose the backup {} with revision {}", stored.location, stored.revision);
         if let Some((changes, revision)) = plan.changes.as_ref().zip(plan.revision) {
             let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
             let backup = VerifiedSnapshot::open_and_verify(&stored.location, &options, progress)?;
@@ -68,6 +70,10 @@ impl Source {
             if reached < revision {
                 let mut files = changes.files.clone();
                 files.retain(|file| file.last_revision > reached - COMPARED_REVISIONS);
+                log::info!("chose {} change files, up to revision {revision}", files.len());
+                for file in &files {
+                    log::debug!("chose the change file {file}");
+                }
                 let (repository, identities, is_timely) = (repository.clone(), identities.clone(), changes.is_timely);
                 let composite = Composite { stored, backup, revision, repository, files, identities, is_timely };
                 return Ok(Self::BackupWithChanges(Box::new(composite)));
@@ -129,8 +135,15 @@ impl Composite {
     pub fn write(&self, empty_file: &File, keep_history: bool, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
         let Self { backup, revision, repository, files, identities, .. } = self;
         let change_log = &repository.changes;
-        BackupWithChanges { backup, change_log, change_files: files, identities, revision: *revision, keep_history }
-            .write_database(empty_file, progress)
+        let data = BackupWithChanges {
+            backup,
+            change_log,
+            change_files: files,
+            identities,
+            revision: *revision,
+            keep_history,
+        };
+        timed!("adding the changes to the backup", data.write_database(empty_file, progress))
     }
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.

@@ -27,6 +27,8 @@ _BAR_LENGTH = 20
 # would only distract.
 _SECONDS_WITHOUT_PROGRESS_LINE = 0.5
 
+_has_line = False
+
 
 @contextmanager
 def open_progress_callback(progress: ProgressArgument) -> Generator[CoreCallback | None]:
@@ -61,26 +63,31 @@ def _open_progress_line_if_possible() -> Generator[Callable[[str], object] | Non
             line.update({"text/html": "", "text/plain": ""}, raw=True)
     # `sys.stderr` is `None` if the process was started without standard error, for example as a daemon.
     elif sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") not in ("dumb", "unknown"):
-        has_text = is_removed = False
+        is_removed = False
 
         def show_text(text: str) -> None:
-            nonlocal has_text
             # `diff` removes the line before its work ends, to print the differences.
             if not is_removed:
-                has_text = True
                 _replace_stderr_line(text)
 
         try:
             yield show_text
         finally:
             is_removed = True
-            if has_text:
-                _replace_stderr_line("")
+            clear_progress_line()
     else:
         yield None
 
 
+def clear_progress_line() -> None:
+    """Remove the progress line from the terminal, so that other text can follow. The next progress shows it again."""
+    if _has_line:
+        _replace_stderr_line("")
+
+
 def _replace_stderr_line(text: str) -> None:
+    global _has_line  # noqa: PLW0603 - a process has one stderr
+    _has_line = bool(text)
     shortened = text[: shutil.get_terminal_size().columns - 1]
     # A backup must not fail because its terminal was closed.
     with suppress(OSError):

@@ -14,6 +14,7 @@ from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from dcos_etcd import _compat, _core
+from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.progress import open_progress_callback
 from dcos_etcd._notes import add_note, warn_caller
@@ -50,10 +51,11 @@ class StartableTask(Generic[R]):
     @contextmanager
     def open_core_event_handler(self) -> Generator[EventHandler]:
         """Yield the function that handles all events of `core_task`. At the end, the progress bar is removed."""
-        with open_progress_callback(self.progress) as callback:
+        with log.forwarding() as forward_log, open_progress_callback(self.progress) as callback:
             handlers: dict[str, Callable[..., object] | None] = {"progress": callback, **self.handlers}
 
             def handle_event(event_name: str, arguments: tuple[Any, ...]) -> None:
+                forward_log()
                 handler = handlers.get(event_name)
                 if handler is not None:
                     handler(*arguments)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import api, reader
+from dcos_etcd._calls import log
 from dcos_etcd._calls.tasks import get_task_creator
 from dcos_etcd._drill.checks import RestoredClusterError, check_hash, check_keys, check_write
 from dcos_etcd._drill.choice import Source
@@ -57,8 +58,10 @@ async def try_restore(drill: Drill, source: Source) -> int:
         stack.enter_context(_detect_machine_failure(cluster))
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
-            await drill.run_task(restore(**arguments))
-        await drill.start_cluster(cluster)
+            with log.timed("drill", f"restoring {member.name}"):
+                await drill.run_task(restore(**arguments))
+        with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
+            await drill.start_cluster(cluster)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = get_task_creator(reader.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(reader.Snapshot, path=str(source.path)))
@@ -66,9 +69,12 @@ async def try_restore(drill: Drill, source: Source) -> int:
             if source.backup is None:
                 drill.warnings += snapshot.warnings
             try:
-                await check_keys(drill, cluster, snapshot)
-                await check_hash(drill, cluster, snapshot)
-                await check_write(drill, cluster)
+                with log.timed("drill", "comparing the keys"):
+                    await check_keys(drill, cluster, snapshot)
+                with log.timed("drill", "comparing the hashes"):
+                    await check_hash(drill, cluster, snapshot)
+                with log.timed("drill", "writing a key"):
+                    await check_write(drill, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
                 await drill.run_blocking_function(cluster.wait)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Literal
 
 from dcos_etcd._calls.moments import AssumedUtc, TimeAgo
-from dcos_etcd.cli._output import UsageError
+from dcos_etcd.cli._output import UsageError, print_to_stderr
 
 _SECONDS_PER_UNIT = {
     "ns": 1e-9,
@@ -190,7 +190,25 @@ def accept_unused_global_flags(parser: argparse.ArgumentParser) -> None:
     for name in _GLOBAL_FLAGS_OF_ETCDCTL:
         if name not in parser._option_string_actions:
             add(name, dest=f"unused_{name[2:]}", action="append" if name == "--endpoints" else "store")
-    add("--debug", action="store_true")
+
+
+def add_log_flags(parser: argparse.ArgumentParser) -> None:
+    """Add `--verbose` and `--debug`. Only the help of the program lists them, because all commands have them."""
+    add = partial(parser.add_argument, action="store_true", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+    add("-v", "--verbose")
+    add("--debug")
+
+
+def is_debug(flags: argparse.Namespace, arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
+    """Return the value of `--debug`, or else of `ETCDCTL_DEBUG`. An invalid value gives a warning."""
+    # `normalize_boolean_flags` has removed `--debug=false`.
+    if hasattr(flags, "debug") or any(argument.startswith("--debug=") for argument in arguments):
+        return hasattr(flags, "debug")
+    try:
+        return parse_go_boolean(environment.get("ETCDCTL_DEBUG") or "false")
+    except ValueError as error:
+        print_to_stderr("warning", f"ETCDCTL_DEBUG is ignored: {error}")
+        return False
 
 
 def _join_with_or(names: Sequence[str]) -> str:

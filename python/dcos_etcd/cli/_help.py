@@ -28,8 +28,10 @@ usage: dcos-etcdctl COMMAND [flags]
 Back up an etcd v3 cluster, restore it as a new cluster, and check its health.
 
 options:
-  -h, --help  show this help message and exit
-  --version   print the version and exit
+  -h, --help     show this help message and exit
+  --version      print the version and exit
+  -v, --verbose  log endpoints, retries, chosen files and times to stderr
+  --debug        also log each request; keys, values and secrets are left out
 
 commands:
 {_COMMAND_LINES}

@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Generator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from contextvars import copy_context
 from typing import NoReturn
 
@@ -100,7 +100,7 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
             # Scripts for etcdctl pass the same cluster flags to all of its commands.
             if flags.ignores_endpoints and not flags.is_etcdctl_command:
                 print_to_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
-            with _exit_on_sigterm_and_sighup():
+            with _open_log(flags), _exit_on_sigterm_and_sighup():
                 status: int = flags.run(flags)
         except SystemExit as stop:
             status = stop.code if isinstance(stop.code, int) else FAILED
@@ -114,6 +114,14 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
         return max(failure_status, print_error_and_get_exit_status(error))
     else:
         return status
+
+
+def _open_log(flags: argparse.Namespace) -> AbstractContextManager[None]:
+    if not (flags.verbose or flags.debug or (flags.is_service and not flags.quiet)):
+        return nullcontext()
+    from dcos_etcd.cli._log import print_log  # noqa: PLC0415 - the import of `logging` is slow
+
+    return print_log(flags.command[0], verbose=flags.verbose, debug=flags.debug)
 
 
 def _parse_flags(arguments: Sequence[str]) -> argparse.Namespace:

@@ -70,12 +70,22 @@ def print_error_and_get_exit_status(error: Exception) -> int:
 
 def print_to_stderr(label: str, message: str) -> None:
     """Write a message to stderr as one line that starts with a label, such as `error`. `--quiet` hides warnings."""
-    if sys.stderr is None or (label == "warning" and IS_QUIET.get()):
-        return
+    if label != "warning" or not IS_QUIET.get():
+        write_line(format_message(label, message))
+
+
+def format_message(label: str, message: str) -> str:
     prefix = "hint" if label == "hint" else f"{PROGRAM}: {label}"
     text = " ".join(message.split())
+    return f"{prefix}: {escape_control_characters(text)}"
+
+
+def write_line(line: str) -> None:
+    """Write a line to stderr, if this is possible."""
+    if sys.stderr is None:
+        return
     try:
-        print(f"{prefix}: {escape_control_characters(text)}", file=sys.stderr, flush=True)
+        print(line, file=sys.stderr, flush=True)
     except OSError:
         # stderr can't be written, for example because its disk is full. The exit status still shows whether the command
         # failed.

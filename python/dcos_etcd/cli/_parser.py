@@ -6,6 +6,7 @@ import textwrap
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
+from itertools import takewhile
 from typing import Any, NoReturn
 
 from dcos_etcd import _compat, _core
@@ -19,7 +20,9 @@ from dcos_etcd.cli._etcdctl import (
 from dcos_etcd.cli._flags import (
     accept_unused_global_flags,
     add_cluster_flags,
+    add_log_flags,
     choose_output_format,
+    is_debug,
     normalize_boolean_flags,
 )
 from dcos_etcd.cli._help import COMMANDS, PROGRAM_HELP
@@ -100,6 +103,7 @@ def build_parser_for_flags_before_command() -> CommandLineParser:
     parser.add_argument("--version", action=PrintVersionAction, nargs=0, help="print the version and exit")
     add_cluster_flags(parser, before_command=True)
     accept_unused_global_flags(parser)
+    add_log_flags(parser)
     return parser
 
 
@@ -112,9 +116,10 @@ def build_command_parser(command: str) -> CommandLineParser:
     name = command.replace("-", "_")
     module = import_module(f"dcos_etcd.cli._{_SHARED_MODULES.get(command, name)}")
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=COMMANDS[command])
-    parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED)
+    parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED, is_service=False)
     getattr(module, f"add_arguments_of_{name}_command")(parser)
     accept_unused_global_flags(parser)
+    add_log_flags(parser)
     for flag in _compat.SWITCHES.get(command, ()):
         parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
     required = [
@@ -133,7 +138,9 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     """
     parser_before_command = build_parser_for_flags_before_command()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
-    flags, unknown = parser_before_command.parse_known_args(arguments)
+    leading = list(takewhile(lambda word: word not in (*COMMANDS, *_compat.COMMANDS, "snapshot"), arguments))
+    normalized = [*normalize_boolean_flags(leading, parser_before_command), *arguments[len(leading) :]]
+    flags, unknown = parser_before_command.parse_known_args(normalized)
     _reject_unknown_arguments(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
@@ -151,6 +158,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     if flags.is_etcdctl_command:
         flags.run = partial(run_etcdctl_snapshot_command, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
+    flags.verbose = getattr(flags, "verbose", False)
+    flags.debug = is_debug(flags, arguments, os.environ)
     if hasattr(flags, "output_formats"):
         flags.write_out = choose_output_format(flags, os.environ)
         # JSON output has no progress line. The line contains control characters, which would reach a script that reads

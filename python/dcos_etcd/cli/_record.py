@@ -2,19 +2,21 @@
 
 import argparse
 import os
+import threading
 from contextlib import suppress
-from functools import partial
 
 from dcos_etcd import _core
+from dcos_etcd._calls import log
 from dcos_etcd._notes import add_note, get_notes
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._backup import add_backup_flags, read_backup_options
 from dcos_etcd.cli._connection import collect_connection_arguments
-from dcos_etcd.cli._output import DONE, IS_QUIET, PROGRAM, UsageError, print_to_stderr
+from dcos_etcd.cli._output import DONE, PROGRAM, UsageError
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
 
 def add_arguments_of_record_command(parser: argparse.ArgumentParser) -> None:
+    parser.set_defaults(is_service=True)
     parser.add_argument("path", metavar="REPO", help="directory or URL for the changes and the backups")
     _flags.add_duration_flag(
         parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
@@ -27,11 +29,6 @@ def add_arguments_of_record_command(parser: argparse.ArgumentParser) -> None:
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
     )
     _flags.add_cluster_flags(parser)
-
-
-def _print_notice(command: str, notice: str) -> None:
-    if not IS_QUIET.get():
-        print_to_stderr(command, notice)
 
 
 def _return_large_buffers_to_system() -> None:
@@ -54,21 +51,25 @@ def run_record(flags: argparse.Namespace) -> int:
             f"run '{PROGRAM} backup {flags.path}' for a single backup",
         )
     connection = collect_connection_arguments(flags, os.environ)
-    # Log lines begin with the name that was typed, because filters for them can depend on it.
-    print_notice = partial(_print_notice, flags.command[0])
     _return_large_buffers_to_system()
+    started = threading.Event()
     try:
         Repository(flags.path).record(
             **connection,
             **read_backup_options(flags),
             max_delay=flags.max_delay,
             backup_every=flags.backup_every,
-            on_notice=print_notice,
+            on_start=started.set,
         )
     except (KeyboardInterrupt, SystemExit) as stop:
         # A signal is the normal end of this command. The note is missing if the signal came before the recorder began.
         if CHANGES_SAVED_NOTE not in get_notes(stop):
             add_note(stop, "the last changes may not be saved: start 'record' again, or take a backup")
             raise
-        print_notice(f"stopped: {CHANGES_SAVED_NOTE}")
+        log.info("record", f"stopped: {CHANGES_SAVED_NOTE}")
+    except Exception:
+        # The error has the same form as in all commands, so this line gives its time.
+        if started.is_set():
+            log.info("record", "ending with an error")
+        raise
     return DONE

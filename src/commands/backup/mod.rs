@@ -25,6 +25,7 @@ use self::writer::{BackupFileWriter, SnapshotChunks, UncommittedBackupFile, Writ
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, run_despite_cancellation};
+use crate::base::timing::timed;
 use crate::client::{ClusterAccess, EndpointConnector, SnapshotStream};
 use crate::repository::{ClusterIdAndMembers, Repository};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat};
@@ -133,7 +134,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
     let start = start_download_from_best_member(&connector, options.stall_timeout);
     let StartedDownload { stream, connection, manifest, skipped, mut warnings } =
-        Box::pin(state.run_with_progress_reports(start)).await?;
+        timed!("choosing a member", Box::pin(state.run_with_progress_reports(start)).await)?;
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => {
             warnings.extend(
@@ -171,14 +172,15 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     let WriterThreadChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
     let mut is_cluster_empty = false;
     let work = async {
-        forward_snapshot_to_writer(stream, snapshot_sender.clone(), options.max_rate, &state).await?;
+        let download = forward_snapshot_to_writer(stream, snapshot_sender.clone(), options.max_rate, &state);
+        timed!("receiving the snapshot", Box::pin(download).await)?;
         // A failed request must not prevent a backup. `verify` counts the keys again.
         let has_keys = connection.has_keys(state.first_key.get().map(Vec::as_slice)).await;
         is_cluster_empty = has_keys.is_ok_and(|has_keys| !has_keys);
         // The writer commits the archive only now, so a cancellation during the request leaves no archive.
         drop(snapshot_sender);
         let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
-        result.recv().await.unwrap_or_else(|| Err(no_result()))
+        timed!("completing the file", result.recv().await.unwrap_or_else(|| Err(no_result())))
     };
     let mut report = match Box::pin(state.run_with_progress_reports(work)).await {
         Ok(report) => report,
@@ -197,6 +199,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     }
     report.warnings.extend(is_cluster_empty.then(|| NO_KEYS_WARNING.to_owned()));
     report.duration_seconds = started.elapsed().as_secs_f64();
+    log::info!("saved {} in {:.3} s", report.path.display(), report.duration_seconds);
     Ok(report)
 }
 

@@ -117,6 +117,11 @@ pub(super) async fn start_download_from_best_member(
         skipped.retain(|(skipped_endpoint, _)| *skipped_endpoint != endpoint);
         let failure = match Box::pin(start_download(connector, &source, stall_timeout)).await {
             Ok(snapshot) => {
+                for (endpoint, failure) in &skipped {
+                    log::warn!("skipping {endpoint}: {failure}");
+                }
+                let Manifest { revision, size, .. } = snapshot.manifest;
+                log::info!("{endpoint} sends the snapshot: revision {revision}, {size} bytes");
                 let skipped = skipped.into_iter();
                 let skipped = skipped.map(|(endpoint, failure)| SkippedEndpoint { endpoint, reason: failure.message });
                 return Ok(StartedDownload { skipped: skipped.collect(), ..snapshot });
@@ -225,6 +230,7 @@ async fn start_download(
         if members.len() == 1 && !members.contains(&status.member_id) && attempt < MAX_ATTEMPTS {
             status = later.into_iter().next().unwrap_or_default();
             attempt += 1;
+            log::warn!("another member answers at {}; attempt {attempt} of {MAX_ATTEMPTS}", connection.endpoint());
             continue;
         }
         return Ok(add_manifest_and_warnings(source, status, &later, list, stream));

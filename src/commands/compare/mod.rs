@@ -7,8 +7,9 @@ use std::sync::Arc;
 pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
 
 use super::open::{Input, Opened, read_metadata};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
 use crate::snapshot::read::{KeyRange, SnapshotReader};
 
@@ -70,29 +71,36 @@ pub async fn compare(
     let newest_a = a.probe(range, options.revision_a).await?;
     let newest_b = b.probe(range, options.revision_b).await?;
     let mut warnings = Vec::new();
-    let a = a.open(options.revision_a, "-a", &mut warnings, progress)?;
-    let b = b.open(options.revision_b, "-b", &mut warnings, progress)?;
+    let a = timed!("opening A", a.open(options.revision_a, "-a", &mut warnings, progress))?;
+    let b = timed!("opening B", b.open(options.revision_b, "-b", &mut warnings, progress))?;
     let with_metadata = options.with_metadata
         && options.prefixes.iter().all(Vec::is_empty)
         && a.is_newest(newest_a)
         && b.is_newest(newest_b);
     // A cluster is read last. Its revision could be compacted while the index of a snapshot is built.
-    let ((a, metadata_a), (b, metadata_b)) = if matches!(a, OpenSide::Cluster(..)) {
-        let b = b.read(range, with_metadata, progress).await?;
-        (a.read(range, with_metadata, progress).await?, b)
+    let is_a_live = matches!(a, OpenSide::Cluster(..));
+    let a = Box::pin(async { timed!("reading A", a.read(range, with_metadata, progress).await) });
+    let b = Box::pin(async { timed!("reading B", b.read(range, with_metadata, progress).await) });
+    let ((a, metadata_a), (b, metadata_b)) = if is_a_live {
+        let b = b.await?;
+        (a.await?, b)
     } else {
-        (a.read(range, with_metadata, progress).await?, b.read(range, with_metadata, progress).await?)
+        (a.await?, b.await?)
     };
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(ranges);
     let mut remaining = options.max_differences;
-    while let Some(mut batch) = comparer.next_differences(progress).await? {
-        batch.retain(|difference| !options.ignore_rewritten || difference.change != KeyChangeKind::Rewritten);
-        batch.truncate(remaining);
-        remaining -= batch.len();
-        if !batch.is_empty() {
-            found(batch)?;
+    let walk = async {
+        while let Some(mut batch) = comparer.next_differences(progress).await? {
+            batch.retain(|difference| !options.ignore_rewritten || difference.change != KeyChangeKind::Rewritten);
+            batch.truncate(remaining);
+            remaining -= batch.len();
+            if !batch.is_empty() {
+                found(batch)?;
+            }
         }
-    }
+        Ok::<_, Error>(())
+    };
+    timed!("comparing the keys", Box::pin(walk).await)?;
     let mut counts = comparer.counts_so_far();
     if options.ignore_rewritten {
         counts.same += counts.rewritten;

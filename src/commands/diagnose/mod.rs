@@ -296,7 +296,9 @@ pub struct Diagnosis {
 /// [`DiagnoseOptions::refuse_unknown_members`].
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
+    let started = std::time::Instant::now();
     let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
+    log::info!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
     let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
     if options.refuse_unknown_members {
         rules::fail_if_no_expected_member_exists(&endpoints, expected)?;

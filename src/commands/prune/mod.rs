@@ -12,6 +12,7 @@ use std::time::UNIX_EPOCH;
 pub use self::retention::KeepRules;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{DrillResult, Repository, StoredBackup, Survey};
@@ -72,11 +73,11 @@ pub fn prune(
     options.rules.check()?;
     let mut survey = Survey::of_backups(repository, &options.identities, now, progress)?;
     survey.add_changes()?;
-    let mut warnings = check_newest(&mut survey, options, progress)?;
-    let decisions = survey.ask(|timeline| decide(timeline, &options.rules))??;
+    let mut warnings = timed!("checking the newest backup", check_newest(&mut survey, options, progress))?;
+    let decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
-    let (files, locked) = survey.ask(|timeline| deletable_files(timeline, &kept))?;
+    let (files, locked) = timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept)))?;
     survey.timeline().check_all_readable()?;
     warnings.extend(survey.timeline().damaged_files().into_iter().map(|file| file.message));
     if locked > 0 {
@@ -97,7 +98,7 @@ pub fn prune(
         warnings,
     };
     if !options.dry_run {
-        delete(&survey, &report, &files)?;
+        timed!("deleting", delete(&survey, &report, &files))?;
     }
     Ok(report)
 }
@@ -167,6 +168,7 @@ fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>) -> (Vec<ChangeFi
 fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -> Result<()> {
     let (repository, timeline) = (survey.repository(), survey.timeline());
     for decision in report.decisions.iter().filter(|decision| decision.keep.is_empty()) {
+        log::info!("deleting {}", decision.backup.name);
         repository.delete_backup(&decision.backup)?;
     }
     report.incomplete.iter().try_for_each(|name| repository.delete_orphan(name))?;

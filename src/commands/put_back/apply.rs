@@ -7,6 +7,7 @@ use super::{PlannedChange, PlannedChangeKind, PutBackPlan};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::size::format_size;
+use crate::base::timing::timed;
 use crate::client::{
     ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, RequestResult, TransactionOutcome, WriteAction,
 };
@@ -190,15 +191,17 @@ impl PutBackPlan {
             denied_leases: HashSet::new(),
             consecutive_denials: 0,
         };
-        Box::pin(run.write_planned_changes(progress)).await.map_err(|error| match error {
-            Error::Interrupted => Error::Interrupted,
-            cause => {
-                let report = run.lock_report();
-                let (done, planned) = (report.count_completed_changes(), self.changes.len() as u64);
-                let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
-                Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
-            }
-        })
+        timed!("writing the changes", Box::pin(run.write_planned_changes(progress)).await).map_err(
+            |error| match error {
+                Error::Interrupted => Error::Interrupted,
+                cause => {
+                    let report = run.lock_report();
+                    let (done, planned) = (report.count_completed_changes(), self.changes.len() as u64);
+                    let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
+                    Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
+                }
+            },
+        )
     }
 }
 

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::open::{Input, Opened};
@@ -133,7 +134,8 @@ impl PutBackPlan {
     /// The errors of [`Input::open`], [`SnapshotReader::check_hash_trailer_if_uncompressed`],
     /// [`KeySource::from_snapshot`], [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
-        let Opened { reader: store, revision, warnings } = snapshot.open(options.revision, "", progress)?;
+        let Opened { reader: store, revision, warnings } =
+            timed!("opening the snapshot", snapshot.open(options.revision, "", progress))?;
         let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
         let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
         let revision = store.resolve_revision(revision)?;
@@ -144,7 +146,10 @@ impl PutBackPlan {
         if !options.skip_hash_check {
             store.check_hash_trailer_if_uncompressed(progress)?;
         }
-        let stored = KeySource::from_snapshot(Arc::clone(&store), first, Some(revision), progress)?;
+        let stored = timed!(
+            "reading the snapshot",
+            KeySource::from_snapshot(Arc::clone(&store), first, Some(revision), progress)
+        )?;
         // The cluster is opened a second time, because the revision that was found the first time may be compacted by
         // now.
         let live = open().await?;
@@ -162,11 +167,15 @@ impl PutBackPlan {
         };
         let mut comparer =
             KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));
-        while let Some(differences) = comparer.next_differences(progress).await? {
-            for difference in differences {
-                plan.count_key_and_plan_change(difference, options.delete_extra);
+        let walk = async {
+            while let Some(differences) = comparer.next_differences(progress).await? {
+                for difference in differences {
+                    plan.count_key_and_plan_change(difference, options.delete_extra);
+                }
             }
-        }
+            Ok::<_, Error>(())
+        };
+        timed!("planning the changes", Box::pin(walk).await)?;
         plan.counts.unchanged += comparer.counts_so_far().same;
         Ok(plan)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use log::Level;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout};
 
@@ -88,13 +89,13 @@ impl Backups {
             0 => String::new(),
             seconds => format!("; several were needed in a short time, so it starts in {seconds} seconds"),
         };
-        notify(format!("a new backup is needed, because {reason}{pause}"));
+        notify(Level::Info, format!("a new backup is needed, because {reason}{pause}"));
     }
 
     /// Requests a backup although the recording has a good one.
     pub(super) fn want(&mut self, reason: &str, notify: &NoticeFunction) {
         if self.schedule.want() {
-            notify(format!("a new backup is needed, because {reason}"));
+            notify(Level::Info, format!("a new backup is needed, because {reason}"));
         }
     }
 
@@ -160,7 +161,7 @@ impl Backups {
 
     pub(super) fn note_failure(&mut self, error: &Error, notify: &NoticeFunction) {
         let pause = self.schedule.failed(Instant::now());
-        notify(format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
+        notify(Level::Warn, format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
         self.failure = Some(error.to_string());
     }
 
@@ -197,11 +198,14 @@ impl Backups {
             return Err(rival.error(&self.repository, own_id));
         }
         if self.reported_rival.replace(rival.cluster_id.clone()).as_ref() != Some(&rival.cluster_id) {
-            notify(format!(
-                "warning: the cluster {} writes to this repository too, so a restore can give its data; give each \
+            notify(
+                Level::Warn,
+                format!(
+                    "warning: the cluster {} writes to this repository too, so a restore can give its data; give each \
                  cluster its own repository",
-                rival.cluster_id
-            ));
+                    rival.cluster_id
+                ),
+            );
         }
         Ok(())
     }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use log::Level;
+
 use super::background_work::DoublingPause;
 use super::delayed_cancellation::Cancelled;
 use super::{NOTICE_INTERVAL, NoticeFunction};
@@ -79,7 +81,7 @@ impl ConnectionFailures {
     pub(super) fn report(&mut self, notify: &NoticeFunction, message: String) {
         if self.reported_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
             self.reported_at = Some(Instant::now());
-            notify(message);
+            notify(Level::Warn, message);
         }
     }
 

@@ -28,6 +28,7 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use log::Level;
 use serde::Serialize;
 
 use self::builder::Moment;
@@ -39,8 +40,8 @@ use crate::base::progress::Progress;
 use crate::commands::backup::BackupOptions;
 use crate::storage::Location;
 
-/// Function that receives messages about the work of the recorder, for a log.
-pub type NoticeFunction = Arc<dyn Fn(String) + Send + Sync>;
+/// Function that receives messages about the work of the recorder. The log gets the same messages.
+pub type NoticeFunction = Arc<dyn Fn(Level, String) + Send + Sync>;
 
 /// Function that is called once. All changes of the cluster after this call are recorded and can be restored.
 pub type StartFunction = Box<dyn Fn() + Send + Sync>;
@@ -92,6 +93,10 @@ pub async fn record_changes_and_back_up(
     if options.max_delay.is_zero() || options.backup_interval.is_zero() {
         return Err(Error::invalid_argument("--max-delay and --backup-every must be greater than 0"));
     }
+    let notify: NoticeFunction = Arc::new(move |level, message| {
+        log::log!(level, "{message}");
+        notify(level, message);
+    });
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
     Box::pin(Recorder::start(location, options, progress, notify)?.record_until_cancelled()).await
 }

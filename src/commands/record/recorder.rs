@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use log::Level;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::background_work::{BackgroundWork, wait_for_background_work};
@@ -123,6 +124,7 @@ impl Recorder {
         let mut attempts_after_stop = 0;
         for endpoint in endpoints.iter().cycle() {
             attempts_after_stop += usize::from(self.progress.is_requested());
+            log::debug!("recording from {endpoint}");
             let end = Box::pin(self.record_from(endpoint)).await.err().unwrap_or(ConnectionEnd::Cancelled);
             // A running watch is still served after authentication was enabled.
             let lacks_user = matches!(&end, ConnectionEnd::Disconnected(failure) if failure.is_user_missing());
@@ -143,11 +145,12 @@ impl Recorder {
                     self.failures.report(&self.notify, format!("{endpoint}: {error}; trying again"));
                 }
                 ConnectionEnd::Disconnected(failure) => self.note_disconnection(endpoint, &failure),
-                ConnectionEnd::Reconnect(reason) => (self.notify)(reason),
+                ConnectionEnd::Reconnect(reason) => (self.notify)(Level::Warn, reason),
             }
             if attempts_after_stop >= endpoints.len() {
                 break;
             }
+            log::debug!("the next attempt begins in {:.1} s", pause.as_secs_f64());
             let wait = async {
                 let end = Instant::now() + pause;
                 self.writer.flush().await?;
@@ -243,7 +246,7 @@ impl Recorder {
             self.begin_recording(Position::start(cluster_id, last_revision, newest, compaction, gap.reason), &gap);
         } else {
             if !self.has_started {
-                (self.notify)(format!("recording continues after revision {}", position.last_revision));
+                (self.notify)(Level::Info, format!("recording continues after revision {}", position.last_revision));
             }
             self.has_started |= position.has_backup;
             if self.has_started {
@@ -317,7 +320,7 @@ impl Recorder {
         let Moment { instant, unix_millis } = now();
         let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
         if self.failures.clear() {
-            (self.notify)(format!("{}: connected; recording continues", connection.endpoint()));
+            (self.notify)(Level::Info, format!("{}: connected; recording continues", connection.endpoint()));
         }
         self.builder.position.await_revision(newest, unix_millis);
         if instant >= self.next_status && self.builder.position.has_status() && self.writer.has_room() {
@@ -426,8 +429,8 @@ impl Recorder {
             Outcome::Backup(Ok(report)) => {
                 self.progress.delay_cancellation();
                 self.has_started = true;
-                (self.notify)(format!("backup: {}", report.path.display()));
-                report.warnings.iter().for_each(|warning| (self.notify)(format!("warning: {warning}")));
+                (self.notify)(Level::Info, format!("backup: {}", report.path.display()));
+                report.warnings.iter().for_each(|warning| (self.notify)(Level::Warn, format!("warning: {warning}")));
                 if self.backups.note_backup(&report, &self.builder.position, &self.notify) {
                     self.mark_backed_up(report.manifest.revision);
                 }

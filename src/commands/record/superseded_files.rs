@@ -6,6 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use log::Level;
+
 use super::NoticeFunction;
 use crate::repository::Repository;
 use crate::repository::changes::ChangeFileName;
@@ -86,7 +88,7 @@ impl Cleaner {
             if intact_start != start {
                 let Ok(stored) = repository.changes().read_stored(&merge.name) else { continue };
                 if blake3::hash(&stored) != merge.hash {
-                    notify(format!("{} is damaged, so the files that it replaces are kept", merge.name));
+                    notify(Level::Warn, format!("{} is damaged, so the files that it replaces are kept", merge.name));
                     continue;
                 }
             }
@@ -147,7 +149,7 @@ mod tests {
         /// Runs the cleaner at some minutes, and returns the number of files that are left each time.
         fn clean<const N: usize>(&mut self, minutes: [u64; N]) -> [usize; N] {
             let repository = Repository::open(&Location::local(self.repository.path()));
-            let notify: NoticeFunction = Arc::new(|_| ());
+            let notify: NoticeFunction = Arc::new(|_, _| ());
             minutes.map(|minutes| {
                 self.cleaner.delete_some(&repository, self.start + Duration::from_mins(minutes), &notify);
                 fs::read_dir(self.path("")).map_or(0, Iterator::count)

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use log::Level;
 use tokio::sync::mpsc;
 
 use super::background_work::CancellableThread;
@@ -159,7 +160,10 @@ impl WriterThread {
                         return Err(io::Error::other(error.to_string()));
                     }
                     if let Some(error) = failure.as_ref().filter(|_| !has_status_failed) {
-                        (self.notify)(format!("{error}; until this works, 'check' reports missing changes"));
+                        (self.notify)(
+                            Level::Warn,
+                            format!("{error}; until this works, 'check' reports missing changes"),
+                        );
                     }
                     has_status_failed = failure.is_some();
                     continue;
@@ -186,17 +190,19 @@ impl WriterThread {
                 Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
                 Err(error) => {
+                    log::debug!("{error}; the next attempt begins in {} s", RETRY_PAUSE.as_secs());
                     lock(&self.written).failure = Some(error.to_string());
                     if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
                         notice_at = Some(Instant::now());
-                        (self.notify)(format!("{error}; trying again until it succeeds"));
+                        (self.notify)(Level::Warn, format!("{error}; trying again until it succeeds"));
                     }
                 }
             }
             thread::sleep(RETRY_PAUSE);
         };
+        log::debug!("saved {name}");
         if notice_at.is_some() {
-            (self.notify)("the repository can be written again".to_owned());
+            (self.notify)(Level::Info, "the repository can be written again".to_owned());
         }
         let WrittenFiles { report, failure, .. } = &mut *lock(&self.written);
         *failure = None;
@@ -326,7 +332,7 @@ mod tests {
     #[test]
     fn writes_all_files_before_it_ends() {
         let repository = tempfile::tempdir().unwrap();
-        let notify: NoticeFunction = Arc::new(|_| ());
+        let notify: NoticeFunction = Arc::new(|_, _| ());
         let mut writer =
             Writer::start(&Repository::open(&Location::local(repository.path())), Recipients::default(), None, notify)
                 .unwrap();

@@ -10,6 +10,7 @@ use super::rewrite::RewriteOutcome;
 use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
+use crate::base::timing::timed;
 use crate::member::{find_member_lock, verify_raft_files_and_membership};
 use crate::repository::Source;
 use crate::snapshot::raft::{snap, wal};
@@ -24,16 +25,17 @@ pub(super) fn restore_source(
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let inputs = CheckedRestoreInputs::check_that_source_is_kept(source, destination, options)?;
-    check_free_space(&inputs)?;
+    let inputs = CheckedRestoreInputs::check_that_source_is_kept(source, destination, options);
+    let inputs =
+        timed!("checking the destination", inputs.and_then(|inputs| check_free_space(&inputs).map(|()| inputs)))?;
     if options.dry_run {
-        return simulate_restore(&inputs, progress);
+        return timed!("the dry run", simulate_restore(&inputs, progress));
     }
-    let staged = StagedMember::create(&inputs)?;
-    let database = stage_database(&staged, progress)?;
-    let written = write_member_files(staged, &database, progress)?;
-    let checked = verify_new_member_files(written)?;
-    move_member_and_handle_old_dir(checked, move_hooks, progress)
+    let staged = timed!("creating the new directory", StagedMember::create(&inputs))?;
+    let database = timed!("copying and verifying the snapshot", stage_database(&staged, progress))?;
+    let written = timed!("writing the member", write_member_files(staged, &database, progress))?;
+    let checked = timed!("verifying the new files", verify_new_member_files(written))?;
+    timed!("moving the directory into place", move_member_and_handle_old_dir(checked, move_hooks, progress))
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.

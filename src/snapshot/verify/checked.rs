@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::time::Instant;
 
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
@@ -10,6 +11,7 @@ use super::content::DatabaseSummary;
 use super::hashed::{HashedDatabase, run_on_extracted_database};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::timing::timed;
 use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo};
 
 /// A database that could be opened, with the summary of its content and its page counts. It may have defects.
@@ -44,7 +46,7 @@ impl DatabaseAndDefects {
                 return Ok(Self { opened: None, defects });
             }
         };
-        let read = DatabaseSummary::read_and_check(&database, progress);
+        let read = timed!("checking the pages", DatabaseSummary::read_and_check(&database, progress));
         let (contents, page_usage, defects) = read.map_err(|error| error.replace_io_error_path(path))?;
         Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects })
     }
@@ -66,7 +68,9 @@ pub(super) fn extract_database_and_collect_defects(
     target_file: &File,
     progress: &dyn Progress,
 ) -> Result<HashedDatabase<DatabaseAndDefects>> {
+    let started = Instant::now();
     run_on_extracted_database(snapshot_file, target_file, progress, |database_len| {
+        log::info!("extracting {database_len} bytes took {:.3} s", started.elapsed().as_secs_f64());
         DatabaseAndDefects::open_and_collect_defects(snapshot_file.path(), target_file, database_len, progress)
     })
 }

@@ -3,6 +3,7 @@
 
 use std::convert::identity;
 use std::env;
+use std::fmt;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
@@ -12,7 +13,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use http::Uri;
 use http_body::{Body, Frame, SizeHint};
+use log::Level;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
@@ -84,7 +87,37 @@ impl HttpConnector for HttpsClient {
 
 #[async_trait]
 impl HttpService for HttpsClient {
+    /// Sends one attempt of a request, and logs its outcome. So the log shows the retries of `object_store`.
     async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
+        let (method, uri, started) = (request.method().clone(), request.uri().clone(), Instant::now());
+        let answer = self.send(request).await;
+        let (target, seconds) = (PublicUri(&uri), started.elapsed().as_secs_f64());
+        match answer.as_ref().map(HttpResponse::status) {
+            Ok(status) => {
+                let is_transient = status.is_server_error()
+                    || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+                let level = if is_transient { Level::Warn } else { Level::Debug };
+                log::log!(level, "{method} {target}: {status} after {seconds:.3} s");
+            }
+            Err(error) => log::warn!("{method} {target} failed after {seconds:.3} s: {}", innermost_message(error)),
+        }
+        answer
+    }
+}
+
+/// Shows a URI without the parts that can be secret: the user, the query, and the path at a service for credentials.
+struct PublicUri<'a>(&'a Uri);
+
+impl fmt::Display for PublicUri<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let host = self.0.host().unwrap_or_default();
+        let port = self.0.port().map(|port| format!(":{port}")).unwrap_or_default();
+        write!(f, "{host}{port}{}", if is_metadata_host(host) { "" } else { self.0.path() })
+    }
+}
+
+impl HttpsClient {
+    async fn send(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
         let (parts, body) = request.into_parts();
         let url = parts.uri.to_string().parse().map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         let is_for_metadata = parts.uri.host().is_some_and(is_metadata_host);

@@ -1,0 +1,100 @@
+"""Passes the log records of the Rust core to `logging`, below the logger `dcos_etcd`.
+
+The import of `logging` takes longer than a small restore. So this module uses it only if the program has imported it.
+"""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import sys
+import time
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._calls.progress import clear_progress_line
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Callable, Generator
+
+ROOT = "dcos_etcd"
+
+# Seconds after which a running task gets a changed level.
+_LEVEL_INTERVAL = 1.0
+
+
+@functools.cache
+def _root_logger() -> logging.Logger:
+    import logging  # noqa: PLC0415 - see above
+
+    logger = logging.getLogger(ROOT)
+    # Without a handler, `logging` prints warnings to stderr.
+    logger.addHandler(logging.NullHandler())
+    # A method of a snapshot is no task, so its records can still be in the queue at the end.
+    atexit.register(forward_records)
+    return logger
+
+
+def _update_level() -> None:
+    """Make the core log at the lowest level that one of our loggers accepts."""
+    if "logging" not in sys.modules:
+        return
+    root = _root_logger()
+    # The entries without a level are placeholders.
+    below = [
+        getattr(one, "level", 0) for name, one in root.manager.loggerDict.copy().items() if name.startswith(f"{ROOT}.")
+    ]
+    lowest = min([root.getEffectiveLevel(), *filter(None, below)])
+    _core.set_log_level(max(lowest, root.manager.disable + 1))
+
+
+def forward_records() -> None:
+    """Pass all waiting records of the core to their loggers."""
+    while entry := _core.next_log_record():
+        name, level, created, message, file, line = entry
+        logger = _root_logger().manager.getLogger(name)
+        if logger.isEnabledFor(level):
+            record = logger.makeRecord(name, level, file, line, message, (), None)
+            record.relativeCreated += (created - record.created) * 1000
+            record.created, record.msecs = created, float(int(created % 1 * 1000))
+            clear_progress_line()
+            logger.handle(record)
+
+
+@contextmanager
+def forwarding() -> Generator[Callable[[], None]]:
+    """Yield the function to call at each event of a task. The last records follow at the end, also after an error."""
+    _update_level()
+    updated = time.monotonic()
+
+    def forward() -> None:
+        nonlocal updated
+        if time.monotonic() - updated > _LEVEL_INTERVAL:
+            _update_level()
+            updated = time.monotonic()
+        forward_records()
+
+    try:
+        yield forward
+    finally:
+        forward_records()
+
+
+def info(topic: str, message: str) -> None:
+    """Log a message of the Python code, after the waiting records of the core."""
+    if "logging" in sys.modules:
+        forward_records()
+        _root_logger().getChild(topic).info("%s", message, stacklevel=2)
+
+
+@contextmanager
+def timed(topic: str, phase: str) -> Generator[None]:
+    """Log the time of a `with` block, as the macro `timed` of the core does."""
+    started, verb = time.monotonic(), "failed after"
+    try:
+        yield
+        verb = "took"
+    finally:
+        info(topic, f"{phase} {verb} {time.monotonic() - started:.3f} s")

@@ -1,0 +1,129 @@
+"""The log of the core in Python's `logging`."""
+
+import asyncio
+import logging
+import threading
+import time
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd import _core, aio
+from dcos_etcd.testing import make_snapshot
+from support.command_line import run_program
+from support.http_server import FixedAnswerServer
+from support.waiting import wait_until
+
+DEAD = "http://127.0.0.1:1"
+
+each_style = pytest.mark.parametrize(
+    "call",
+    [
+        lambda name, *args, **kwargs: getattr(dcos_etcd, name)(*args, **kwargs),
+        lambda name, *args, **kwargs: asyncio.run(getattr(aio, name)(*args, **kwargs)),
+    ],
+    ids=["blocking", "aio"],
+)
+
+
+@pytest.fixture
+def snapshot(tmp_path):
+    make_snapshot(tmp_path / "etcd.db", {"key": "value"})
+    return tmp_path / "etcd.db"
+
+
+@each_style
+def test_a_logger_gets_the_records_of_its_topic_and_level(call, snapshot, tmp_path, caplog):
+    caplog.set_level(logging.INFO, "dcos_etcd.restore")
+
+    call("restore", snapshot, data_dir=tmp_path / "data")
+
+    assert {(record.name, record.levelno) for record in caplog.records} == {("dcos_etcd.restore", logging.INFO)}
+    assert len(caplog.messages) == 6
+    assert caplog.messages[-1].startswith("moving the directory into place took ")
+
+
+@each_style
+def test_records_arrive_before_the_error(call, tmp_path, caplog):
+    caplog.set_level(logging.INFO)
+
+    with pytest.raises(dcos_etcd.EtcdError):
+        call("backup", tmp_path / "etcd.db", endpoints=DEAD)
+
+    assert caplog.messages[0].startswith(f"can't connect to {DEAD}: ")
+    assert caplog.messages[-1].startswith("choosing a member failed after ")
+
+
+def test_a_record_has_the_time_at_which_the_core_made_it(snapshot, caplog):
+    caplog.set_level(logging.INFO, "dcos_etcd")
+    dcos_etcd.status(snapshot)
+    caplog.clear()
+    before = time.time()
+    task = _core.verify_snapshot(str(snapshot), identities=_core.read_identities([]), skip_hash_check=False)
+    task.start(pauses_for_event_handlers=False)
+    wait_until(lambda: not task.is_running())
+    after = time.time()
+
+    dcos_etcd.status(snapshot)
+
+    [record] = [record for record in caplog.records if record.message.startswith("verifying ")]
+    assert before <= record.created <= after
+
+
+def test_the_recorder_logs_its_notices_while_it_runs(etcd, tmp_path, caplog):
+    caplog.set_level(logging.DEBUG, "dcos_etcd.record")
+    notices = []
+
+    with dcos_etcd.Repository(tmp_path).record_in_background(on_notice=notices.append, **etcd.access):
+        etcd.put("key", "value")
+        # The thread that writes the change files makes this record.
+        wait_until(lambda: any(message.startswith("saved ") for message in caplog.messages))
+        wait_until(lambda: any(notice.startswith("backup: ") for notice in notices))
+
+    assert [record.message for record in caplog.records if record.levelno >= logging.INFO] == notices
+    assert threading.get_ident() not in {record.thread for record in caplog.records}
+
+
+def test_a_retry_of_a_store_is_a_warning(monkeypatch, caplog):
+    with FixedAnswerServer("<ListBucketResult></ListBucketResult>") as store:
+        store.first_answers = [b"HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"]
+        for name, value in {"ENDPOINT_URL": store.url, "ACCESS_KEY_ID": "id", "SECRET_ACCESS_KEY": "key"}.items():
+            monkeypatch.setenv(f"AWS_{name}", value)
+        with pytest.raises(dcos_etcd.EtcdError, match="without a complete backup"):
+            dcos_etcd.verify("s3://backups/etcd/")
+
+    [(name, level, message)] = caplog.record_tuples
+    assert (name, level) == ("dcos_etcd.storage", logging.WARNING)
+    assert message.startswith(f"GET 127.0.0.1:{store.server_port}/backups: 503 ")
+
+
+def test_nothing_is_printed_unless_logging_is_configured(etcd):
+    program = """
+        import logging, sys, dcos_etcd
+        dcos_etcd.member_list(endpoints=sys.argv[1:])
+        print("configured", file=sys.stderr)
+        logging.basicConfig(format="%(message)s")
+        dcos_etcd.member_list(endpoints=sys.argv[1:])
+    """
+
+    assert run_program(program, DEAD, *etcd.endpoints).stderr == f"configured\nskipping {DEAD}\n"
+
+
+def test_waiting_records_stay_in_the_parent_until_it_ends(snapshot):
+    program = """
+        import logging, os, sys, dcos_etcd
+        from dcos_etcd import _core
+        logging.basicConfig(level=logging.INFO, stream=sys.stdout, format="%(message)s")
+        dcos_etcd.status(sys.argv[1])
+        task = _core.verify_snapshot(sys.argv[1], identities=_core.read_identities([]), skip_hash_check=False)
+        task.start(pauses_for_event_handlers=False)
+        task.wait_for_result()
+        if os.fork():
+            os.wait()
+        else:
+            dcos_etcd.status(sys.argv[1])
+    """
+
+    words = [line.split()[0] for line in run_program(program, snapshot).stdout.splitlines()]
+
+    assert [word for word in words if word in ("reading", "verifying")] == ["reading", "reading", "verifying"]
