@@ -190,6 +190,20 @@ def test_prefers_the_path_to_the_python_package(tmp_path: Path, monkeypatch: pyt
     assert EtcdBinaries.find("3.5").etcd.parent.name == "etcdbin"
 
 
+def test_the_default_is_the_newest_release_in_the_cache_or_on_the_path(tmp_path, monkeypatch):
+    on_path = find_etcd("3.6")
+    cache = create_fake_releases(tmp_path / "dcos-etcd" / "etcd", "3.5.30")
+    monkeypatch.delenv("DCOS_ETCD_BINARIES", raising=False)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(on_path.etcd.parent))
+    assert EtcdBinaries.find() == on_path
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(cache))
+    assert EtcdBinaries.find().version == "3.5.30"
+    monkeypatch.delenv("DCOS_ETCD_BINARIES")
+    create_fake_releases(cache, "99.0.0")
+    assert EtcdBinaries.find().version == "99.0.0"
+
+
 def test_rejects_a_cluster_without_members() -> None:
     with pytest.raises(ValueError, match="members: 0 is not a valid number"):
         Cluster(0)
