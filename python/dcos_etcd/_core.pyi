@@ -3,6 +3,7 @@
 Most tasks return a dictionary with the fields of a class in `dcos_etcd.models`.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias, final
 
 from dcos_etcd._calls.arguments import ClusterAccess
@@ -11,6 +12,8 @@ __all__ = [
     "ENCRYPTED_EXTENSION",
     "LATEST",
     "USUAL_BUMP",
+    "Bridge",
+    "Gate",
     "Identities",
     "KeyCursor",
     "PutBackPlan",
@@ -74,6 +77,17 @@ class StartableTask:
     def cancel(self) -> None: ...
     def cancel_wait_and_check_success(self) -> bool: ...
     def wait_for_result(self) -> Any: ...  # noqa: ANN401 - the data of any model
+
+@final
+class Gate:
+    def call(self, function: Callable[..., object], /, *arguments: object) -> None: ...
+    def close(self) -> None: ...
+
+@final
+class Bridge:
+    def __new__(cls, gate: Gate) -> Bridge: ...
+    def wait(self, task: StartableTask, event_loop: object) -> Awaitable[None] | None: ...
+    def close(self) -> None: ...
 
 @final
 class SnapshotTable:

@@ -23,12 +23,14 @@ Each coroutine has the same arguments, results and exceptions as the function wi
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+import sys
+from contextlib import closing, suppress
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dcos_etcd import api, comparing, drilling, putting_back, repository
-from dcos_etcd._calls.tasks import get_task_creator
+from dcos_etcd._calls.bridge import Bridge
+from dcos_etcd._calls.tasks import get_task_creator, run_task
 from dcos_etcd._drill.runner import Drill
 
 if TYPE_CHECKING:
@@ -58,12 +60,6 @@ __all__ = [
     "verify",
 ]
 
-# The event loop regularly asks a running task of the Rust core for new events. The time between two requests grows
-# from 1 ms to 50 ms. A thread of the core could wake up the event loop instead, for example with the crate
-# `pyo3-async-runtimes`. But such a thread can crash the process if the interpreter ends at the same moment, and it does
-# not survive a `fork`.
-_FIRST_INTERVAL, _MAX_INTERVAL = 0.001, 0.05
-
 R = TypeVar("R")
 
 
@@ -92,9 +88,10 @@ async def _await_task(task: StartableTask[R]) -> R:
 
     The task has ended when this coroutine returns or raises an exception, unless the coroutine is closed.
     """
+    if sys.is_finalizing():
+        return run_task(task)  # no other thread can wake the loop any more
     core_task = task.core_task
-    interval = _FIRST_INTERVAL
-    with task.open_core_event_handler() as handle_event:
+    with closing(Bridge(core_task)) as bridge, task.open_core_event_handler() as handle_event:
         try:
             core_task.start(pauses_for_event_handlers=False)
             is_running = True
@@ -104,8 +101,7 @@ async def _await_task(task: StartableTask[R]) -> R:
                     handle_event(*event)
                     await asyncio.sleep(0)
                 if is_running:
-                    await asyncio.sleep(interval)
-                    interval = min(1.25 * interval, _MAX_INTERVAL)
+                    await bridge.wait()
             return task.build_result(core_task.wait_for_result())
         except GeneratorExit:
             # Python raises `GeneratorExit` to close this coroutine. The coroutine can't await anything then. So it
@@ -114,12 +110,10 @@ async def _await_task(task: StartableTask[R]) -> R:
             raise
         except BaseException as error:
             core_task.cancel()
-            interval = _FIRST_INTERVAL
-            while core_task.is_running():
+            while core_task.is_running() and not sys.is_finalizing():
                 # A second cancellation does not end the wait: the task first deletes its temporary files.
                 with suppress(asyncio.CancelledError):
-                    await asyncio.sleep(interval)
-                interval = min(1.25 * interval, _MAX_INTERVAL)
+                    await bridge.wait()
             task.cancel_after_error(error)
             raise
 

@@ -11,6 +11,7 @@
 
 mod access;
 mod arrow;
+mod bridge;
 mod cluster;
 mod compare;
 mod error;
@@ -32,6 +33,8 @@ mod _core {
     use super::access::{PyIdentities, read_identities};
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
+    #[pymodule_export]
+    use super::bridge::{PyBridge, PyGate};
     #[pymodule_export]
     use super::cluster::{
         back_up_cluster, diagnose_cluster, record_changes_and_back_up, report_result, request_hash_kv,

@@ -1,13 +1,14 @@
 //! The Python class `StartableTask`, which is a task of the Rust core.
 //!
 //! A task runs on its own thread, without the GIL, and never runs Python code. It sends events such as `progress`
-//! through a queue. The Python code that waits for the task calls [`PyStartableTask::next_event`] regularly, and calls
-//! the handler of each event.
+//! through a queue. The Python code that waits for the task calls [`PyStartableTask::next_event`], and calls the handler
+//! of each event. Between the events, a coroutine awaits [`PyStartableTask::changed`].
 
 use std::mem;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::pin::pin;
+use std::process;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +20,7 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
 use tokio::runtime::Builder;
+use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
 use super::error::thread_start_error;
@@ -41,7 +43,11 @@ type TaskFunction = Box<dyn FnOnce(Arc<TaskReporter>) -> TaskResult + Send>;
 
 enum TaskState {
     Unstarted(TaskFunction),
-    Running(JoinHandle<TaskResult>),
+    Running {
+        thread: JoinHandle<TaskResult>,
+        /// The process that has the thread.
+        pid: u32,
+    },
     /// The thread of the task has ended, and its result was taken.
     Ended,
 }
@@ -54,6 +60,19 @@ pub(super) struct PyStartableTask {
     is_cancelled: CancelFlag,
     is_complete: AtomicBool,
     events: Mutex<TaskEventQueue>,
+    /// True when the work has ended. Each event also counts as a change of this channel.
+    has_ended: watch::Sender<bool>,
+    /// Remembers which changes were made before the last call of [`PyStartableTask::changed`].
+    seen: Mutex<watch::Receiver<bool>>,
+}
+
+/// Announces the end of a task when it is dropped, so also after a panic.
+struct EndGuard(watch::Sender<bool>);
+
+impl Drop for EndGuard {
+    fn drop(&mut self) {
+        self.0.send_replace(true);
+    }
 }
 
 #[derive(Default)]
@@ -99,23 +118,41 @@ impl PyStartableTask {
             logging::subscribe(&reporter);
             Ok(Box::new(work(reporter)?))
         });
+        let (has_ended, seen) = watch::channel(false);
         Self {
             state: Mutex::new(TaskState::Unstarted(function)),
             is_cancelled: Arc::default(),
             is_complete: AtomicBool::new(false),
             events: Mutex::default(),
+            has_ended,
+            seen: Mutex::new(seen),
         }
     }
 
     fn lock_state(&self) -> MutexGuard<'_, TaskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(*state, TaskState::Running { pid, .. } if pid != process::id()) {
+            // A forked child does not have the thread, so it must neither join nor detach it.
+            mem::forget(mem::replace(&mut *state, TaskState::Ended));
+        }
+        state
+    }
+
+    /// Waits until the task has sent an event or has ended, counted from the previous call.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = seen.clone();
+        seen.mark_unchanged();
+        async move { changes.changed().await.unwrap_or_default() }
     }
 
     /// Waits until the thread of the task has ended, and returns the result. Returns `None` if there is no thread,
     /// because the task was not started or its result was already returned. After this call, an unstarted task can no
     /// longer be started.
     fn join_thread_if_any(&self, py: Python<'_>) -> Option<TaskResult> {
-        let TaskState::Running(thread) = mem::replace(&mut *self.lock_state(), TaskState::Ended) else { return None };
+        let TaskState::Running { thread, .. } = mem::replace(&mut *self.lock_state(), TaskState::Ended) else {
+            return None;
+        };
         let result = py.detach(|| thread.join()).unwrap_or_else(|panic| resume_unwind(panic));
         self.is_complete.store(result.is_ok(), Ordering::Relaxed);
         Some(result)
@@ -132,20 +169,23 @@ impl PyStartableTask {
         let TaskState::Unstarted(function) = mem::replace(&mut *state, TaskState::Ended) else {
             return Err(PyRuntimeError::new_err("this task was already started"));
         };
-        let (reporter, events) = TaskReporter::new(Arc::clone(&self.is_cancelled), pauses_for_event_handlers);
+        let (reporter, events) =
+            TaskReporter::new(Arc::clone(&self.is_cancelled), self.has_ended.clone(), pauses_for_event_handlers);
         self.events.lock().unwrap_or_else(PoisonError::into_inner).events = Some(events);
         let cancel_flag = Arc::clone(&self.is_cancelled);
+        let end = EndGuard(self.has_ended.clone());
         let thread = start_named_thread("dcos-etcd-work", move || {
+            let _end = end;
             use_cancel_flag_for_this_thread(cancel_flag);
             function(Arc::new(reporter))
         });
-        let started = thread.map(|thread| *state = TaskState::Running(thread));
+        let started = thread.map(|thread| *state = TaskState::Running { thread, pid: process::id() });
         drop(state);
         started.map_err(|error| thread_start_error(py, &error))
     }
 
     fn is_running(&self) -> bool {
-        matches!(&*self.lock_state(), TaskState::Running(thread) if !thread.is_finished())
+        matches!(&*self.lock_state(), TaskState::Running { .. }) && !*self.has_ended.borrow()
     }
 
     /// Returns the name of the handler and the arguments of the next event, or `None` if there is no event. Python must
@@ -238,6 +278,8 @@ struct TaskEvent {
 /// Sends the events of a task, and reports whether the task was cancelled.
 pub(super) struct TaskReporter {
     events: Sender<TaskEvent>,
+    /// Wakes the coroutine that awaits the task.
+    changes: watch::Sender<bool>,
     is_cancelled: CancelFlag,
     /// True if the task pauses while the handler of an event runs.
     pauses_for_event_handlers: bool,
@@ -246,9 +288,13 @@ pub(super) struct TaskReporter {
 
 impl TaskReporter {
     /// Creates a reporter and the queue of its events.
-    fn new(is_cancelled: CancelFlag, pauses_for_event_handlers: bool) -> (Self, Receiver<TaskEvent>) {
+    fn new(
+        is_cancelled: CancelFlag,
+        changes: watch::Sender<bool>,
+        pauses_for_event_handlers: bool,
+    ) -> (Self, Receiver<TaskEvent>) {
         let (events, queue) = channel();
-        (Self { events, is_cancelled, pauses_for_event_handlers, last_progress: Mutex::default() }, queue)
+        (Self { events, changes, is_cancelled, pauses_for_event_handlers, last_progress: Mutex::default() }, queue)
     }
 
     fn is_cancelled(&self) -> bool {
@@ -299,6 +345,7 @@ impl TaskReporter {
         if self.is_cancelled() || self.events.send(event).is_err() {
             return Err(Error::Interrupted);
         }
+        self.changes.send_modify(|_| ());
         if !waits_for_handler {
             return Ok(());
         }
