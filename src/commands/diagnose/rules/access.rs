@@ -167,7 +167,7 @@ fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFac
     severity.create_endpoint_finding("endpoint-unreachable", entry, message, error, advice)
 }
 
-pub(super) fn check_for_failed_or_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
         let label = entry.name_and_endpoint();
         let linearizable = linearizable_read_unless_learner(entry);
@@ -201,6 +201,13 @@ pub(super) fn check_for_failed_or_slow_reads(endpoints: &[EndpointFacts], findin
                 },
             ));
         }
+    }
+}
+
+pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
+        let label = entry.name_and_endpoint();
+        let linearizable = linearizable_read_unless_learner(entry);
         let reads = [("linearizable", linearizable), ("serializable", entry.serializable.as_ref())];
         let slow_reads: Vec<String> = reads
             .into_iter()

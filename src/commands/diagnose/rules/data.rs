@@ -123,11 +123,16 @@ pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &
     }
 }
 
-/// Reports databases that are near their quota, or contain much free space.
-pub(super) fn check_quota_and_fragmentation(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+/// Reports databases that are near their quota.
+pub(super) fn check_quota(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    let reachable = endpoints.iter().filter(|entry| entry.reachable);
+    findings.extend(reachable.filter_map(|entry| quota_finding(endpoints, entry, entry.db_size?)));
+}
+
+/// Reports databases that contain much free space.
+pub(super) fn check_fragmentation(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for entry in endpoints.iter().filter(|entry| entry.reachable) {
         let Some(size) = entry.db_size else { continue };
-        findings.extend(check_database_quota(endpoints, entry, size));
         let free = size.saturating_sub(entry.db_size_in_use.unwrap_or(size));
         let percent = percent_of(free, size);
         // A proxy would send the advised command to any member.
@@ -152,7 +157,7 @@ pub(super) fn check_quota_and_fragmentation(endpoints: &[EndpointFacts], finding
     }
 }
 
-fn check_database_quota(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_bytes: i64) -> Option<Finding> {
+fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_bytes: i64) -> Option<Finding> {
     // Servers before etcd 3.6 don't report their quota, so the default quota is assumed. A negative quota means that
     // the size is not limited.
     let reported_quota = entry.db_size_quota.filter(|quota| *quota != 0);

@@ -150,7 +150,7 @@ fn describe_member_list(list: &MemberList, name_lookup: &BTreeMap<u64, &Member>)
     members.join(", ")
 }
 
-pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for member in known_members(endpoints).values() {
         let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
         // A new member can answer before the member list contains its client URLs.
@@ -183,7 +183,13 @@ pub(super) fn check_unstarted_members_and_learners(endpoints: &[EndpointFacts], 
             );
             findings.push(finding.with_repair(can_remove.then_some(Repair::Remove(member.id))));
         }
+    }
+}
+
+pub(super) fn check_learners(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for member in known_members(endpoints).values() {
         if member.is_learner {
+            let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
             findings.push(Severity::Info.create_cluster_finding(
                 "member-is-learner",
                 format!("member {name} is a learner and has no vote"),

@@ -31,17 +31,20 @@ pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected: Expect
     access::check_access_and_reachability(endpoints, &mut findings);
     membership::check_duplicate_member_ids(endpoints, &mut findings);
     access::check_for_members_without_leader(endpoints, &mut findings);
-    access::check_for_failed_or_slow_reads(endpoints, &mut findings);
+    access::check_failed_reads(endpoints, &mut findings);
+    access::check_slow_reads(endpoints, &mut findings);
     membership::check_cluster_ids(endpoints, &mut findings);
     membership::check_member_lists(endpoints, &mut findings);
-    membership::check_unstarted_members_and_learners(endpoints, &mut findings);
+    membership::check_unstarted(endpoints, &mut findings);
+    membership::check_learners(endpoints, &mut findings);
     membership::check_even_voter_count(endpoints, &mut findings);
     membership::compare_members_with_expected(endpoints, expected, &mut findings);
     access::check_for_unproven_quorum(endpoints, &mut findings);
     keys::compare_keys(endpoints, &mut findings);
     data::check_alarms(endpoints, &mut findings);
     data::check_for_lagging_members(endpoints, &mut findings);
-    data::check_quota_and_fragmentation(endpoints, &mut findings);
+    data::check_quota(endpoints, &mut findings);
+    data::check_fragmentation(endpoints, &mut findings);
     data::check_for_mixed_or_buggy_versions(endpoints, &mut findings);
     // The sort is stable, so findings with equal severity stay in the order of the rules.
     findings.sort_by_key(|finding| finding.severity);
