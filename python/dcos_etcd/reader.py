@@ -26,6 +26,7 @@ from dcos_etcd._calls.arguments import (
     has_key_type,
     read_identities,
 )
+from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
 from dcos_etcd._output import html
@@ -414,6 +415,7 @@ class Snapshot(SnapshotAtRevision):
     def close(self) -> None:
         """Close the file. Closing it again has no effect."""
         self._core.close()
+        forward_records()
 
     @property
     def closed(self) -> bool:

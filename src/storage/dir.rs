@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::de::DeserializeOwned;
 
@@ -69,11 +69,13 @@ impl Dir {
     /// Lists the files in the directory, sorted by name. In an object store, the files in its subdirectories are listed
     /// too. Returns an empty list if the directory does not exist.
     pub fn list(&self) -> Result<Vec<ListedFile>> {
+        let started = Instant::now();
         let mut files = match self.0.place() {
             Place::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.list()?,
         };
+        log::info!("listing {} files in {} took {:.3} s", files.len(), self.0, started.elapsed().as_secs_f64());
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
     }
