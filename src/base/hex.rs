@@ -1,7 +1,6 @@
 //! Formats hashes and ids as hexadecimal text, and generates random hexadecimal text.
 
-use std::hash::{BuildHasher, RandomState};
-
+use ring::rand::{self, SystemRandom};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Formats bytes as lower-case hex text, with two digits for each byte.
@@ -18,13 +17,20 @@ pub fn hex_id(id: u64) -> String {
     format!("{id:x}")
 }
 
+/// Returns a number from the random generator of the system.
+///
+/// # Panics
+/// If the system has no generator, as the hash maps of the standard library do.
+#[must_use]
+#[expect(clippy::expect_used, reason = "a name that is not random could overwrite a backup")]
+pub fn random_u64() -> u64 {
+    u64::from_le_bytes(rand::generate(&SystemRandom::new()).expect("the system gives no random numbers").expose())
+}
+
 /// Returns `digit_count` random hexadecimal digits for a unique name. `digit_count` is at most 16.
 #[must_use]
 pub fn generate_random_hex(digit_count: usize) -> String {
-    // Each `RandomState` of the standard library hashes with different random keys, so the hash is a random number. A
-    // forked process inherits these keys, so the process id is hashed to give it different numbers.
-    let random = RandomState::new().hash_one(std::process::id());
-    format!("{random:016x}").chars().take(digit_count).collect()
+    format!("{:016x}", random_u64()).chars().take(digit_count).collect()
 }
 
 /// Writes an id, or an optional id, as hexadecimal text, because many JSON readers round numbers above 2^53.

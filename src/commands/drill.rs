@@ -2,7 +2,7 @@
 
 use crate::base::clock::current_unix_seconds;
 use crate::base::error::{Error, Result};
-use crate::base::hex::generate_random_hex;
+use crate::base::hex::random_u64;
 use crate::base::progress::Progress;
 use crate::repository::timeline::{BackupProblem, Range, Timeline};
 use crate::repository::{Repository, Selection, StoredBackup, Survey};
@@ -41,7 +41,7 @@ pub fn plan(
     identities: &Identities,
     progress: &dyn Progress,
 ) -> Result<DrillPlan> {
-    let random = is_random.then(|| u64::from_str_radix(&generate_random_hex(16), 16).unwrap_or_default());
+    let random = is_random.then(random_u64);
     let mut survey = Survey::new(repository, identities, current_unix_seconds(), progress)?;
     survey.ask(|timeline| choose(timeline, repository.location(), selection, random))?
 }

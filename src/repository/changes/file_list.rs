@@ -13,7 +13,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::base::clock::{format_file_name_timestamp, parse_file_name_timestamp};
-use crate::base::hex::generate_random_hex;
+use crate::base::hex::random_u64;
 use crate::storage::encryption;
 
 /// Extension of change files.
@@ -31,7 +31,7 @@ impl ChangeFileId {
     /// Returns a new random id.
     #[must_use]
     pub fn generate() -> Self {
-        Self(u64::from_str_radix(&generate_random_hex(16), 16).unwrap_or_default().max(1))
+        Self(random_u64().max(1))
     }
 }
 
