@@ -12,13 +12,12 @@ from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 
-import pyrage  # type: ignore[import-untyped]
-
 import dcos_etcd
 from bench import measure_restore
 from fill import key_name, run_server
 from report import MIB, format_comparisons, format_steps
 from runner import OURS, Benchmark, create_parser, open_benchmark
+from support.age import KEYS
 from support.object_stores import run_minio
 
 BACKUPS_IN_LARGE_REPOSITORY = 10_000
@@ -29,14 +28,12 @@ RECEIVED_BYTES = Path("/sys/class/net/lo/statistics/rx_bytes")
 
 def measure_backups_and_restores(bench: Benchmark, url: str) -> None:
     """Measure a plain backup, an encrypted one and one in the object store, and their restores."""
-    identity, identity_file = pyrage.x25519.Identity.generate(), bench.directory / "identity"
-    identity_file.touch(0o600)
-    identity_file.write_text(f"{identity}\n")
+    identity_file = KEYS[0].write(bench.directory / "identity")
     local, encrypted = bench.directory / "local.tar.zst", bench.directory / "encrypted.tar.zst.age"
     numbers = itertools.count()
     with run_server(bench.directory, bench.database()) as cluster:
         backup: list[str | Path] = [OURS, "backup", "--endpoints", cluster.endpoints[0]]
-        encrypt = [*backup, encrypted, "--recipient", str(identity.to_public())]
+        encrypt = [*backup, encrypted, "--recipient", KEYS[0].public]
         bench.repeat(
             [
                 lambda: bench.measure("`backup` to a local file", [*backup, local], local),
@@ -101,6 +98,9 @@ def main() -> None:
         (bench["`restore`, encrypted"], restore),
     ]
     print(format_comparisons(pairs), format_steps(bench.steps.values()), sep="\n")
+    for work, plain in (("`backup`", backup), ("`restore`", restore)):
+        factor = bench[f"{work}, encrypted"].wall / plain.wall
+        print(f"An encrypted {work} took {factor:.2f} times as long as a plain one")
     print(f"`get` received {received / MIB:.1f} MiB")
 
 

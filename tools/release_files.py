@@ -5,6 +5,7 @@ Usage: release_files.py PROGRAM ETCD_DIR DIRECTORY
 
 PROGRAM is the `dcos-etcdctl` of the release, and ETCD_DIR contains `etcd` and `etcdctl`. DIRECTORY is created. It gets
 a file of each kind that the release can write, and `keys.json` with the keys that etcd has served.
+The key of the encrypted files comes from the program `age-keygen`.
 """
 
 import base64
@@ -17,8 +18,6 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-
-import pyrage  # type: ignore[import-untyped]
 
 from dcos_etcd.testing import Cluster, EtcdBinaries
 
@@ -126,9 +125,9 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         for name in ("etcd.tar.gz", "etcd.tar.zst"):
             release.run("backup", name, *release.flags)
         if "--recipient" in release.run("backup", "--help"):
-            key = pyrage.x25519.Identity.generate()
-            Path("identity.txt").write_text(f"# This key protects only test data.\n{key}\n")
-            recipient = f"--recipient={key.to_public()}"
+            key = subprocess.check_output(["age-keygen"], text=True)
+            Path("identity.txt").write_text(f"# This key protects only test data.\n{key}")
+            recipient = "--recipient=" + subprocess.check_output(["age-keygen", "-y"], input=key, text=True).strip()
             for name in ("etcd.tar.gz.age", "etcd.tar.zst.age"):
                 release.run("backup", name, recipient, *release.flags)
             record(release, "repository/", MERGED_FILES + 2)

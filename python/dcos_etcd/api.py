@@ -105,8 +105,8 @@ def backup(
             busy cluster can grow, because etcd can't reuse freed pages.
         kind: The format of the file, whatever its extension is.
         as_database: The same as `kind="db"`.
-        recipients: Encrypt the file for the owners of these public keys of `age`, such as `age1...`. The name of the
-            file must end with `.age`, for example `monday.tar.zst.age`.
+        recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
+            of the file must end with `.age`, for example `monday.tar.zst.age`.
         allow_other_cluster: Accept a repository whose newest backup is of another cluster. This is only needed for the
             first backup after a restore on new machines. Use one repository for each cluster, because
             `Repository.prune` does not distinguish them.

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import pyrage  # type: ignore[import-untyped]
 import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
+from support.age import KEYS, decrypt
 from support.command_line import call_main, cluster_flags, run
 from support.etcd_flags import QUICK_START
 
@@ -18,19 +18,14 @@ if TYPE_CHECKING:
 
 
 class KeyPair:
-    """A private key in a file, as `age-keygen` writes it, and its public key."""
+    """A private key in a file, and its public key."""
 
-    def __init__(self, path: Path) -> None:
-        key = pyrage.x25519.Identity.generate()
-        self.private_key = str(key)
-        self.public_key = str(key.to_public())
-        self.path = path
-        path.write_text(f"# public key: {self.public_key}\n{self.private_key}\n")
-        path.chmod(0o600)
+    def __init__(self, path: Path, number: int = 0) -> None:
+        self.private_key, self.public_key = KEYS[number]
+        self.path = KEYS[number].write(path)
 
     def decrypt(self, path: Path) -> bytes:
-        content: bytes = pyrage.decrypt(path.read_bytes(), [pyrage.x25519.Identity.from_str(self.private_key)])
-        return content
+        return decrypt(path, self.path)
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +37,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.mark.parametrize("extension", ["tar.zst", "tar.gz", "tar", "db"])
 def test_age_decrypts_backups(cluster: Cluster, tmp_path: Path, extension: str) -> None:
-    keys = [KeyPair(tmp_path / name) for name in ("first", "second")]
+    keys = [KeyPair(tmp_path / name, number) for number, name in enumerate(("first", "second"))]
     path = tmp_path / f"backup.{extension}.age"
 
     report = dcos_etcd.backup(path, recipients=[pair.public_key for pair in keys], **cluster.access)
@@ -120,7 +115,7 @@ def test_commands_read_the_identity_from_a_pipe(cluster: Cluster, tmp_path: Path
 
 
 def test_commands_name_the_missing_key_in_one_line(cluster: Cluster, tmp_path: Path) -> None:
-    pair, other = KeyPair(tmp_path / "key.txt"), KeyPair(tmp_path / "other.txt")
+    pair, other = KeyPair(tmp_path / "key.txt"), KeyPair(tmp_path / "other.txt", 1)
     recipients = tmp_path / "recipients.txt"
     recipients.write_text(f"# the operators\n\n{pair.public_key}\n")
     path = tmp_path / "backup.tar.zst.age"
@@ -188,7 +183,9 @@ def test_warns_if_every_user_can_read_the_identity(tmp_path: Path) -> None:
 
 
 def test_key_files_add_up(cluster: Cluster, tmp_path: Path) -> None:
-    first, second, other = (KeyPair(tmp_path / name) for name in ("first", "second", "other"))
+    first, second, other = (
+        KeyPair(tmp_path / name, number) for number, name in enumerate(("first", "second", "other"))
+    )
     for pair in (first, second):
         pair.path.with_suffix(".pub").write_text(pair.public_key)
     path, files = tmp_path / "a.db.age", [f"--recipients-file={pair.path}.pub" for pair in (first, second)]

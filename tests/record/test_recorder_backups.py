@@ -7,11 +7,11 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-import pyrage  # type: ignore[import-untyped]
 import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.age import KEYS
 from support.command_line import call_main
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import LINES, find_etcd
@@ -97,13 +97,11 @@ def test_does_not_continue_after_a_damaged_file(scratch: Path) -> None:
 
 def test_each_change_of_the_key_begins_a_recording(scratch: Path) -> None:
     repository = scratch / "backups"
-    keys = [None, pyrage.x25519.Identity.generate(), pyrage.x25519.Identity.generate(), None]
+    keys = [None, KEYS[0], KEYS[1], None]
     revisions = []
     with Cluster(1, extra_args=QUICK_START) as cluster:
         for key in keys:
-            with record(
-                repository, cluster.endpoints, *([f"--recipient={key.to_public()}"] if key else [])
-            ) as recorder:
+            with record(repository, cluster.endpoints, *([f"--recipient={key.public}"] if key else [])) as recorder:
                 revisions.append(connect(cluster).put(b"key", b"%d" % len(revisions)))
                 recorder.stop()
             wait_for_next_second()
@@ -113,7 +111,7 @@ def test_each_change_of_the_key_begins_a_recording(scratch: Path) -> None:
     assert [span.last_revision for span in listed.spans] == revisions
     identity = scratch / "identity"
     identity.touch(0o600)
-    identity.write_text(f"{keys[1]}\n{keys[2]}\n")
+    identity.write_text(f"{KEYS[0].private}\n{KEYS[1].private}\n")
     for number, revision in enumerate(revisions):
         with dcos_etcd.open(repository, revision=revision, identity=identity) as snapshot:
             assert snapshot["key"].value == b"%d" % number
@@ -227,7 +225,7 @@ def test_stops_if_an_earlier_cluster_still_uses_the_repository(first_writer: str
     """Both clusters have the same member names, so the second one looks like a restored one."""
     repository, flags = scratch / "backups", ["--max-delay=10ms"]
     if first_writer == "encrypting recorder":
-        flags.append(f"--recipient={pyrage.x25519.Identity.generate().to_public()}")
+        flags.append(f"--recipient={KEYS[0].public}")
     with (
         Cluster(1, extra_args=QUICK_START) as production,
         Cluster(1, extra_args=QUICK_START) as staging,

@@ -14,13 +14,13 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-import pyrage  # type: ignore[import-untyped]
 import pytest
 
 import dcos_etcd
 from dcos_etcd.models import Progress, StoredBackup
 from dcos_etcd.testing import Cluster
 from oracle import bbolt
+from support.age import KEYS
 from support.command_line import call_main, cluster_flags
 from support.etcd_flags import QUICK_START
 from support.faulty_servers import FaultyHttpProxy
@@ -115,10 +115,8 @@ def filled(
     with Cluster(members=1, extra_args=QUICK_START) as cluster, pytest.MonkeyPatch.context() as patch:
         sample = Sample(cluster, object_store_server.connect(), f"errors-{request.param}", [], None)
         if request.param == "encrypted":
-            key = pyrage.x25519.Identity.generate()
-            sample.recipients, sample.identity = [str(key.to_public())], tmp_path_factory.mktemp("key") / "key.txt"
-            sample.identity.touch(0o600)
-            sample.identity.write_text(str(key))
+            sample.recipients = [KEYS[0].public]
+            sample.identity = KEYS[0].write(tmp_path_factory.mktemp("key") / "key.txt")
         for name, value in object_store_server.environment.items():
             patch.setenv(name, value)
         fill_repository(sample)

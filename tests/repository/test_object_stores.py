@@ -9,6 +9,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.age import KEYS
 from support.command_line import run_and_get_error_line
 from support.faulty_servers import CountingProxy
 from support.http_server import FixedAnswerServer
@@ -48,15 +49,16 @@ def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluste
             dcos_etcd.backup(url, **cluster.access)
 
 
+@pytest.mark.parametrize(("suffix", "recipients"), [("", []), (".age", [KEYS[0].public])], ids=["plain", "encrypted"])
 def test_reads_a_single_key_without_the_rest_of_the_backup(
-    object_store: S3Server, member: Cluster, monkeypatch: pytest.MonkeyPatch
+    object_store, member, monkeypatch, tmp_path, suffix, recipients
 ) -> None:
-    url = f"s3://{BUCKET}/single.tar.zst"
-    size = dcos_etcd.backup(url, **member.access).archive_size
+    url = f"s3://{BUCKET}/single.tar.zst{suffix}"
+    size = dcos_etcd.backup(url, recipients=recipients, **member.access).archive_size
 
     with CountingProxy(object_store.endpoint) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
-        with dcos_etcd.open(url) as snapshot:
+        with dcos_etcd.open(url, identity=KEYS[0].write(tmp_path / "key")) as snapshot:
             assert len(snapshot["/7"].value) == 1_000_000
             assert b"/absent" not in snapshot
 

@@ -54,7 +54,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
         metavar="KEY",
         action="append",
         default=[],
-        help="encrypt the backup for this public key of age (age1...); can be repeated",
+        help="encrypt the backup for this public key of age (age1...) or SSH; can be repeated",
     )
     parser.add_argument(
         "--recipients-file",

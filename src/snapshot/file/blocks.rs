@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use bbolt::{Defect, ReadAt};
 use flate2::bufread::DeflateDecoder;
-use libdeflater::Decompressor as GzipDecompressor;
+use flate2::{Decompress, FlushDecompress, Status};
 use zstd::bulk::Decompressor as ZstdDecompressor;
 
 use super::format::Codec;
@@ -40,7 +40,7 @@ pub(super) struct BlockIndex {
 #[derive(Default)]
 pub(super) struct BlockDecompressor {
     compressed: Vec<u8>,
-    gzip: Option<GzipDecompressor>,
+    gzip: Option<Decompress>,
     zstd: Option<ZstdDecompressor<'static>>,
 }
 
@@ -265,11 +265,12 @@ impl BlockDecompressor {
         let len = match codec {
             Codec::None => return None,
             Codec::Gzip => {
-                // The compressed data gets an empty final deflate block, because libdeflate only accepts complete
-                // streams.
+                // An empty final deflate block completes the stream, so that data after `expected_len` is noticed.
                 self.compressed.extend([1, 0, 0, 0xff, 0xff]);
-                let gzip = self.gzip.get_or_insert_with(GzipDecompressor::new);
-                gzip.deflate_decompress(&self.compressed, output).ok()?
+                let gzip = self.gzip.get_or_insert_with(|| Decompress::new(false));
+                gzip.reset(false);
+                let status = gzip.decompress(&self.compressed, output, FlushDecompress::Finish).ok()?;
+                usize::try_from(gzip.total_out()).ok().filter(|_| status == Status::StreamEnd)?
             }
             Codec::Zstd => {
                 if self.zstd.is_none() {

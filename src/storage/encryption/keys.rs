@@ -1,46 +1,39 @@
-//! Public and private keys, and the header of an encrypted file, which contains the file key for each recipient.
+//! Reads public and private keys, and explains those that are not supported.
 
-use std::fmt;
-use std::io;
+#![expect(deprecated, reason = "the crate prefers post-quantum keys, but users choose their keys")]
+
 use std::path::Path;
 use std::sync::Arc;
+use std::{fmt, io, panic};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use curve25519_dalek::MontgomeryPoint;
-use ring::aead::{Aad, NONCE_LEN, Nonce};
-use ring::error::Unspecified;
-use ring::hmac::{self, HMAC_SHA256};
-use ring::rand::{self, SecureRandom};
+use age::secrecy::zeroize::Zeroizing;
+use age::ssh::{ParseRecipientKeyError, UnsupportedKey};
+use age::{EncryptError, Encryptor, pq, ssh, x25519};
 
-use super::{derive_cipher, derive_key};
+use super::{MAGIC, MAX_HEADER_LEN, armor};
 use crate::base::error::{Error, Result};
 use crate::storage::disk::read_key_file;
 
-/// Prefix of public keys, before the separator `1`.
-const PUBLIC_KEY_PREFIX: &str = "age";
-/// Prefix of private keys, before the separator `1`.
-const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
-
-/// Maximum number of public keys for one file. With more keys, its header would be too long for the reader.
+/// Maximum number of public keys for one file.
 pub(super) const MAX_RECIPIENTS: usize = 600;
 
-/// Purpose of the key that encrypts a file key.
-const FILE_KEY_PURPOSE: &str = "age-encryption.org/v1/X25519";
+/// Room in a header for the filler of random length that the crate adds to each file.
+const FILLER_LEN: usize = 1 << 10;
 
-/// First line of each encrypted file.
-pub(super) const FIRST_LINE: &str = "age-encryption.org/v1\n";
-/// Start of the line before each encrypted file key. The rest of the line is the sender's public key.
-const RECIPIENT_LINE_START: &str = "-> X25519 ";
-/// Start of the last line. The rest of the line is the checksum of the header.
-const LAST_LINE_START: &str = "---";
+const PLUGIN_PREFIX: &str = "AGE-PLUGIN-";
 
-/// Random key of one file. All other keys of the file are derived from it.
-pub(super) type FileKey = [u8; 16];
+type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+type Identity = Arc<dyn age::Identity + Send + Sync>;
 
 /// Public keys for which a file is encrypted. Without public keys, the file is not encrypted.
-#[derive(Debug, Clone, Default)]
-pub struct Recipients(pub(super) Vec<[u8; 32]>);
+#[derive(Clone, Default)]
+pub struct Recipients(Vec<Recipient>);
+
+impl fmt::Debug for Recipients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Recipients").field(&self.0.len()).finish()
+    }
+}
 
 impl Recipients {
     /// Returns whether there is no public key, so that files are not encrypted.
@@ -52,49 +45,121 @@ impl Recipients {
     /// Returns the texts of the public keys in a file that has one in each line.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, is no text, or has no key.
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, has no key, or has an invalid line.
     pub fn read_file(path: &Path) -> Result<Vec<String>> {
+        refuse_secret("--recipients-file", path, "give a file with public keys")?;
         let invalid = |reason: &str| Error::invalid_argument(format!("--recipients-file: {} {reason}", path.display()));
         let content = read_key_file(path).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => invalid(&format!("is {error}")),
             _ => Error::io("reading --recipients-file", path)(error),
         })?;
-        let text =
-            str::from_utf8(&content).map_err(|_| invalid("is not a text file with one public key in each line"))?;
-        let keys: Vec<_> = key_lines(text).map(str::to_owned).collect();
+        let check = |(number, line): (usize, &str)| match parse_recipient(line) {
+            Ok(_) => Ok(line.to_owned()),
+            Err(_) if line.contains('\u{fffd}') => Err(invalid("is not a text file with one public key in each line")),
+            Err(reason) => Err(invalid(&format!("has an unusable key in line {number}: {reason}"))),
+        };
+        let text = String::from_utf8_lossy(&content);
+        // One key more than the limit is enough for the error of `parse_public_keys`.
+        let keys: Vec<_> = key_lines(&text).take(MAX_RECIPIENTS + 1).map(check).collect::<Result<_>>()?;
         if keys.is_empty() { Err(invalid("contains no public key")) } else { Ok(keys) }
     }
 
-    /// Parses public keys such as `age1...`.
+    /// Parses public keys such as `age1...`, `age1pq1...`, `ssh-ed25519 ...` and `ssh-rsa ...`.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for the first invalid key, and for more than 600 keys.
+    /// [`Error::InvalidArgument`] for the first invalid key, and for keys that can't be in one header.
     pub fn parse_public_keys(public_keys: &[String]) -> Result<Self> {
+        let invalid = |reason: String| Error::invalid_argument(format!("--recipient: {reason}"));
         if public_keys.len() > MAX_RECIPIENTS {
-            return Err(Error::invalid_argument(format!(
-                "--recipient: more than {MAX_RECIPIENTS} keys are not supported"
-            )));
+            return Err(invalid(format!("more than {MAX_RECIPIENTS} keys are not supported")));
         }
-        let parse = |text: &String| {
-            parse_key(text, PUBLIC_KEY_PREFIX).ok_or_else(|| {
-                // Show the text only if it begins like a public key. Any other text could be a private key.
-                let shown = if text.starts_with(PUBLIC_KEY_PREFIX) { text } else { "the text" };
-                let message = "is not a public key of age-keygen, which has 62 characters and starts with age1";
-                Error::invalid_argument(format!("--recipient: {shown} {message}"))
-            })
+        let parsed = public_keys.iter().map(|text| parse_recipient(text.trim()).map_err(invalid));
+        let recipients = Self(parsed.collect::<Result<_>>()?);
+        if !recipients.is_empty() {
+            recipients.try_header().map_err(|reason| invalid(reason.to_owned()))?;
+        }
+        Ok(recipients)
+    }
+
+    pub(super) fn encryptor(&self) -> std::result::Result<Encryptor, EncryptError> {
+        Encryptor::with_recipients(self.0.iter().map(|key| &**key as _))
+    }
+
+    /// Encrypts an empty file, so that no backup starts with keys that fail later or give an unreadable file.
+    fn try_header(&self) -> std::result::Result<(), &'static str> {
+        // The crate panics at the few numbers that are no valid X25519 key, such as zero.
+        let encryptor = panic::catch_unwind(panic::AssertUnwindSafe(|| self.encryptor()));
+        let encryptor = match encryptor {
+            Ok(Ok(encryptor)) => encryptor,
+            Ok(Err(EncryptError::IncompatibleRecipients { .. })) => {
+                return Err("post-quantum keys (age1pq1...) can't be mixed with other keys; give only one kind");
+            }
+            _ => return Err("a key has no private key; create another one with age-keygen"),
         };
-        public_keys.iter().map(parse).collect::<Result<_>>().map(Self)
+        let mut room = vec![0; MAX_HEADER_LEN - FILLER_LEN];
+        let written = encryptor.wrap_output(room.as_mut_slice());
+        written.map(drop).map_err(|_| "these keys need a header of more than 64 KiB; give fewer keys")
     }
 }
 
-/// Returns the lines of a file with keys, without empty lines and comments.
-fn key_lines(content: &str) -> impl Iterator<Item = &str> {
-    content.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+/// Parses a public key. The error is a sentence for the user.
+fn parse_recipient(text: &str) -> std::result::Result<Recipient, String> {
+    if let Ok(key) = text.parse::<x25519::Recipient>() {
+        return Ok(Arc::new(key));
+    }
+    if let Ok(key) = text.parse::<pq::Recipient>() {
+        return Ok(Arc::new(key));
+    }
+    // The parser for SSH keys would ignore all keys after the first.
+    if text.contains('\n') {
+        return Err("the text has several lines; give each key separately, or use --recipients-file".to_owned());
+    }
+    let reason = match text.parse::<ssh::Recipient>() {
+        Ok(key) => return Ok(Arc::new(key)),
+        Err(ParseRecipientKeyError::RsaModulusTooSmall) => "an RSA key needs at least 2048 bits".to_owned(),
+        Err(ParseRecipientKeyError::RsaModulusTooLarge) => "this RSA key has too many bits".to_owned(),
+        Err(ParseRecipientKeyError::Unsupported(kind)) => unsupported_ssh(&kind),
+        Err(_) => explain_recipient(text),
+    };
+    Err(format!("{reason}; give a public key of age-keygen (age1...), or one of SSH (ssh-ed25519 or ssh-rsa)"))
+}
+
+/// Says what a text is that the crate does not accept as a public key.
+fn explain_recipient(text: &str) -> String {
+    // Only the start of a public key is shown. Any other text could be a private key.
+    let start: String = text.chars().take_while(|c| c.is_ascii_lowercase() || c.is_ascii_digit()).take(64).collect();
+    let Some(rest) = start.strip_prefix("age1") else { return "the text is not a public key".to_owned() };
+    // The name of a kind ends with a 1. The data of a key has none, unless it is mistyped.
+    match rest.split_once('1').filter(|_| text.len() != 62) {
+        Some(("pq", _)) => "the post-quantum key (age1pq1...) is mistyped or incomplete".to_owned(),
+        // The crate writes these in a newer format than the plugins for age 1.3 read.
+        Some((kind @ ("tag" | "tagpq"), _)) => format!("tagged hardware keys (age1{kind}1...) are not supported"),
+        Some((name, _)) => format!("keys of the plugin age-plugin-{name} are not supported"),
+        None => format!("{start} is not a public key"),
+    }
+}
+
+fn unsupported_ssh(kind: &str) -> String {
+    format!("SSH keys of the type {:.40} are not supported", kind.escape_default().to_string())
+}
+
+/// Returns the numbered lines of a file with keys, without empty lines and comments.
+fn key_lines(content: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(content.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Fails if a private key was passed in place of a path, because later messages would print it.
+fn refuse_secret(flag: &str, path: &Path, advice: &str) -> Result<()> {
+    let text = path.to_string_lossy();
+    if ["AGE-SECRET-KEY-", PLUGIN_PREFIX, "PRIVATE KEY-----"].iter().any(|mark| text.contains(mark)) {
+        return Err(Error::invalid_argument(format!("{flag}: this is a private key and not a path; {advice}")));
+    }
+    Ok(())
 }
 
 /// Private keys that decrypt files. The default is no key.
 #[derive(Clone, Default)]
-pub struct Identities(pub(super) Arc<[[u8; 32]]>);
+pub struct Identities(Arc<[Identity]>);
 
 impl fmt::Debug for Identities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,28 +174,24 @@ impl FromIterator<Self> for Identities {
 }
 
 impl Identities {
-    /// Reads the private keys in a file that `age-keygen` has written.
+    /// Reads the private keys in a file that `age-keygen` or `ssh-keygen` has written.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file has no private key, if it has an invalid line, or if a
-    /// private key was passed in place of the path.
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file has no usable private key, if it has an invalid line, or
+    /// if a private key was passed in place of the path.
     pub fn read_file(path: &Path) -> Result<Self> {
-        // A private key that is passed as the path is rejected first, because later error messages would print it.
-        if path.to_string_lossy().contains(PRIVATE_KEY_PREFIX) {
-            return Err(Error::invalid_argument(
-                "--identity: this is a private key and not a path; write the key to a file, and give its path",
-            ));
-        }
-        let content = read_key_file(path).map_err(Error::io("reading --identity", path))?;
-        str::from_utf8(&content).ok().and_then(Self::parse_lines).ok_or_else(|| {
-            let message = "is not a file with private keys, as age-keygen writes it";
-            Error::invalid_argument(format!("--identity: {} {message}", path.display()))
-        })
-    }
-
-    fn parse_lines(content: &str) -> Option<Self> {
-        let keys: Vec<_> = key_lines(content).map(|line| parse_key(line, PRIVATE_KEY_PREFIX)).collect::<Option<_>>()?;
-        (!keys.is_empty()).then(|| Self(keys.into()))
+        refuse_secret("--identity", path, "write the key to a file, and give its path")?;
+        let content = Zeroizing::new(read_key_file(path).map_err(Error::io("reading --identity", path))?);
+        let text = Zeroizing::new(String::from_utf8_lossy(&content).into_owned());
+        let keys = if content.starts_with(MAGIC) || armor::find(&content).is_some() {
+            Err("is itself encrypted; pass it decrypted: --identity <(age --decrypt FILE)".to_owned())
+        } else if text.trim_start().starts_with("-----BEGIN") {
+            parse_ssh_identity(text.trim_start()).map(|key| vec![key])
+        } else {
+            parse_identities(&text)
+        };
+        keys.map(|keys| Self(keys.into()))
+            .map_err(|reason| Error::invalid_argument(format!("--identity: {} {reason}", path.display())))
     }
 
     /// Returns whether there is no private key.
@@ -138,117 +199,46 @@ impl Identities {
         self.0.is_empty()
     }
 
-    /// Decrypts a file key that [`encrypt_file_key`] has encrypted. Returns `None` if no private key fits.
-    fn decrypt_file_key(&self, sender_key: [u8; 32], encrypted_file_key: &[u8]) -> Option<FileKey> {
-        self.0.iter().find_map(|private_key| {
-            let recipient = MontgomeryPoint::mul_base_clamped(*private_key).to_bytes();
-            let shared_secret = MontgomeryPoint(sender_key).mul_clamped(*private_key).to_bytes();
-            let cipher = derive_file_key_cipher(shared_secret, sender_key, recipient).ok()?;
-            let mut buffer = encrypted_file_key.to_vec();
-            let file_key = cipher.open_in_place(zero_nonce(), Aad::empty(), &mut buffer).ok()?;
-            FileKey::try_from(&*file_key).ok()
-        })
+    pub(super) fn iter(&self) -> impl Iterator<Item = &dyn age::Identity> {
+        self.0.iter().map(|key| &**key as _)
     }
 }
 
-/// Encrypts a file key for a public key. Returns the sender key and the encrypted file key. The sender key is the
-/// public key of a new random key pair. The recipient needs it for decryption.
-fn encrypt_file_key(
-    file_key: FileKey,
-    recipient: [u8; 32],
-    random: &dyn SecureRandom,
-) -> std::result::Result<([u8; 32], Vec<u8>), Unspecified> {
-    let private_key: [u8; 32] = rand::generate(random)?.expose();
-    let sender_key = MontgomeryPoint::mul_base_clamped(private_key).to_bytes();
-    let shared_secret = MontgomeryPoint(recipient).mul_clamped(private_key).to_bytes();
-    let cipher = derive_file_key_cipher(shared_secret, sender_key, recipient)?;
-    let mut encrypted = file_key.to_vec();
-    cipher.seal_in_place_append_tag(zero_nonce(), Aad::empty(), &mut encrypted)?;
-    Ok((sender_key, encrypted))
-}
-
-fn derive_file_key_cipher(
-    shared_secret: [u8; 32],
-    sender_key: [u8; 32],
-    recipient: [u8; 32],
-) -> std::result::Result<ring::aead::LessSafeKey, Unspecified> {
-    // Only an invalid public key gives a shared secret of zero. The file key could then be decrypted without a private
-    // key.
-    if shared_secret == [0; 32] {
-        return Err(Unspecified);
+/// Parses a file of `age-keygen`. Keys of plugins are skipped. The error follows the name of the file in a message.
+fn parse_identities(text: &str) -> std::result::Result<Vec<Identity>, String> {
+    let invalid = "is not a file with private keys, as age-keygen or ssh-keygen writes it";
+    let (mut keys, mut has_plugin) = (Vec::<Identity>::new(), false);
+    for (number, line) in key_lines(text) {
+        if let Ok(key) = line.parse::<x25519::Identity>() {
+            keys.push(Arc::new(key));
+        } else if let Ok(key) = line.parse::<pq::Identity>() {
+            keys.push(Arc::new(key));
+        } else if line.starts_with(PLUGIN_PREFIX) {
+            has_plugin = true;
+        } else {
+            let kind = if parse_recipient(line).is_ok() { "a public key" } else { "no key" };
+            return Err(format!("{invalid}: line {number} is {kind}"));
+        }
     }
-    derive_cipher(&shared_secret, &[sender_key, recipient].concat(), FILE_KEY_PURPOSE)
-}
-
-/// Returns the nonce for the only message that is encrypted with a key.
-fn zero_nonce() -> Nonce {
-    Nonce::assume_unique_for_key([0; NONCE_LEN])
-}
-
-/// Parses a key in the format Bech32.
-fn parse_key(text: &str, prefix: &str) -> Option<[u8; 32]> {
-    if !text.starts_with(prefix) {
-        return None;
+    match (keys.is_empty(), has_plugin) {
+        (false, _) => Ok(keys),
+        (true, false) => Err(invalid.to_owned()),
+        (true, true) => Err("has only keys of a plugin, which are not supported; decrypt the backup first: \
+                             age --decrypt --identity KEY --output COPY BACKUP"
+            .to_owned()),
     }
-    let (found_prefix, key) = bech32::decode(text).ok()?;
-    key.try_into().ok().filter(|_| found_prefix.as_str() == prefix)
 }
 
-/// Reason why a header can't be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum HeaderError {
-    /// No private key fits.
-    NoMatchingKey,
-    /// The header is damaged.
-    Damaged,
-}
-
-/// Creates the header of a new file.
-pub(super) fn write_header(
-    file_key: FileKey,
-    recipients: &Recipients,
-    random: &dyn SecureRandom,
-) -> std::result::Result<String, Unspecified> {
-    let mut header = FIRST_LINE.to_owned();
-    for recipient in &recipients.0 {
-        let (sender_key, encrypted_file_key) = encrypt_file_key(file_key, *recipient, random)?;
-        let (sender_key, encrypted_file_key) = (BASE64.encode(sender_key), BASE64.encode(encrypted_file_key));
-        header.extend([RECIPIENT_LINE_START, &sender_key, "\n", &encrypted_file_key, "\n"]);
-    }
-    header += LAST_LINE_START;
-    let checksum = hmac::sign(&derive_checksum_key(file_key)?, header.as_bytes());
-    header.extend([" ", &BASE64.encode(checksum), "\n"]);
-    Ok(header)
-}
-
-/// Decrypts the file key in a header, and checks the header. Returns the file key and the length of the header.
-///
-/// `file_start` is the start of the file, and must contain the whole header.
-pub(super) fn read_header(
-    file_start: &[u8],
-    identities: &Identities,
-) -> std::result::Result<(FileKey, usize), HeaderError> {
-    let last_line_start = format!("\n{LAST_LINE_START} ");
-    let last_line = file_start.windows(last_line_start.len()).position(|bytes| bytes == last_line_start.as_bytes());
-    let checked_len = last_line.ok_or(HeaderError::Damaged)? + "\n".len() + LAST_LINE_START.len();
-    let (checked, rest) = file_start.split_at_checked(checked_len).ok_or(HeaderError::Damaged)?;
-    let lines = str::from_utf8(checked).map_err(|_| HeaderError::Damaged)?.lines();
-
-    // Other kinds of recipients are skipped. Their lines can't start like those of X25519 keys.
-    let file_key = lines.clone().zip(lines.skip(1)).find_map(|(line, next_line)| {
-        let sender_key = BASE64.decode(line.strip_prefix(RECIPIENT_LINE_START)?).ok()?;
-        identities.decrypt_file_key(sender_key.try_into().ok()?, &BASE64.decode(next_line).ok()?)
-    });
-    let file_key = file_key.ok_or(HeaderError::NoMatchingKey)?;
-
-    let checksum = rest.strip_prefix(b" ").and_then(|rest| rest.split(|byte| *byte == b'\n').next());
-    let checksum = checksum.ok_or(HeaderError::Damaged)?;
-    let decoded_checksum = BASE64.decode(checksum).map_err(|_| HeaderError::Damaged)?;
-    let is_correct = derive_checksum_key(file_key).and_then(|key| hmac::verify(&key, checked, &decoded_checksum));
-    is_correct.map_err(|_| HeaderError::Damaged)?;
-    Ok((file_key, checked_len + " ".len() + checksum.len() + "\n".len()))
-}
-
-fn derive_checksum_key(file_key: FileKey) -> std::result::Result<hmac::Key, Unspecified> {
-    derive_key(&file_key, &[], "header").map(|key| hmac::Key::new(HMAC_SHA256, &key))
+/// Parses a file of `ssh-keygen`. The error follows the name of the file in a message.
+fn parse_ssh_identity(text: &str) -> std::result::Result<Identity, String> {
+    // The crate parses the text again after each line. The largest RSA keys have 13 KiB.
+    let problem = match ssh::Identity::from_buffer(io::Read::take(text.as_bytes(), 32 << 10), None) {
+        Ok(key @ ssh::Identity::Unencrypted(_)) => return Ok(Arc::new(key)),
+        Ok(ssh::Identity::Unsupported(UnsupportedKey::Type(kind) | UnsupportedKey::Hardware(kind))) => {
+            return Err(format!("can't decrypt: {}; give a key of ssh-ed25519 or ssh-rsa", unsupported_ssh(&kind)));
+        }
+        Ok(_) => "is an SSH key with a passphrase; give a copy without one",
+        Err(_) => "is not a private key in the format of OpenSSH; if it is an SSH key, give a converted copy",
+    };
+    Err(format!("{problem}: cp FILE COPY && ssh-keygen -p -N '' -f COPY"))
 }

@@ -1,27 +1,33 @@
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use age::armor::{ArmoredWriter, Format};
+use age::secrecy::ExposeSecret;
 use bbolt::{Defect, ReadAt};
-use curve25519_dalek::MontgomeryPoint;
 
 use super::*;
 use crate::base::error::{Error, Result};
 
 /// A file with the content `hello`. The program `age` has encrypted it for an SSH key and two other keys.
-const FILE_OF_AGE: &str = concat!(
-    "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IHNzaC1lZDI1NTE5IEZpS0JWdyBoRlJBeXNFVWE2MjVvem50c2NKWHRtcGlpT2RhdlFyeHFuSTRwSk",
-    "JvaUdvCjZxWlBIaDg1ZGs2MXVSUWF6TlZ1d05OQjBLVk9sRUxQM3FmSlMrS3RXaGMKLT4gWDI1NTE5IExhWDVOVnpBL2Q2U2JZa0I1TDlHTWt5",
-    "QlZMRm5TUGprdzNic2xYaWROMlUKNVJ0RWU2NnlpSzFaZWJuUXkrS280NTdYVFNhbzRMc0VESjZhUUdTR1Y5MAotPiBYMjU1MTkgS1NYNExOaE",
-    "k0QmVrR1FpSEkrSEFIeFBEYXZ6aWtkbkI5Z3ZqZFBLM3d4UQpGU29FaHdUejRuNVNqTVFXa1BWUE5tV3NhTFNyZEVTZ0N2RkNyUFJTdzVVCi0t",
-    "LSB5SU1wR203VVBOMGRoTHhYMnVpY2lBYmdxcXhqLzVPWVlXTC90RmJWcjlNCndEZlOaezC/nz5gKHsV3R6bn0HZ1i3KMjI85RoYrUkrLbiHh7",
-    "c=",
-);
+const FILE_OF_AGE: &str = "-----BEGIN AGE ENCRYPTED FILE-----
+YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IHNzaC1lZDI1NTE5IEZpS0JWdyBoRlJB
+eXNFVWE2MjVvem50c2NKWHRtcGlpT2RhdlFyeHFuSTRwSkJvaUdvCjZxWlBIaDg1
+ZGs2MXVSUWF6TlZ1d05OQjBLVk9sRUxQM3FmSlMrS3RXaGMKLT4gWDI1NTE5IExh
+WDVOVnpBL2Q2U2JZa0I1TDlHTWt5QlZMRm5TUGprdzNic2xYaWROMlUKNVJ0RWU2
+NnlpSzFaZWJuUXkrS280NTdYVFNhbzRMc0VESjZhUUdTR1Y5MAotPiBYMjU1MTkg
+S1NYNExOaEk0QmVrR1FpSEkrSEFIeFBEYXZ6aWtkbkI5Z3ZqZFBLM3d4UQpGU29F
+aHdUejRuNVNqTVFXa1BWUE5tV3NhTFNyZEVTZ0N2RkNyUFJTdzVVCi0tLSB5SU1w
+R203VVBOMGRoTHhYMnVpY2lBYmdxcXhqLzVPWVlXTC90RmJWcjlNCndEZlOaezC/
+nz5gKHsV3R6bn0HZ1i3KMjI85RoYrUkrLbiHh7c=
+-----END AGE ENCRYPTED FILE-----
+";
 
 /// The private key for [`FILE_OF_AGE`], which is used only here.
 const PRIVATE_KEY: &str = "AGE-SECRET-KEY-1FGEXEXLLGAJ75QL9AER2F3U6HATA29MQ099DQT7KCVN8CF7FXKFQLQSXZV";
 const PUBLIC_KEY: &str = "age1gf9t3g2d093eg99rq37v4qs3l4lj07hh73n2ny39v6ce578nr5rq45rqu2";
+const OTHER_KEY: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 
 fn read_private_key(content: &str) -> Result<Identities> {
     let dir = tempfile::tempdir().unwrap();
@@ -30,9 +36,7 @@ fn read_private_key(content: &str) -> Result<Identities> {
 }
 
 fn encrypt(content: &[u8]) -> Vec<u8> {
-    let other = MontgomeryPoint::mul_base_clamped([7; 32]).to_bytes();
-    let mut recipients = Recipients::parse_public_keys(&[PUBLIC_KEY.to_owned()]).unwrap();
-    recipients.0.insert(0, other);
+    let recipients = Recipients::parse_public_keys(&[OTHER_KEY.to_owned(), PUBLIC_KEY.to_owned()]).unwrap();
     let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
     writer.write_all(content).unwrap();
     writer.finish_file().unwrap()
@@ -43,13 +47,45 @@ fn open(file: &[u8], identities: &Identities) -> Result<DecryptedSource> {
     DecryptedSource::open_if_encrypted(Path::new("x.age"), &source, identities).map(Option::unwrap)
 }
 
+fn add_armor(file: &[u8]) -> Vec<u8> {
+    let mut writer = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor).unwrap();
+    writer.write_all(file).unwrap();
+    writer.finish().unwrap()
+}
+
+/// A file that records the length of each read, and on which one read fails.
+struct WatchedSource {
+    bytes: Vec<u8>,
+    reads: Mutex<Vec<usize>>,
+    failure: (usize, io::ErrorKind),
+}
+
+impl ReadAt for WatchedSource {
+    fn len(&self) -> u64 {
+        ReadAt::len(&self.bytes)
+    }
+
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        let mut reads = self.reads.lock().unwrap();
+        reads.push(buf.len());
+        if reads.len() == self.failure.0 { Err(self.failure.1.into()) } else { self.bytes.read_exact_at(buf, offset) }
+    }
+}
+
+fn open_watched(file: &[u8], failure: (usize, io::ErrorKind)) -> (Arc<WatchedSource>, Result<DecryptedSource>) {
+    let watched = Arc::new(WatchedSource { bytes: file.to_vec(), reads: Mutex::default(), failure });
+    let (source, identities) = (Arc::clone(&watched) as _, read_private_key(PRIVATE_KEY).unwrap());
+    (watched, DecryptedSource::open_if_encrypted(Path::new("x.age"), &source, &identities).map(Option::unwrap))
+}
+
 #[test]
 fn decrypts_a_file_of_age() {
-    let file = base64::Engine::decode(&base64::engine::general_purpose::STANDARD, FILE_OF_AGE).unwrap();
     let identities = read_private_key(&format!("# created: today\n{PRIVATE_KEY}\n")).unwrap();
-    let mut content = [0; 5];
-    open(&file, &identities).unwrap().read_exact_at(&mut content, 0).unwrap();
-    assert_eq!(&content, b"hello");
+    for file in [FILE_OF_AGE.to_owned(), FILE_OF_AGE.replace('\n', "\r\n"), format!("\n  {FILE_OF_AGE}\n\n")] {
+        let mut content = [0; 5];
+        open(file.as_bytes(), &identities).unwrap().read_exact_at(&mut content, 0).unwrap();
+        assert_eq!(&content, b"hello");
+    }
 }
 
 #[test]
@@ -104,7 +140,7 @@ fn detects_damage_and_truncation() {
 #[test]
 fn errors_name_the_missing_key_and_contain_no_private_key() {
     let file = encrypt(b"x");
-    let other = Identities(Arc::from([[8; 32]]));
+    let other = read_private_key(age::pq::Identity::generate().to_string().expose_secret()).unwrap();
     let message = |identities: &Identities| open(&file, identities).err().unwrap().to_string();
     assert!(message(&Identities::default()).contains("x.age is encrypted; give the file with the private key"));
     assert!(message(&other).contains("x.age is encrypted for other keys"));
@@ -126,4 +162,113 @@ fn rejects_a_private_key_as_path_and_does_not_show_it() {
         let message = Identities::read_file(text.as_ref()).unwrap_err().to_string();
         assert!(message.contains("not a path") && !message.contains(PRIVATE_KEY), "{message}");
     }
+}
+
+#[test]
+fn the_length_is_authenticated() {
+    let identities = read_private_key(PRIVATE_KEY).unwrap();
+    for len in [0, 5, 65_536, 131_072] {
+        let file = encrypt(&vec![7; len]);
+        assert_eq!(open(&file, &identities).unwrap().len(), len as u64);
+        for count in [1, 15, 16, 17, 65_552] {
+            let longer = [file.clone(), vec![0; count]].concat();
+            for changed in [&longer, &file[..file.len().saturating_sub(count).max(MAGIC.len())]] {
+                assert!(matches!(open(changed, &identities), Err(Error::Corrupt { .. })), "{len}, {count}");
+            }
+        }
+    }
+}
+
+#[test]
+fn detects_damaged_armor() {
+    let identities = read_private_key(PRIVATE_KEY).unwrap();
+    let endless_line = format!("{}{}", &FILE_OF_AGE[..35], "A".repeat(3 << 20));
+    for file in [&FILE_OF_AGE[..200], &format!("{FILE_OF_AGE}x"), &FILE_OF_AGE.replace("YWdl", "Y!dl"), &endless_line] {
+        assert!(matches!(open(file.as_bytes(), &identities), Err(Error::Corrupt { .. })));
+    }
+}
+
+#[test]
+fn a_failed_read_is_no_damage() {
+    let file = encrypt(&vec![7; 1_200_000]);
+    for file in [add_armor(&file), file] {
+        let read = |failure| {
+            let (watched, opened) = open_watched(&file, failure);
+            let read = opened?.read_exact_at(&mut vec![0; 200_000], 100_000);
+            read.map_err(|error| crate::base::error::convert_read_error(error, Path::new("x.age")))?;
+            Ok(watched.reads.lock().unwrap().len())
+        };
+        for number in 1..=read((0, io::ErrorKind::Other)).unwrap() {
+            for kind in [io::ErrorKind::UnexpectedEof, io::ErrorKind::InvalidData, io::ErrorKind::Interrupted] {
+                let result = read((number, kind));
+                assert!(matches!(result, Err(Error::Io { .. })), "read {number}: {result:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_read_is_one_request_for_its_chunks() {
+    let (watched, opened) = open_watched(&encrypt(&vec![7; 2_000_000]), (0, io::ErrorKind::Other));
+    assert!(watched.reads.lock().unwrap().drain(..).sum::<usize>() < 200_000);
+
+    opened.unwrap().read_exact_at(&mut vec![0; 300_000], 1_000_000).unwrap();
+
+    assert_eq!(*watched.reads.lock().unwrap(), [5 * 65_552]);
+}
+
+#[test]
+fn threads_read_at_the_same_time() {
+    let content: Vec<u8> = (0..=250).cycle().take(1_000_000).collect();
+    let source = open(&encrypt(&content), &read_private_key(PRIVATE_KEY).unwrap()).unwrap();
+    let mut found = vec![0; content.len()];
+    std::thread::scope(|scope| {
+        for (offset, part) in (0..).step_by(125_000).zip(found.chunks_mut(125_000)) {
+            let source = &source;
+            scope.spawn(move || source.read_exact_at(part, offset).unwrap());
+        }
+    });
+    assert!(found == content);
+}
+
+#[test]
+fn limits_the_header() {
+    for stanzas in ["-> a\n\n".repeat(1100), format!("-> {}\n\n", "a".repeat(70_000))] {
+        let error = open(&[MAGIC, stanzas.as_bytes()].concat(), &Identities::default()).err().unwrap();
+        assert!(matches!(&error, Error::NoKey { message, .. } if message.contains("too many keys")), "{error}");
+    }
+
+    let key = age::pq::Identity::generate();
+    let keys = vec![key.to_public().to_string(); 42];
+    assert!(Recipients::parse_public_keys(&keys).unwrap_err().to_string().contains("give fewer keys"));
+    let recipients = Recipients::parse_public_keys(&keys[..41]).unwrap();
+    let file = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap().finish_file().unwrap();
+    open(&file, &read_private_key(key.to_string().expose_secret()).unwrap()).unwrap();
+}
+
+#[test]
+fn names_unusable_public_keys() {
+    let quantum = age::pq::Identity::generate().to_public().to_string();
+    for (keys, part) in [
+        (vec![&quantum, PUBLIC_KEY], "can't be mixed"),
+        (vec![&quantum[..1000]], "post-quantum key (age1pq1...) is mistyped"),
+        (vec!["age1tag1qqqq"], "tagged hardware keys"),
+        (vec!["age1yubikey1qqqq"], "age-plugin-yubikey"),
+        (vec![&format!("age1qqqq {PRIVATE_KEY}")], "age1qqqq is not a public key"),
+        (vec!["age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z"], "has no private key"),
+    ] {
+        let keys: Vec<_> = keys.into_iter().map(str::to_owned).collect();
+        let error = Recipients::parse_public_keys(&keys).unwrap_err().to_string();
+        assert!(error.contains(part) && error.len() < 200 && !error.contains("SECRET"), "{error}");
+    }
+}
+
+#[test]
+fn skips_the_keys_of_plugins() {
+    let plugin = "AGE-PLUGIN-YUBIKEY-1QQQQ";
+    open(&encrypt(b"x"), &read_private_key(&format!("{plugin}\n{PRIVATE_KEY}")).unwrap()).unwrap();
+    assert!(read_private_key(plugin).unwrap_err().to_string().contains("only keys of a plugin"));
+
+    let file = format!("age-encryption.org/v1\n-> piv-p256 a\n\n--- {}\n{:32}", "A".repeat(43), "");
+    assert!(open(file.as_bytes(), &Identities::default()).err().unwrap().to_string().contains("for a plugin"));
 }
