@@ -62,7 +62,14 @@ impl Timeline {
         self.vouch_for(way, revision);
         let (time, suffix) = (self.time_of(way, revision), self.flag_suffix);
         let found = self.resolve(Query::new(revision, Some(time))).filter(|_| !self.is_future(time));
-        if found.is_some_and(|(found, _)| found.backup == way.backup) {
+        // Two histories with the same id can have the same base.
+        let is_same = |(found, _): (Way<'_>, bool)| {
+            let differs = |(a, b): (&Recording, &Recording)| {
+                a.last != b.last && self.contradict(Claim::Recording(a), Claim::Recording(b), revision)
+            };
+            found.backup == way.backup && !found.recording.zip(way.recording).is_some_and(differs)
+        };
+        if found.is_some_and(is_same) {
             Address::Flags(format!("{} --at{suffix} {}", self.revision_flag(revision), format_rfc3339(time)))
         } else {
             Address::Backup(format!("{} --revision{suffix} {revision}", self.stored(way.backup).location))
@@ -176,12 +183,14 @@ impl Timeline {
 
     /// Returns a warning if a change file that can't be used may have other data with this revision.
     pub(super) fn warn_about_unread_history(&self, way: Way<'_>, query: Query) -> Option<String> {
-        let (_, flaw) = self.flawed_files().rfind(|(file, _)| {
+        let file = self.flawed_files().rfind(|(file, flaw)| {
+            let is_newer = file.last_arrival >= self.time_of(way, query.revision).min(self.start_of(way));
             file.contains_revision(query.revision)
                 && query.includes(file.first_arrival)
-                && file.last_arrival >= self.time_of(way, query.revision).min(self.start_of(way))
+                && (is_newer || !flaw.is_damage())
                 && !way.recording.is_some_and(|recording| recording.has_copy_of(file))
-        })?;
+        });
+        let flaw = file.map(|(_, flaw)| flaw).or_else(|| self.unread_tail(query.revision))?;
         Some(format!(
             "this is the revision {} {}. A file that can't be used has this revision too, perhaps with other data: {flaw}",
             query.revision,
@@ -233,6 +242,15 @@ impl Timeline {
         reached.any(|(time, revision)| period.contains(&time) && revision >= query.revision).then_some(restored)
     }
 
+    /// Returns why a file that may have the revision could not be read.
+    fn unread_tail(&self, revision: i64) -> Option<&Error> {
+        let mut errors =
+            self.tails.iter().filter(|((_, of), _)| *of == revision).filter_map(|(_, tail)| tail.as_ref().err());
+        errors.find(|error| {
+            !matches!(error, Error::Compacted { .. } | Error::FutureRevision { .. }) && !error.is_damage()
+        })
+    }
+
     /// Returns the flaw that keeps a revision from being restored.
     fn find_flaw(&self, revision: i64) -> Option<&Error> {
         // A file counts if it has the revision, or if a recording with the revision lacks the changes in it.
@@ -244,12 +262,10 @@ impl Timeline {
             file.contains_revision(revision) || (file.last_revision < revision && is_continued(file))
         });
         let backup = || self.backups.iter().find_map(|backup| backup.flaw.as_ref());
-        let locked = || {
-            let mut errors =
-                self.tails.iter().filter(|((_, of), _)| *of == revision).filter_map(|(_, tail)| tail.as_ref().err());
-            errors.find(|error| !matches!(error, Error::Compacted { .. } | Error::FutureRevision { .. }))
-        };
-        file.map(|(_, flaw)| flaw).or_else(backup).or_else(|| self.mismatches.values().next()).or_else(locked)
+        file.map(|(_, flaw)| flaw)
+            .or_else(backup)
+            .or_else(|| self.mismatches.values().next())
+            .or_else(|| self.unread_tail(revision))
     }
 
     /// Names the change file whose loss keeps a revision from being restored.

@@ -8,7 +8,10 @@ use super::recording::Recording;
 use super::{Holder, MAX_CLOCK_DIFFERENCE, Timeline, differ};
 
 /// Seconds by which the times of a backup and of its revision can differ on right clocks. Both are rounded down.
-const ROUNDING: u64 = 1;
+pub(super) const ROUNDING: u64 = 1;
+
+/// Number of earlier backups among which one is searched whose raft index can be compared.
+const MAX_EARLIER: usize = 16;
 
 /// How a backup fits a recording. A better fit is greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,14 +59,15 @@ impl Timeline {
     pub(super) fn cluster<'a>(&'a self, recording: &Recording) -> Option<&'a str> {
         self.recorded_cluster(recording).or_else(|| {
             let is_locked = recording.last.is_encrypted && !self.is_unread(&recording.last);
-            self.backup_cluster(is_locked.then(|| self.oldest_timely(recording))??)
+            self.backup_cluster(recording.first_backup.filter(|_| is_locked)?)
         })
     }
 
-    fn oldest_timely(&self, recording: &Recording) -> Option<usize> {
+    pub(super) fn oldest_timely(&self, recording: &Recording) -> Option<usize> {
         // The recorder takes a backup at its start. An older one can be of the cluster before a restore.
-        let is_recent = |backup: &usize| self.stored(*backup).created_at + ROUNDING >= recording.first.first_arrival;
-        self.positions().filter(is_recent).find(|backup| {
+        let start =
+            self.backups.partition_point(|one| one.stored.created_at + ROUNDING < recording.first.first_arrival);
+        (start..self.backups.len()).find(|backup| {
             let revision = self.stored(*backup).revision;
             recording.file_with(revision + 1).is_some() && self.is_timely(*backup, recording, ROUNDING)
         })
@@ -90,7 +94,7 @@ impl Timeline {
                 && self.is_timely(*other, recording, ROUNDING)
                 && !differ(self.backup_cluster(*other), self.cluster(recording))
         };
-        let Some(earlier) = (0..backup).rfind(is_earlier) else { return false };
+        let Some(earlier) = (0..backup).rev().take(MAX_EARLIER).find(is_earlier) else { return false };
         let added = (revision - self.stored(earlier).revision).unsigned_abs();
         index(backup).zip(index(earlier)).is_some_and(|(index, earlier)| index < earlier.max(added))
     }

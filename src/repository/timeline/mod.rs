@@ -64,6 +64,8 @@ pub struct Timeline {
     chains: ChangeFileList,
     /// Sorted by their end.
     recordings: Vec<Recording>,
+    /// Number of change files that were read, and have a flaw.
+    read_flaws: usize,
     status: Option<RecordingStatus>,
     /// The drills since `drills_since`, oldest first.
     drills: Vec<DrillResult>,
@@ -190,6 +192,7 @@ impl Timeline {
             files: BTreeMap::new(),
             chains: ChangeFileList::default(),
             recordings: Vec::new(),
+            read_flaws: 0,
             status: None,
             drills: Vec::new(),
             drills_since: u64::MAX,
@@ -210,6 +213,7 @@ impl Timeline {
         }
         self.status = status;
         self.link_files();
+        self.update_recordings();
     }
 
     /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
@@ -251,6 +255,10 @@ impl Timeline {
                 Fact::Tail(holder, revision, tail) => drop(self.tails.insert((holder, revision), tail)),
                 Fact::File(name, state) => {
                     has_lost_file |= matches!(state, FileState::Flawed(_) | FileState::Gone);
+                    self.read_flaws += usize::from(matches!(state, FileState::Flawed(_)));
+                    if let FileState::Flawed(error @ Error::NoKey { .. }) = &state {
+                        self.lock_recording(&name, error);
+                    }
                     self.files.entry(name).and_modify(|entry| entry.state = Some(state));
                 }
             }
@@ -258,6 +266,28 @@ impl Timeline {
         if has_lost_file {
             self.link_files();
         }
+        self.update_recordings();
+    }
+
+    /// Marks the other files of a recording for which no key fits, because they are all encrypted for the same keys.
+    fn lock_recording(&mut self, file: &ChangeFileName, error: &Error) {
+        let recording = self.recordings.iter().find(|one| one.file_with(file.last_revision) == Some(file));
+        for other in recording.iter().flat_map(|one| &one.files).filter(|other| other.is_encrypted) {
+            if let Some(entry) = self.files.get_mut(other) {
+                entry.state.get_or_insert_with(|| FileState::Flawed(error.duplicate()));
+            }
+        }
+    }
+
+    /// Stores in each recording what many questions need.
+    fn update_recordings(&mut self) {
+        let mut recordings = std::mem::take(&mut self.recordings);
+        for recording in &mut recordings {
+            let find = || recording.files.iter().rfind(|file| self.peek(file).is_some()).copied();
+            recording.read_file = recording.read_file.or_else(find);
+            recording.first_backup = self.oldest_timely(recording);
+        }
+        self.recordings = recordings;
     }
 
     /// Finds the recordings. A flawed file is left out, so that other files with the same changes take its place.

@@ -47,14 +47,12 @@ impl Timeline {
         };
         needed.extend(self.files.keys().filter(|file| is_needed(file)));
         // The small files are the only copy if their merged file is damaged.
-        let merged: Vec<_> = needed.iter().filter(|file| !self.chains.is_superseded(file)).copied().collect();
         let is_copy = |file: &ChangeFileName| {
-            self.chains.is_superseded(file)
-                && merged.iter().any(|one| {
-                    one.contains_revision(file.last_revision)
-                        && one.first_arrival <= file.last_arrival
-                        && file.last_arrival <= one.last_arrival
-                })
+            let is_in = |recording: &Recording| {
+                recording.has_copy_of(file)
+                    && recording.file_with(file.last_revision).is_some_and(|one| needed.contains(one))
+            };
+            self.chains.is_superseded(file) && self.recordings.iter().any(is_in)
         };
         let exists = |file: &&ChangeFileName| {
             !matches!(self.files.get(file).and_then(|entry| entry.state.as_ref()), Some(FileState::Gone))

@@ -31,6 +31,10 @@ pub(super) struct Recording {
     pub(super) first_own: ChangeFileName,
     /// Why the recording does not continue an earlier one.
     pub(super) reason: GapReason,
+    /// A file whose header was read.
+    pub(super) read_file: Option<ChangeFileName>,
+    /// The oldest backup whose time fits.
+    pub(super) first_backup: Option<usize>,
 }
 
 impl Recording {
@@ -41,7 +45,8 @@ impl Recording {
             let mut files: Vec<_> = chains.list_files_back_to_gap(last).collect();
             files.reverse();
             let first = *files.first()?;
-            Some(Self { files, first, last, first_own, reason: chains.find_reason_for_gap_before(&first) })
+            let reason = chains.find_reason_for_gap_before(&first);
+            Some(Self { files, first, last, first_own, reason, read_file: None, first_backup: None })
         };
         chains.split_at_gaps_newest_first().iter().rev().filter_map(link).collect()
     }
@@ -100,8 +105,13 @@ pub(super) enum Cause {
 impl Timeline {
     /// Returns the id of the recorded cluster, if a header can be read. All files of a recording have the same one.
     pub(super) fn recorded_cluster<'a>(&'a self, recording: &Recording) -> Option<&'a str> {
-        let known = recording.files.iter().rev().find_map(|file| self.peek(file));
-        known_cluster(&known.or_else(|| self.header(&recording.last))?.0.cluster_id)
+        if recording.read_file.is_none() {
+            // If many files are damaged, more are read at a time, so that the search ends soon.
+            for file in recording.files.iter().rev().take(1 + self.read_flaws) {
+                self.header(file);
+            }
+        }
+        known_cluster(&self.peek(&recording.read_file?)?.0.cluster_id)
     }
 
     /// Returns whether [`Self::recorded_cluster`] still waits for a file.
@@ -157,6 +167,10 @@ impl Timeline {
         for late in recording.files.iter().filter_map(|file| self.peek(file)).flat_map(|facts| &facts.0.late) {
             if late.last < recording.first.first_revision {
                 continue;
+            }
+            // Names have only seconds, so the doubt would depend on which files were read.
+            for revision in [late.first - 1, late.last] {
+                recording.file_with(revision).map(|file| self.header(file));
             }
             let previous = self.arrival(recording, late.first - 1).map_or(0, |(earliest, _)| earliest);
             // If the recording ends before it has caught up, it says nothing about any later time.

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 
-use super::bases::Fit;
+use super::bases::{Fit, ROUNDING};
 use super::recording::Recording;
 use super::{Holder, Plan, PlannedChanges, Timeline, differ};
 use crate::base::error::{Error, Result};
@@ -83,9 +83,9 @@ impl Timeline {
         let changes = way.recording.filter(|_| self.stored(way.backup).revision < revision).map(|recording| {
             let files = recording.files_with(0, revision).to_vec();
             // An ordinary recording can begin long after a backup, with changes that it receives late.
-            let is_before = self.stored(way.backup).created_at <= recording.first.first_arrival;
-            let is_timely = self.fit(way.backup, recording) == Fit::Timely
-                || (is_before && recording.reason != GapReason::ClusterRestored);
+            let is_inherited = recording.reason == GapReason::ClusterRestored
+                && self.stored(way.backup).created_at < recording.first.first_arrival;
+            let is_timely = self.fit(way.backup, recording) == Fit::Timely || !(is_inherited || self.is_overtaken(way));
             PlannedChanges { recording: recording.last.id, files, is_timely }
         });
         Plan { backup: way.backup, revision: Some(revision), changes, warnings: Vec::new() }
@@ -219,7 +219,7 @@ impl Timeline {
         !self.contradict(newer, older, revision)
     }
 
-    fn contradict(&self, a: Claim<'_>, b: Claim<'_>, revision: i64) -> bool {
+    pub(super) fn contradict(&self, a: Claim<'_>, b: Claim<'_>, revision: i64) -> bool {
         self.claim_tail(a, revision).zip(self.claim_tail(b, revision)).is_some_and(|(a, b)| a.contradicts(b))
     }
 
@@ -265,11 +265,13 @@ impl Timeline {
             });
             ways.retain(|(_, way)| !differ(self.backup_cluster(way.backup), self.backup_cluster(origin.1.backup)));
         }
-        ways.into_iter().map(|(_, way)| way).min_by_key(|way| self.rank(way.backup, query, recorded_at))
+        ways.into_iter().map(|(_, way)| way).min_by_key(|way| {
+            (self.is_incomplete(way.backup), self.is_overtaken(*way), self.rank(way.backup, query, recorded_at))
+        })
     }
 
-    /// Returns whether `other` has inherited a revision from `claim`: it lacks keys or leases, or only `claim` was
-    /// recorded when the revision was written.
+    /// Returns whether `other` has inherited a revision from `claim`: only `claim` was recorded when the revision was
+    /// written, only `other` follows a restore, or `other` lacks keys or leases.
     fn is_source_of(&self, claim: Claim<'_>, other: Claim<'_>, revision: i64) -> bool {
         let is_witness = |claim| match claim {
             Claim::Recording(recording) => recording
@@ -281,7 +283,9 @@ impl Timeline {
             (Some(tail), Some(other)) => tail.exceeds(other),
             _ => false,
         };
-        !is_witness(other) && (is_witness(claim) || has_more())
+        let begins = |claim, reason| matches!(claim, Claim::Recording(recording) if recording.reason == reason);
+        let is_parent = begins(claim, GapReason::RecorderStarted) && begins(other, GapReason::ClusterRestored);
+        !is_witness(other) && (is_witness(claim) || is_parent || has_more())
     }
 
     fn claim_tail(&self, claim: Claim<'_>, revision: i64) -> Option<&Tail> {
@@ -290,6 +294,14 @@ impl Timeline {
             Claim::Backup(backup) => Holder::Backup(backup),
         };
         self.tail(holder, revision)?.as_ref().ok()
+    }
+
+    /// Returns whether the recording had passed the revision of the backup when it was taken. Then a clock was wrong, or
+    /// the backup is of a restored cluster.
+    fn is_overtaken(&self, Way { backup, recording }: Way<'_>) -> bool {
+        let stored = self.stored(backup);
+        let next = recording.and_then(|recording| recording.file_with(stored.revision + 1));
+        next.is_some_and(|next| next.last_arrival.max(next.first_arrival) + ROUNDING < stored.created_at)
     }
 
     /// Returns a lower value for a backup that is preferred.
@@ -313,7 +325,10 @@ impl Timeline {
                 && query.base.is_none_or(|base| base == *backup)
         });
         // The data of a backup with a wrong time is compared only if no timely backup is left.
-        backups.sort_by_key(|backup| (!self.is_timely(*backup, recording, 1), self.rank(*backup, query, recorded_at)));
+        backups.sort_by_cached_key(|&backup| {
+            let is_overtaken = self.is_overtaken(Way { backup, recording: Some(recording) });
+            (is_overtaken, !self.is_timely(backup, recording, ROUNDING), self.rank(backup, query, recorded_at))
+        });
         let mut fallback = None;
         for backup in backups {
             let fit = self.fit(backup, recording);

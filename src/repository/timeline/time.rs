@@ -9,7 +9,7 @@
 
 use super::bases::Fit;
 use super::recording::{Cause, Doubt, Recording};
-use super::revision::{Query, Way};
+use super::revision::{Claim, Query, Way};
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
@@ -56,11 +56,13 @@ impl Timeline {
         if let Some((reading, way)) = found
             && exact.is_none_or(|backup| self.is_more_exact(&reading, way, backup, at))
         {
-            return Ok(self.plan_reading(&reading, &readings, way, at));
+            return Ok(self.plan_reading(&reading, way, at));
         }
         // The time of a backup is never refused.
-        if exact.is_some() {
-            return self.plan_backup(Some(at));
+        if let Some(backup) = exact {
+            let mut plan = self.plan_backup(Some(at))?;
+            plan.warnings.extend(self.warn_about_rival(|| self.backup_cluster(backup), at, at));
+            return Ok(plan);
         }
         let last = proven.clone().next().or_else(|| {
             let open = |reading: &Reading<'_>| reading.doubt.is_some() && reading.recording.last.last_arrival >= at;
@@ -72,7 +74,7 @@ impl Timeline {
                 let known = Known { revision, since: self.since(reading), cluster: self.cluster(recording) };
                 let warning = self.check_gap(known, Some(reading), at)?;
                 let way = self.way_at(reading, at).ok_or_else(|| self.refuse_baseless(revision, at))?;
-                let mut plan = self.plan_reading(reading, &readings, way, at);
+                let mut plan = self.plan_reading(reading, way, at);
                 plan.warnings.extend(warning);
                 Ok(plan)
             }
@@ -83,7 +85,7 @@ impl Timeline {
                     let cluster = self.backup_cluster(plan.backup);
                     let known = Known { revision: stored.revision, since: stored.created_at, cluster };
                     plan.warnings.extend(self.check_gap(known, last, at)?);
-                    plan.warnings.extend(self.warn_about_rival(cluster, (stored.created_at, at), at));
+                    plan.warnings.extend(self.warn_about_rival(|| cluster, stored.created_at, at));
                 }
                 Ok(plan)
             }
@@ -176,51 +178,61 @@ impl Timeline {
         }
     }
 
-    fn plan_reading(&self, reading: &Reading<'_>, all: &[Reading<'_>], way: Way<'_>, at: u64) -> Plan {
+    fn plan_reading(&self, reading: &Reading<'_>, way: Way<'_>, at: u64) -> Plan {
         let (recording, mut plan) = (reading.recording, self.plan(way, reading.revision));
-        let lifetime = (recording.first.first_arrival, recording.last.last_arrival);
-        plan.warnings.extend(self.warn_about_rival(self.cluster(recording), lifetime, at));
-        plan.warnings.extend(self.warn_about_clock(reading, all, at));
+        plan.warnings.extend(self.warn_about_rival(|| self.cluster(recording), recording.first.first_arrival, at));
+        plan.warnings.extend(self.warn_about_clock(reading, at));
         plan
     }
 
-    /// Returns a warning if a second cluster was recorded at this time.
-    fn warn_about_rival(&self, cluster: Option<&str>, (start, end): (u64, u64), at: u64) -> Option<String> {
+    /// Returns a warning if a second cluster was recorded shortly before a time, and still after the `start` of the chosen
+    /// data. A cluster that was restored has ended before.
+    fn warn_about_rival<'a>(&self, cluster: impl Fn() -> Option<&'a str>, start: u64, at: u64) -> Option<String> {
+        let is_near = |one: &Recording| {
+            one.first.first_arrival <= at.saturating_add(MAX_CLOCK_DIFFERENCE)
+                && one.last.last_arrival + MAX_CLOCK_DIFFERENCE >= at
+        };
+        let goes_on = |other: &Recording| {
+            let mut later = self.recordings.iter().filter(|one| is_near(one) && one.last.last_arrival > start);
+            later.any(|one| !differ(self.cluster(one), self.cluster(other)) && self.cluster(one).is_some())
+        };
         let is_rival = |other: &&Recording| {
-            let (first, last) = (other.first.first_arrival, other.last.last_arrival);
-            first < at.min(end)
-                && last > start
-                && last + MAX_CLOCK_DIFFERENCE >= at
-                && differ(self.cluster(other), cluster)
+            other.first.first_arrival < at && is_near(other) && differ(self.cluster(other), cluster()) && goes_on(other)
         };
         let rival = self.recordings.iter().rfind(is_rival)?;
         let reading = Reading { recording: rival, revision: self.revision_at(rival, at)?, doubt: None };
-        let advice = self.way_at(&reading, at).map_or_else(
+        let advice = self.way_at(&reading, at).filter(|way| !self.is_incomplete(way.backup)).map_or_else(
             || "The other one has no backup for this time".to_owned(),
             |way| format!("For the other one, {}", self.address(way, reading.revision).advice()),
         );
         Some(format!(
             "two clusters were recorded in this repository at this time: {} and {}. This is the data of the first. \
              {advice}",
-            cluster?,
+            cluster()?,
             self.cluster(rival)?
         ))
     }
 
     /// Returns a warning if the repository shows that the clock of the recorder, or another one, was wrong.
-    fn warn_about_clock(&self, reading: &Reading<'_>, all: &[Reading<'_>], at: u64) -> Option<String> {
+    fn warn_about_clock(&self, reading: &Reading<'_>, at: u64) -> Option<String> {
         let Reading { recording, revision, .. } = *reading;
         let since = self.since(reading);
-        let is_ahead = |other: &Reading<'_>| {
-            reading.is_proven()
-                && other.revision > revision
-                && other.recording.last.last_arrival >= recording.first.first_arrival
-                && other.recording.file_with(revision + 1).is_some()
-                && self.arrival_second(other.recording, revision + 1) + MIN_CLOCK_ERROR
-                    < self.arrival_second(recording, revision + 1)
-                && self
-                    .written_after(recording.file_with(revision + 1).unwrap_or(&recording.last), revision + 1)
-                    .is_none()
+        // A change can arrive late, but not before it was written.
+        let is_too_late = |a: &Recording, b: &Recording, revision| {
+            a.file_with(revision).zip(b.file_with(revision)).is_some_and(|(late, early)| {
+                early.first_arrival + MIN_CLOCK_ERROR < late.last_arrival
+                    && self.arrival_second(b, revision) + MIN_CLOCK_ERROR < self.arrival_second(a, revision)
+                    && self
+                        .written_after(late, revision)
+                        .is_none_or(|time| time / 1000 > self.arrival_second(b, revision) + MIN_CLOCK_ERROR)
+                    && !differ(self.cluster(a), self.cluster(b))
+                    && !self.contradict(Claim::Recording(a), Claim::Recording(b), revision)
+            })
+        };
+        let disagrees = |other: &Recording| {
+            other.last != recording.last
+                && (revision..=revision + 1)
+                    .any(|one| is_too_late(recording, other, one) || is_too_late(other, recording, one))
         };
         let contradicts = |backup: &usize| {
             let stored = self.stored(*backup);
@@ -232,7 +244,7 @@ impl Timeline {
             "the recording ends in the future".to_owned()
         } else if !reading.is_proven() && self.ends_behind(recording) {
             "it was set back while the changes were recorded".to_owned()
-        } else if all.iter().any(is_ahead) {
+        } else if self.recordings.iter().any(disagrees) {
             "two recorders have different times for the same changes".to_owned()
         } else {
             let backup = self.backups_within(recording).into_iter().find(contradicts)?;
