@@ -126,8 +126,9 @@ impl Timeline {
             // A later backup of a recording adds nothing, so it is not opened.
             let is_redundant = |backup| {
                 recordings.iter().any(|recording| {
-                    self.base(recording, query, None).is_some_and(|base| base != backup)
-                        && self.guess(|| self.fit(backup, recording)) == Fit::Timely
+                    self.base(recording, query, None).is_some_and(|base| {
+                        base != backup && !self.is_overtaken(Way { backup: base, recording: Some(recording) })
+                    }) && self.guess(|| self.fit(backup, recording)) == Fit::Timely
                         && self.fit(backup, recording) == Fit::Timely
                 })
             };
@@ -283,8 +284,12 @@ impl Timeline {
             (Some(tail), Some(other)) => tail.exceeds(other),
             _ => false,
         };
-        let begins = |claim, reason| matches!(claim, Claim::Recording(recording) if recording.reason == reason);
-        let is_parent = begins(claim, GapReason::RecorderStarted) && begins(other, GapReason::ClusterRestored);
+        let reason = |claim| match claim {
+            Claim::Recording(recording) => Some(recording.reason),
+            Claim::Backup(_) => None,
+        };
+        let is_parent = reason(other) == Some(GapReason::ClusterRestored)
+            && !matches!(reason(claim), None | Some(GapReason::ClusterRestored | GapReason::FilesDeleted));
         !is_witness(other) && (is_witness(claim) || is_parent || has_more())
     }
 
