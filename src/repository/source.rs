@@ -9,6 +9,7 @@ use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
+use crate::repository::log_rejection;
 use crate::snapshot::file::SnapshotFile;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
@@ -64,7 +65,8 @@ impl Source {
         log::info!("chose the backup {} with revision {}", stored.location, stored.revision);
         if let Some((changes, revision)) = plan.changes.as_ref().zip(plan.revision) {
             let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-            let backup = VerifiedSnapshot::open_and_verify(&stored.location, &options, progress)?;
+            let backup =
+                VerifiedSnapshot::open_and_verify(&stored.location, &options, progress).inspect_err(log_rejection)?;
             // A backup can be newer than the revision in its name, or older if its server had lost writes.
             let reached = backup.contents().current_revision();
             if reached < revision {
@@ -82,7 +84,11 @@ impl Source {
                 return Err(Error::Compacted { revision, compact_revision });
             }
         }
-        Ok(Self::Backup { file: SnapshotFile::open(&stored.location, identities)?, stored, revision: plan.revision })
+        Ok(Self::Backup {
+            file: SnapshotFile::open(&stored.location, identities).inspect_err(log_rejection)?,
+            stored,
+            revision: plan.revision,
+        })
     }
 
     /// Returns the revision at which the file must be read. A database with changes ends at the wanted revision.
@@ -143,7 +149,7 @@ impl Composite {
             revision: *revision,
             keep_history,
         };
-        timed!("adding the changes to the backup", data.write_database(empty_file, progress))
+        timed!("adding the changes to the backup", data.write_database(empty_file, progress)).inspect_err(log_rejection)
     }
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::changes::{COMPARED_REVISIONS, ChangeFileName, ChangeLog};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
+use crate::repository::log_rejection;
 use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
 use crate::snapshot::schema::KeyValue;
 use crate::storage::Location;
@@ -38,7 +39,7 @@ impl Tail {
         identities: &Identities,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let reader = SnapshotReader::open_snapshot(archive, identities, progress)?;
+        let reader = SnapshotReader::open_snapshot(archive, identities, progress).inspect_err(log_rejection)?;
         reader.resolve_revision(Some(revision))?;
         let first = revision + 1 - COMPARED_REVISIONS;
         let complete_from = first.max(reader.compact_revision().map_or(0, |compacted| compacted + 1));

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import threading
 import time
+from datetime import timedelta
 
 import pytest
 
@@ -11,6 +12,7 @@ import dcos_etcd
 from dcos_etcd import _core, aio
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
+from support.fake_backups import add_fake_backup, add_fake_changes
 from support.http_server import FixedAnswerServer
 from support.waiting import wait_until
 
@@ -127,3 +129,15 @@ def test_waiting_records_stay_in_the_parent_until_it_ends(snapshot):
     words = [line.split()[0] for line in run_program(program, snapshot).stdout.splitlines()]
 
     assert [word for word in words if word in ("reading", "verifying")] == ["reading", "reading", "verifying"]
+
+
+def test_a_rejected_file_is_a_warning(tmp_path, caplog):
+    add_fake_backup(tmp_path, timedelta(hours=1))
+    add_fake_changes(tmp_path, timedelta(minutes=1), "r2-r9")
+    [file] = tmp_path.glob("changes/*")
+    file = file.rename(file.with_suffix(""))
+
+    dcos_etcd.Repository(tmp_path).list()
+
+    warnings = [message for _, level, message in caplog.record_tuples if level == logging.WARNING]
+    assert any(message.startswith(f"rejected {file}: it has the defect ") for message in warnings)

@@ -14,6 +14,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
+use crate::repository::log_rejection;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{DrillResult, Repository, StoredBackup, Survey};
 use crate::snapshot::file::SnapshotFile;
@@ -116,7 +117,7 @@ fn check_newest(survey: &mut Survey<'_>, options: &PruneOptions, progress: &dyn 
             continue;
         }
         let file = SnapshotFile::open(&survey.timeline().stored(backup).location, &options.identities);
-        match file.and_then(|file| check_archive(&file, progress)) {
+        match file.and_then(|file| check_archive(&file, progress)).inspect_err(log_rejection) {
             Err(error) if error.is_damage() => damaged.push((backup, error)),
             // Without the private key, the size in the manifest is all that can be checked.
             Ok(()) | Err(Error::NoKey { .. }) => {

@@ -47,6 +47,7 @@ pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, convert_read_error};
 use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
 use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
+use crate::repository::log_rejection;
 use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
 use crate::storage::{Dir, ListedFile, Location};
 
@@ -143,7 +144,7 @@ impl ChangeLog {
     /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::NoKey`] if no identity
     /// can decrypt it; [`Error::Io`].
     pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
-        self.parse_file(name, self.read_stored(name)?, identities)
+        self.parse_file(name, self.read_stored(name)?, identities).inspect_err(log_rejection)
     }
 
     /// Does the same as [`Self::read_file`], but returns `None` if the file was deleted.
@@ -154,7 +155,7 @@ impl ChangeLog {
     ) -> Result<Option<CompressedChangeFile>> {
         self.dir
             .read_if_exists(&name.to_string())?
-            .map(|content| self.parse_file(name, content, identities))
+            .map(|content| self.parse_file(name, content, identities).inspect_err(log_rejection))
             .transpose()
     }
 
