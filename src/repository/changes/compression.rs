@@ -35,6 +35,9 @@ const ZSTD_FRAME_END: [u8; 3] = [1, 0, 0];
 /// Highest revision that is accepted, as in [`schema`](crate::snapshot::schema).
 const MAX_REVISION: i64 = 1 << 62;
 
+/// Latest time that is accepted, in Unix milliseconds: the end of the year 9999, as in the names of the files.
+const MAX_TIME: u64 = 253_402_300_799_999;
+
 impl ChangeFile {
     /// Returns the bytes of the stored file.
     pub fn compress(&self) -> io::Result<Vec<u8>> {
@@ -204,6 +207,13 @@ fn parse_header(line: &[u8]) -> std::result::Result<ChangeFileHeader, String> {
     if !(1..=MAX_REVISION).contains(&first) || !(first..=MAX_REVISION).contains(&last) {
         return Err(format!("it can't contain the revisions {first} to {last}"));
     }
+    // The timeline computes with these numbers, which must not overflow.
+    let late = header.late.iter().flat_map(|late| [(late.first, late.written_after), (late.last, late.written_after)]);
+    for (revision, time) in header.arrivals.iter().copied().chain(late) {
+        if !(0..=MAX_REVISION).contains(&revision) || time > MAX_TIME {
+            return Err(format!("it can't have the revision {revision} at the time {time}"));
+        }
+    }
     Ok(header)
 }
 
@@ -216,7 +226,7 @@ pub(super) fn corrupt_file_error(path: &Path, message: impl Into<String>) -> Err
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::change_file::{RecordedChange, encode_revision};
+    use super::super::change_file::{LateRevisions, RecordedChange, encode_revision};
     use super::*;
 
     /// The changes of a revision: whether each is a deletion, and its value.
@@ -298,6 +308,26 @@ mod tests {
         assert_eq!(found, revisions);
         assert_eq!(header.leases, [(1, 60), (2, 90), (3, 0)].into());
         assert_eq!(header.arrivals, [(5, 1000), (6, 2000)]);
+    }
+
+    #[test]
+    fn rejects_impossible_arrivals_and_late_ranges() {
+        let late = |first, last, written_after| vec![LateRevisions { first, last, written_after }];
+        for (arrivals, late) in [
+            (vec![(i64::MIN, 1000)], vec![]),
+            (vec![(i64::MAX, 1000)], vec![]),
+            (vec![(5, u64::MAX)], vec![]),
+            (vec![], late(i64::MIN, 5, 1000)),
+            (vec![], late(5, i64::MAX, 1000)),
+            (vec![], late(5, 5, MAX_TIME + 1)),
+        ] {
+            let mut file = make_file(&[vec![(true, Vec::new())]], 5);
+            file.header = ChangeFileHeader { arrivals, late, ..file.header };
+
+            let error = read(file.compress().unwrap()).unwrap_err().to_string();
+
+            assert!(error.contains("can't have the revision"), "{error}");
+        }
     }
 
     #[test]
