@@ -73,7 +73,9 @@ fn add_item(header: &mut ChangeFileHeader, rng: &mut Rng) {
 /// Changes one value at any depth. The header stays as it is if the new value does not fit the type of the field.
 fn change_field(header: &mut ChangeFileHeader, rng: &mut Rng) {
     let mut json = serde_json::to_value(&*header).expect("a header is JSON");
-    change_value(&mut json, rng);
+    // The timeline computes mostly with these two lists.
+    let pointer = ["", "", "/arrivals", "/late"][rng.usize(..4)];
+    change_value(json.pointer_mut(pointer).expect("a header has both lists"), rng);
     if let Ok(changed) = serde_json::from_value(json) {
         *header = changed;
     }
@@ -95,7 +97,7 @@ fn change_value(value: &mut Value, rng: &mut Rng) {
         }
         Value::Number(number) => {
             let old = number.as_u64().or(number.as_i64().map(i64::cast_unsigned)).unwrap_or_default();
-            let new = pick_extreme_value(rng, old, &[1 << 62]);
+            let new = pick_extreme_value(rng, old, &[1 << 62, 1 << 63, 253_402_300_799_999]);
             *value = if rng.bool() { new.into() } else { new.cast_signed().into() };
         }
         Value::Bool(flag) => *flag = !*flag,

@@ -1,7 +1,7 @@
 //! Fuzz target for change files.
 //!
 //! The input replaces the files with the same revisions in a small, real repository. The repository is then listed, and
-//! read at several revisions and times.
+//! read at a revision or a time.
 
 #![no_main]
 
@@ -47,12 +47,12 @@ fuzz_target!(|bytes: &[u8]| {
         (Some(name.last_arrival), None),
         (Some(LATEST), None),
     ];
-    for (at, revision) in selections {
-        let selection = Selection { at, revision, flag_suffix: "" };
-        if let Ok((reader, found)) = open_reader(&location, selection, false, &options.identities, &NoProgress) {
-            let found = found.unwrap_or(reader.current_revision());
-            assert!(revision.is_none_or(|wanted| wanted == found), "revision {found} for {selection:?}");
-        }
+    // Each input gets one selection, because building a database takes most of the time.
+    let (at, revision) = selections[crc32c::crc32c(bytes) as usize % selections.len()];
+    let selection = Selection { at, revision, flag_suffix: "" };
+    if let Ok((reader, found)) = open_reader(&location, selection, false, &options.identities, &NoProgress) {
+        let found = found.unwrap_or(reader.current_revision());
+        assert!(revision.is_none_or(|wanted| wanted == found), "revision {found} for {selection:?}");
     }
 });
 
