@@ -9,13 +9,11 @@ use std::io::{self, Cursor};
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
 
-use bbolt::{
-    BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, visit_entries_and_defects,
-};
+use bbolt::{BatchRejectedError, Database, DatabaseVisitor, Defect, EntryRef, NewDatabaseWriter, check_file};
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::snapshot::file::{ArchiveWriter, Codec, FORMAT_VERSION, HASH_LEN, Manifest, SnapshotFile};
 use dcos_etcd::snapshot::raft::{BootstrapConfig, InitialMembership, derive_membership, wal};
-use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use dcos_etcd::snapshot::schema::proto::{append_bytes, append_uint};
 use dcos_etcd::snapshot::schema::{KeyValue, Revision};
 use dcos_etcd::snapshot::verify::{DatabaseSummary, VerifyOptions, verify};
 use dcos_etcd::storage::Location;
@@ -49,11 +47,11 @@ fn create_scheduler_json(key_number: i64) -> Vec<u8> {
 fn encode_key_value(key_number: i64) -> Vec<u8> {
     let revision = key_number.unsigned_abs();
     let mut bytes = Vec::new();
-    append_bytes_field(&mut bytes, 1, format!("/services/scheduler/{key_number:08}").as_bytes());
-    append_uint_field(&mut bytes, 2, revision);
-    append_uint_field(&mut bytes, 3, revision);
-    append_uint_field(&mut bytes, 4, 1);
-    append_bytes_field(&mut bytes, 5, &create_scheduler_json(key_number));
+    append_bytes(&mut bytes, 1, format!("/services/scheduler/{key_number:08}").as_bytes());
+    append_uint(&mut bytes, 2, revision);
+    append_uint(&mut bytes, 3, revision);
+    append_uint(&mut bytes, 4, 1);
+    append_bytes(&mut bytes, 5, &create_scheduler_json(key_number));
     bytes
 }
 
@@ -67,7 +65,7 @@ fn build_database() -> Vec<u8> {
         }
         writer.begin_bucket(b"meta", 0)?;
         writer.write_entry(b"consistent_index", &9_u64.to_be_bytes())?;
-        Ok(writer.write_remaining_pages_and_metas(0)?.0.into_inner())
+        Ok(writer.finish(0)?.0.into_inner())
     };
     unwrap_result(write())
 }
@@ -78,7 +76,7 @@ struct IgnoringVisitor;
 impl DatabaseVisitor for IgnoringVisitor {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, _name: &[u8]) {}
+    fn enter_bucket(&mut self, _name: &[u8]) {}
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
         black_box(element);
@@ -88,11 +86,11 @@ impl DatabaseVisitor for IgnoringVisitor {
         black_box(defect);
     }
 
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<()> {
+    fn accumulator(&self) -> Option<()> {
         Some(())
     }
 
-    fn add_accumulated_entries(&mut self, _part: ()) -> Result<(), BatchRejectedError> {
+    fn merge(&mut self, _part: ()) -> Result<(), BatchRejectedError> {
         Ok(())
     }
 }
@@ -103,7 +101,7 @@ fn check_pages(bencher: Bencher<'_, '_>) {
     let database = unwrap_result(Database::open(&bytes));
     bencher
         .counter(BytesCount::new(bytes.len()))
-        .bench_local(|| unwrap_result(visit_entries_and_defects(&database, &mut IgnoringVisitor, &|_, _| true)));
+        .bench_local(|| unwrap_result(check_file(&database, &mut IgnoringVisitor, &|_, _| true)));
 }
 
 #[divan::bench]
@@ -112,7 +110,7 @@ fn check_entries(bencher: Bencher<'_, '_>) {
     let database = unwrap_result(Database::open(&bytes));
     bencher
         .counter(BytesCount::new(bytes.len()))
-        .bench_local(|| unwrap_result(DatabaseSummary::read_and_check(&database, &NoProgress)));
+        .bench_local(|| unwrap_result(DatabaseSummary::read(&database, &NoProgress)));
 }
 
 #[divan::bench]
@@ -185,7 +183,7 @@ fn inflate_blocks(bencher: Bencher<'_, '_>, compression: Codec) {
     let archive = unwrap_result(SnapshotFile::open(&Location::local(&path), &Identities::default()));
     bencher.counter(BytesCount::new(bytes.len())).bench_local(|| {
         let target = unwrap_result(tempfile::tempfile());
-        unwrap_result(archive.extract_database(&target, &channel().0, &NoProgress))
+        unwrap_result(archive.extract(&target, &channel().0, &NoProgress))
     });
 }
 
@@ -214,7 +212,7 @@ fn create_five_member_cluster() -> InitialMembership {
 #[divan::bench]
 fn encode_wal(bencher: Bencher<'_, '_>) {
     let membership = create_five_member_cluster();
-    bencher.bench_local(|| wal::encode_restored_wal_records(&membership));
+    bencher.bench_local(|| wal::encode_wal(&membership));
 }
 
 #[divan::bench(sample_count = 20)]
@@ -222,13 +220,13 @@ fn write_wal(bencher: Bencher<'_, '_>) {
     let membership = create_five_member_cluster();
     bencher
         .with_inputs(|| unwrap_result(TempDir::new()))
-        .bench_local_refs(|dir| unwrap_result(wal::write_restored_wal(dir.path(), &membership)));
+        .bench_local_refs(|dir| unwrap_result(wal::write_wal(dir.path(), &membership)));
 }
 
 #[divan::bench(sample_count = 20)]
 fn read_wal(bencher: Bencher<'_, '_>) {
     let dir = unwrap_result(TempDir::new());
-    unwrap_result(wal::write_restored_wal(dir.path(), &create_five_member_cluster()));
+    unwrap_result(wal::write_wal(dir.path(), &create_five_member_cluster()));
     bencher.bench_local(|| unwrap_result(wal::read_wal_dir(dir.path())));
 }
 

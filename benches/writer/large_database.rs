@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 
 use bbolt::NewDatabaseWriter;
-use dcos_etcd::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use dcos_etcd::snapshot::schema::proto::{append_bytes, append_uint};
 use dcos_etcd::snapshot::schema::{Revision, buckets};
 use sha2::{Digest, Sha256};
 
@@ -113,11 +113,11 @@ fn write_database(file: File, key_count: u64) -> Result<File, Box<dyn Error>> {
         let revision = number + 2;
         random.write_random_json(number, &mut value);
         message.clear();
-        append_bytes_field(&mut message, 1, format!("/dcos/state/{number:09}").as_bytes());
-        append_uint_field(&mut message, 2, revision);
-        append_uint_field(&mut message, 3, revision);
-        append_uint_field(&mut message, 4, 1);
-        append_bytes_field(&mut message, 5, &value);
+        append_bytes(&mut message, 1, format!("/dcos/state/{number:09}").as_bytes());
+        append_uint(&mut message, 2, revision);
+        append_uint(&mut message, 3, revision);
+        append_uint(&mut message, 4, 1);
+        append_bytes(&mut message, 5, &value);
         database.write_entry(&Revision { main: i64::try_from(revision)?, sub: 0 }.to_bytes(), &message)?;
     }
     for name in [buckets::LEASE, buckets::MEMBERS, buckets::MEMBERS_REMOVED] {
@@ -126,5 +126,5 @@ fn write_database(file: File, key_count: u64) -> Result<File, Box<dyn Error>> {
     database.begin_bucket(buckets::META, 0)?;
     database.write_entry(buckets::META_CONSISTENT_INDEX, &(key_count + 4).to_be_bytes())?;
     database.write_entry(buckets::META_TERM, &2_u64.to_be_bytes())?;
-    Ok(database.write_remaining_pages_and_metas(0)?.0)
+    Ok(database.finish(0)?.0)
 }

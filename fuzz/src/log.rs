@@ -1,6 +1,6 @@
 //! Mutates write-ahead logs and `.snap` files, and writes correct checksums afterwards.
 
-use dcos_etcd::snapshot::schema::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
+use dcos_etcd::snapshot::schema::proto::{FieldValue, append_bytes, append_uint, parse_fields};
 use fastrand::Rng;
 
 use crate::mutations::{mutate_bytes, pick_extreme_value, read_number, write_number};
@@ -110,9 +110,9 @@ fn change_random_protobuf_numbers(message: &mut Vec<u8>, rng: &mut Rng) {
         match field {
             Ok((number, FieldValue::Varint(value))) => {
                 let value = if rng.u8(..3) == 0 { pick_extreme_value(rng, value, &[]) } else { value };
-                append_uint_field(&mut out, number, value);
+                append_uint(&mut out, number, value);
             }
-            Ok((number, FieldValue::Bytes(bytes))) => append_bytes_field(&mut out, number, bytes),
+            Ok((number, FieldValue::Bytes(bytes))) => append_bytes(&mut out, number, bytes),
             _ => return,
         }
     }
@@ -149,10 +149,10 @@ fn push_record(out: &mut Vec<u8>, (record_type, data, crc_bit_flips): &WalRecord
         *crc = crc32c::crc32c_append(*crc, data.as_deref().unwrap_or_default());
     }
     let mut message = Vec::new();
-    append_uint_field(&mut message, 1, *record_type);
-    append_uint_field(&mut message, 2, u64::from(*crc ^ crc_bit_flips));
+    append_uint(&mut message, 1, *record_type);
+    append_uint(&mut message, 2, u64::from(*crc ^ crc_bit_flips));
     if let Some(data) = data {
-        append_bytes_field(&mut message, 3, data);
+        append_bytes(&mut message, 3, data);
     }
     let padding = message.len().wrapping_neg() % 8;
     let flags = if padding > 0 { (0x80 | padding as u64) << 56 } else { 0 };
@@ -173,7 +173,7 @@ pub fn mutate_snap(bytes: &mut Vec<u8>, max_len: usize, rng: &mut Rng) {
     let mut changed = false;
     for (number, value) in parse_fields(&data.clone()).map_while(Result::ok) {
         match value {
-            FieldValue::Varint(value) => append_uint_field(&mut out, number, pick_extreme_value(rng, value, &[])),
+            FieldValue::Varint(value) => append_uint(&mut out, number, pick_extreme_value(rng, value, &[])),
             FieldValue::Bytes(value) if number == changed_field && !changed => {
                 let mut value = value.to_vec();
                 if number == 1 {
@@ -182,9 +182,9 @@ pub fn mutate_snap(bytes: &mut Vec<u8>, max_len: usize, rng: &mut Rng) {
                     change_random_protobuf_numbers(&mut value, rng)
                 }
                 changed = true;
-                append_bytes_field(&mut out, number, &value);
+                append_bytes(&mut out, number, &value);
             }
-            FieldValue::Bytes(value) => append_bytes_field(&mut out, number, value),
+            FieldValue::Bytes(value) => append_bytes(&mut out, number, value),
             _ => {}
         }
     }
@@ -194,8 +194,8 @@ pub fn mutate_snap(bytes: &mut Vec<u8>, max_len: usize, rng: &mut Rng) {
         mutate_bytes(&mut data, max_len)
     }
     bytes.clear();
-    append_uint_field(bytes, 1, u64::from(crc32c::crc32c(&data)));
-    append_bytes_field(bytes, 2, &data);
+    append_uint(bytes, 1, u64::from(crc32c::crc32c(&data)));
+    append_bytes(bytes, 2, &data);
     bytes.truncate(max_len);
 }
 

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dcos_etcd::base::progress::NoProgress;
-use dcos_etcd::commands::restore::{AuthAndLeaseOptions, NoMoveHooks, RestoreOptions, RewriteOptions, restore};
+use dcos_etcd::commands::restore::{NoMoveHooks, ResetOptions, RestoreOptions, RewriteOptions, restore};
 use dcos_etcd::snapshot::raft::BootstrapConfig;
 use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::snapshot::schema::KeyVersion;
-use dcos_etcd::snapshot::verify::{VerifyReport, check_database_and_get_status};
+use dcos_etcd::snapshot::verify::{VerifyReport, snapshot_status};
 use dcos_etcd::storage::Location;
 use dcos_etcd::{Error, Result};
 
@@ -29,16 +29,16 @@ pub fn read_snapshot_with_all_readers(path: &Path, verify_report: Option<&Verify
         Ok(count) => assert!((count..=count + 1).contains(&report.status.total_key), "{count} live keys in {report:?}"),
         Err(error) => panic!("verified, but {error}"),
     }
-    let found = check_database_and_get_status(&Location::local(path), &IDENTITIES, &NoProgress)
-        .expect("a verified snapshot has figures");
+    let found =
+        snapshot_status(&Location::local(path), &IDENTITIES, &NoProgress).expect("a verified snapshot has figures");
     assert_eq!(found.status, report.status);
 }
 
 fn compare_readers_and_count_keys(path: &Path, is_verified: bool) -> Result<u64> {
     let store = Arc::new(SnapshotReader::open_snapshot(&Location::local(path), &IDENTITIES, &NoProgress)?);
     let mut expected_keys = ExpectedKeys::default();
-    let mut scan = RevisionScan::create_scan_of_all_revisions(Arc::clone(&store), KeyRange::with_prefix(b""));
-    scan.visit_remaining_entries_until_break(&NoProgress, &mut |stored| {
+    let mut scan = RevisionScan::all(Arc::clone(&store), KeyRange::with_prefix(b""));
+    scan.visit(&NoProgress, &mut |stored| {
         expected_keys.add_key_revision(stored.kv.key, stored.at.revision.main, stored.at.tombstone, stored.kv.value);
         ControlFlow::Continue(())
     })?;
@@ -58,20 +58,14 @@ fn compare_readers_and_count_keys(path: &Path, is_verified: bool) -> Result<u64>
         }
         compare_single_keys(&store, revision, &rows)?;
         for rule in [HashKvVariant::SkipsTombstone, HashKvVariant::HashesTombstone] {
-            store.compute_hash_kv(Some(revision), rule, &NoProgress)?;
+            store.hash_kv(Some(revision), rule, &NoProgress)?;
         }
-        let stats =
-            store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], Some(revision), 2, 5, 4, &NoProgress)?;
+        let stats = store.stats(&[KeyRange::with_prefix(b"")], Some(revision), 2, 5, 4, &NoProgress)?;
         assert!(!is_verified || stats.total.keys == rows.len() as u64);
         let mut live = 0;
-        let mut scan = RevisionScan::create_scan_of_live_keys(
-            Arc::clone(&store),
-            KeyRange::with_prefix(b""),
-            Some(revision),
-            &NoProgress,
-        )?;
+        let mut scan = RevisionScan::live(Arc::clone(&store), KeyRange::with_prefix(b""), Some(revision), &NoProgress)?;
         while !scan.is_finished() {
-            scan.visit_remaining_entries_until_break(&NoProgress, &mut |_| {
+            scan.visit(&NoProgress, &mut |_| {
                 live += 1;
                 if live % 3 == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -90,7 +84,7 @@ fn read_metadata(store: &SnapshotReader) -> Result<()> {
     store.is_auth_enabled()?;
     store.cluster_version()?;
     store.leases(&NoProgress)?;
-    store.compute_size_in_use(&NoProgress)?;
+    store.size_in_use(&NoProgress)?;
     Ok(())
 }
 
@@ -100,7 +94,7 @@ fn read_live_rows(store: &Arc<SnapshotReader>, revision: Option<i64>) -> Result<
         KeyCursor::new(Arc::clone(store), &KeyRange::with_prefix(b""), revision, None, false, &NoProgress)?;
     let mut rows = Vec::new();
     loop {
-        let batch = cursor.next_key_values(&NoProgress)?;
+        let batch = cursor.next_versions(&NoProgress)?;
         if batch.is_empty() {
             break;
         }
@@ -128,7 +122,7 @@ fn compare_single_keys(store: &Arc<SnapshotReader>, revision: i64, expected_rows
     for row in expected_rows.iter().step_by(expected_rows.len() / SINGLE_KEYS + 1) {
         assert_eq!(store.get_key(&row.key, Some(revision), &NoProgress)?.as_ref(), Some(row));
         assert!(store.contains_key(&row.key, Some(revision), &NoProgress)?);
-        assert!(store.read_key_history(&row.key, &NoProgress)?.contains(row));
+        assert!(store.history(&row.key, &NoProgress)?.contains(row));
     }
     Ok(())
 }
@@ -173,7 +167,7 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         2 if revision > 0 && revision <= current => rewrite.revision = Some(revision),
         3 => rewrite.prefixes = vec![b"/".to_vec(), b"a".to_vec()],
         4 => rewrite.exclude_prefixes = vec![b"c".to_vec()],
-        _ => rewrite.removals = AuthAndLeaseOptions { disable_auth: true, drop_leases: true },
+        _ => rewrite.removals = ResetOptions { disable_auth: true, drop_leases: true },
     }
     let bump = (options_seed / 8).is_multiple_of(4).then_some(1_000);
     // Most runs are dry runs, because writing the WAL of a member takes as long as a hundred of them.

@@ -26,12 +26,12 @@ fuzz_target!(|bytes: &[u8]| {
     memory_limit::set_memory_limit(bytes, 160 << 20, 16);
     let Ok(file) = SnapshotFile::open(&Location::local(&path), &IDENTITIES) else { return };
     let target = temp_files::create_temp_file("database");
-    let extracted = file.extract_database(&target, &channel().0, &NoProgress);
+    let extracted = file.extract(&target, &channel().0, &NoProgress);
     let database = fs::read(temp_files::temp_dir().join("database")).expect("the file was created");
     if let Ok(extracted) = &extracted {
         assert_eq!(extracted.database_len, database.len() as u64);
     }
-    if let Some(random) = file.open_for_random_access() {
+    if let Some(random) = file.random_access() {
         check_random_reads(&random, extracted.is_ok().then_some(&database));
     }
     if extracted.is_ok() {

@@ -5,11 +5,11 @@
 
 use std::ops::ControlFlow;
 
-use bbolt::{AppendedEntry, Database, DatabasePatch, DatabaseVisitor, Defect, EntryRef, visit_entries_and_defects};
+use bbolt::{AppendedEntry, Database, DatabasePatch, DatabaseVisitor, Defect, EntryRef, check_file};
 use dcos_etcd_fuzz::{database, memory_limit, run_mutator};
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
 
-/// Collects the defects and the sizes that `visit_entries_and_defects` reports.
+/// Collects the defects and the sizes that `check_file` reports.
 #[derive(Default)]
 struct VisitRecorder {
     bytes: u64,
@@ -21,14 +21,14 @@ struct VisitRecorder {
 impl DatabaseVisitor for VisitRecorder {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, _name: &[u8]) {}
+    fn enter_bucket(&mut self, _name: &[u8]) {}
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
         self.bytes += (element.key.len() + element.value.len()) as u64;
         self.entries += 1;
     }
 
-    fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {
+    fn visit_nested(&mut self, _element: EntryRef<'_>) {
         self.nested += 1;
     }
 
@@ -46,7 +46,7 @@ fuzz_target!(|bytes: &[u8]| {
     memory_limit::set_memory_limit(&bytes, 4 << 20, 64);
     let Ok(opened) = Database::open(&bytes) else { return };
     let mut seen = VisitRecorder::default();
-    let page_usage = visit_entries_and_defects(&opened, &mut seen, &|_, _| true).expect("bytes in memory can be read");
+    let page_usage = check_file(&opened, &mut seen, &|_, _| true).expect("bytes in memory can be read");
     assert!(seen.bytes <= bytes.len() as u64, "{} bytes were handed out of {}", seen.bytes, bytes.len());
     assert!(page_usage.pages_reachable <= page_usage.pages);
     let valid = seen.defects.is_empty();
@@ -95,7 +95,7 @@ fuzz_target!(|bytes: &[u8]| {
 
 /// Patches the database. If it was valid before, it must be valid afterwards.
 fn check_patch(bytes: &[u8], database: &Database<&Vec<u8>>, patch: DatabasePatch, was_valid: bool) {
-    let pages = match patch.create_pages_to_write(database) {
+    let pages = match patch.to_pages(database) {
         Ok(pages) => pages,
         // A valid database can still reject a patch: the appended key may not be the greatest, or the transaction id or
         // page number is at its limit.
@@ -108,13 +108,13 @@ fn check_patch(bytes: &[u8], database: &Database<&Vec<u8>>, patch: DatabasePatch
     if !was_valid {
         return;
     }
-    let size = usize::try_from(database.size_up_to_high_water_mark()).expect("it is in memory");
+    let size = usize::try_from(database.size()).expect("it is in memory");
     let mut patched = [&bytes[..size], &pages.tail].concat();
     let page_size = pages.metas[0].len();
     patched[..page_size].copy_from_slice(&pages.metas[0]);
     patched[page_size..2 * page_size].copy_from_slice(&pages.metas[1]);
     let opened = Database::open(&patched).expect("a patched database opens");
     let mut seen = VisitRecorder::default();
-    visit_entries_and_defects(&opened, &mut seen, &|_, _| true).expect("bytes in memory can be read");
+    check_file(&opened, &mut seen, &|_, _| true).expect("bytes in memory can be read");
     assert_eq!(seen.defects, []);
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::commands::list::{ListOptions, list};
-use dcos_etcd::repository::changes::{ChangeFileHeader, ChangeFileName, ChangeLog, CompressedChangeFile};
+use dcos_etcd::repository::changes::{ChangeFileHeader, ChangeFileName, ChangeLog, CompressedFile};
 use dcos_etcd::repository::{LATEST, Repository, Selection, open_reader};
 use dcos_etcd::storage::Location;
 use dcos_etcd_fuzz::{RELEASE, changes, memory_limit, run_mutator, temp_files};
@@ -23,7 +23,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
 fuzz_target!(|bytes: &[u8]| {
     // A header and a revision may each have 256 MiB, and their buffers grow by doubling.
     memory_limit::set_memory_limit(bytes, 1 << 30, 16);
-    let Ok(file) = CompressedChangeFile::parse_and_check(Path::new("input"), bytes.to_vec()) else { return };
+    let Ok(file) = CompressedFile::parse(Path::new("input"), bytes.to_vec()) else { return };
     let header = &file.header;
     let mut next = header.first_revision;
     let visited = file.visit_revisions(i64::MAX, |found| {
@@ -79,6 +79,6 @@ fn create_repository(header: &ChangeFileHeader, bytes: &[u8]) -> (Location, Chan
     for old in replaced {
         log.delete_file(old).expect("temporary files can be deleted");
     }
-    fs::write(log.path_or_url_of(&name), bytes).expect("temporary files can be written");
+    fs::write(log.path_of(&name), bytes).expect("temporary files can be written");
     (location, name)
 }

@@ -12,7 +12,7 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
 
 fuzz_target!(|bytes: &[u8]| {
     memory_limit::set_memory_limit(bytes, 1 << 20, 64);
-    let Ok(read) = snap::parse_snap_file(bytes) else { return };
+    let Ok(read) = snap::parse_snap(bytes) else { return };
     assert!(read.members.is_sorted_by_key(|member| member.id));
     assert!(read.removed.is_sorted());
     for member in &read.members {

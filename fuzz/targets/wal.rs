@@ -37,7 +37,7 @@ fuzz_target!(|bytes: &[u8]| {
             .is_some_and(|segment| (segment.complete_len..segment.len).contains(&at)))
     );
     assert!(wal.segments.iter().all(|segment| segment.complete_len <= segment.len));
-    assert!(wal.valid_snapshot_records().count() <= wal.snapshots.len());
+    assert!(wal.valid_snapshots().count() <= wal.snapshots.len());
     assert!(wal.conf_changes.is_sorted_by_key(|change| change.index));
     assert!(wal.entries == 0 || wal.first_index <= wal.last_index || !wal.defects.is_empty());
     inspect_member_dir(&member, None, false, &NoProgress).expect("damage is reported as a defect and not as an error");

@@ -93,7 +93,7 @@ async def _await_task(task: StartableTask[R]) -> R:
     core_task = task.core_task
     with closing(Bridge(core_task)) as bridge, task.open_core_event_handler() as handle_event:
         try:
-            core_task.start(pauses_for_event_handlers=False)
+            core_task.start(pauses=False)
             is_running = True
             while is_running:
                 is_running = core_task.is_running()
@@ -102,7 +102,7 @@ async def _await_task(task: StartableTask[R]) -> R:
                     await asyncio.sleep(0)
                 if is_running:
                     await bridge.wait()
-            return task.build_result(core_task.wait_for_result())
+            return task.build_result(core_task.wait())
         except GeneratorExit:
             # Python raises `GeneratorExit` to close this coroutine. The coroutine can't await anything then. So it
             # cancels the task, but does not wait until the task has ended.

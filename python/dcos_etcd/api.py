@@ -180,7 +180,7 @@ def status(
         issue_snapshot_warnings(core_result["warnings"])
         return build_model(SnapshotStatus, core_result)
 
-    core_task = _core.check_database_and_get_status(convert_snapshot_path(path), identities=read_identities(identity))
+    core_task = _core.snapshot_status(convert_snapshot_path(path), identities=read_identities(identity))
     return StartableTask(core_task, build_status_and_issue_warnings, progress)
 
 
@@ -299,7 +299,7 @@ def restore(
     hooks = (
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
-    core_task = _core.restore_snapshot(convert_snapshot_path(path), options, calls_hooks_around_move=bool(hooks))
+    core_task = _core.restore_snapshot(convert_snapshot_path(path), options, has_hooks=bool(hooks))
     note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
 
     def build_report(core_report: object) -> RestoreReport:

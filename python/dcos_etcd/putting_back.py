@@ -79,7 +79,7 @@ def put_back(
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
     source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
-    core_task = _core.plan_and_optionally_put_back(
+    core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefixes=encode_prefixes(prefix),
@@ -90,7 +90,7 @@ def put_back(
     )
 
     def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
-        report: Any = applied_plan.last_apply_report()
+        report: Any = applied_plan.last_report()
         return _build_plan_and_issue_snapshot_warnings(moment, applied_plan)._build_put_back_report(report)
 
     return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
@@ -118,7 +118,7 @@ def plan_put_back(
     The plan contains the keys and the revisions at which the cluster last changed them, but no values.
     """
     source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
-    core_task = _core.plan_and_optionally_put_back(
+    core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefixes=encode_prefixes(prefix),
@@ -147,7 +147,7 @@ class PutBackPlan(ReportDisplay):
     def __init__(self, core: _core.PutBackPlan, warnings: Iterable[str] = ()) -> None:
         """Use `plan_put_back` instead."""
         self._core = core
-        self._properties = core.plan_properties()
+        self._properties = core.properties()
         self._source_warnings: tuple[str, ...] = (*warnings, *self._properties["warnings"])
         self.endpoint: Final[str] = self._properties["endpoint"]
         """The endpoint from which the keys of the cluster were read."""
@@ -167,7 +167,7 @@ class PutBackPlan(ReportDisplay):
 
     def __iter__(self) -> Iterator[PlannedKeyChange]:
         first = 0
-        while batch := self._core.get_batch_of_changes(first):
+        while batch := self._core.changes_from(first):
             first += len(batch)
             yield from (build_model(PlannedKeyChange, change) for change in batch)
 
@@ -187,7 +187,7 @@ class PutBackPlan(ReportDisplay):
         It contains the changes that etcd has confirmed. If `apply` was interrupted, the last transaction can still be
         executed.
         """
-        report = self._core.last_apply_report()
+        report = self._core.last_report()
         return None if report is None else self._build_put_back_report(report)
 
     def _build_put_back_report(self, core_report: dict[str, Any]) -> PutBackReport:

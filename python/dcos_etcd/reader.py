@@ -104,7 +104,7 @@ def open(  # noqa: A001 - like `gzip.open`
     snapshot_path, moment = resolve_path(path), choose_moment(at, revision)
 
     def build_snapshot_and_issue_warnings(core: _core.SnapshotReader) -> Snapshot:
-        issue_snapshot_warnings(core.snapshot_properties()["warnings"])
+        issue_snapshot_warnings(core.properties()["warnings"])
         return Snapshot(core, snapshot_path, moment.warnings)
 
     core_task = _core.open_snapshot(
@@ -152,22 +152,22 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
     def _get_core_reader_with_index(self) -> _core.SnapshotReader:
         """Return the reader of the Rust core. The first call builds its index, which may take long."""
-        if not self._core.is_key_index_built():
-            run_core_task_without_progress(object, self._core.build_index_in_memory())
+        if not self._core.has_index():
+            run_core_task_without_progress(object, self._core.build_index())
         return self._core
 
     def _find_entry_fields(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
         """Return the fields of the entry of a key. This may build the index, which may take long."""
-        if self._core.is_key_index_built():
+        if self._core.has_index():
             return self._core.get_key(key, self.revision)
-        return run_core_task_without_progress(object, self._core.get_key_in_task(key, self.revision))
+        return run_core_task_without_progress(object, self._core.get_key_task(key, self.revision))
 
     def __len__(self) -> int:
-        return self._get_core_reader_with_index().count_live_keys(_encode_key_range(), revision=self.revision)
+        return self._get_core_reader_with_index().count_keys(_encode_key_range(), revision=self.revision)
 
     def __iter__(self) -> Iterator[bytes]:
         core = self._get_core_reader_with_index()
-        cursor = core.open_key_cursor(_encode_key_range(), revision=self.revision, limit=None, keys_only=True)
+        cursor = core.cursor(_encode_key_range(), revision=self.revision, limit=None, keys_only=True)
         return _yield_items_of_batches(cursor.next_keys)
 
     def __contains__(self, key: object) -> bool:
@@ -178,7 +178,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         except InvalidArgumentError:
             # A string that can't be encoded as UTF-8 is never a key of a snapshot.
             return False
-        if self._core.is_key_index_built():
+        if self._core.has_index():
             return self._core.contains_key(key_bytes, self.revision)
         return self._find_entry_fields(key_bytes) is not None
 
@@ -240,7 +240,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             keys_only: Return entries without values. Their leases are included.
         """
         bounds = _encode_key_range(prefix, start, end)
-        cursor = self._get_core_reader_with_index().open_key_cursor(
+        cursor = self._get_core_reader_with_index().cursor(
             bounds,
             revision=self.revision if revision is None else check_revision(revision),
             limit=check_integer("limit", limit, minimum=1) if limit else None,
@@ -253,7 +253,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
         Versions that etcd has compacted are missing. This reads the whole file, unless the index already exists.
         """
-        found = run_core_task_without_progress(tuple[Entry, ...], self._core.read_key_history(encode_key("key", key)))
+        found = run_core_task_without_progress(tuple[Entry, ...], self._core.history(encode_key("key", key)))
         return [entry for entry in found if entry.mod_revision <= self.revision]
 
     def hash_kv(self, revision: int | None = None, *, etcd_version: str | None = None) -> HashKv:
@@ -273,9 +273,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             CompactedError: The given etcd version can't compute the hash at this revision.
         """
         wanted = self._chosen_revision if revision is None else check_revision(revision)
-        return run_core_task_without_progress(
-            HashKv, self._core.compute_hash_kv(revision=wanted, etcd_version=etcd_version)
-        )
+        return run_core_task_without_progress(HashKv, self._core.hash_kv(revision=wanted, etcd_version=etcd_version))
 
     def stats(
         self,
@@ -301,7 +299,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         bounds = [_encode_key_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
 
         def compute_stats(depth: int) -> SnapshotStats:
-            core_task = self._core.compute_key_and_version_stats(
+            core_task = self._core.stats(
                 bounds,
                 revision=self.revision,
                 prefix_depth=check_integer("depth", depth),
@@ -342,7 +340,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         """
         bounds = _encode_key_range(prefix, start, end)
         core = self._core if history else self._get_core_reader_with_index()
-        return core.to_arrow_table(bounds, revision=self.revision, history=history, keys_only=keys_only)
+        return core.to_arrow(bounds, revision=self.revision, history=history, keys_only=keys_only)
 
     def to_pandas(self, *, keys_only: bool = False, **range_options: Any) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the keys as a `pandas.DataFrame`. The columns are the fields of `Entry`, and the `size` of the value.
@@ -380,7 +378,7 @@ class Snapshot(SnapshotAtRevision):
 
     def __init__(self, core: _core.SnapshotReader, path: str, warnings: Iterable[str] = ()) -> None:
         """Use `open` instead."""
-        properties = core.snapshot_properties()
+        properties = core.properties()
         super().__init__(core, properties["revision"])
         self._chosen_revision = properties["chosen_revision"]
         self.path: Final = path
@@ -425,7 +423,7 @@ class Snapshot(SnapshotAtRevision):
     def at_revision(self, revision: int) -> SnapshotAtRevision:
         """Return a view of the keys at an older revision."""
         checked_revision = check_revision(revision)
-        self._core.check_revision_is_readable(checked_revision)
+        self._core.check_revision(checked_revision)
         return SnapshotAtRevision(self._core, checked_revision)
 
     @property
@@ -436,7 +434,7 @@ class Snapshot(SnapshotAtRevision):
     @property
     def size_in_use(self) -> int:
         """The size of the database without free pages, like etcd's `dbSizeInUse`. This reads the whole file."""
-        return run_core_task_without_progress(int, self._core.compute_size_in_use())
+        return run_core_task_without_progress(int, self._core.size_in_use())
 
     @property
     def members(self) -> tuple[Member, ...]:
@@ -469,7 +467,7 @@ class Snapshot(SnapshotAtRevision):
         return self._read_cluster_metadata_without_leases().roles
 
     def _read_cluster_metadata_without_leases(self) -> ClusterMetadata:
-        return build_model(ClusterMetadata, self._core.cluster_metadata_without_leases())
+        return build_model(ClusterMetadata, self._core.metadata())
 
 
 def convert_snapshot_for_core(

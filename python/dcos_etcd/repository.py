@@ -237,7 +237,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
             stopped the call is the `__cause__`.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    core_task = _core.record_changes_and_back_up(
+    core_task = _core.record_changes(
         convert_snapshot_path(path),
         access=access,
         stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),

@@ -6,13 +6,13 @@ use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 
 /// Returns the current Unix time in seconds. Returns 0 if the system clock is set to a time before 1970.
 #[must_use]
-pub fn current_unix_seconds() -> u64 {
+pub fn now_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 /// Returns the current Unix time in milliseconds. Returns 0 if the system clock is set to a time before 1970.
 #[must_use]
-pub fn current_unix_millis() -> u64 {
+pub fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_millis().try_into().unwrap_or(u64::MAX)
 }
@@ -26,14 +26,14 @@ pub fn format_rfc3339(unix_seconds: u64) -> String {
 
 /// Formats a Unix time for use in a file name, for example `20261122T230000Z`.
 #[must_use]
-pub fn format_file_name_timestamp(unix_seconds: u64) -> String {
+pub fn format_stamp(unix_seconds: u64) -> String {
     format_rfc3339(unix_seconds).replace(['-', ':'], "")
 }
 
 /// Parses a time from a file name, for example `20261122T230000Z`. Returns `None` for other texts and for times before
 /// 1970.
 #[must_use]
-pub fn parse_file_name_timestamp(text: &str) -> Option<u64> {
+pub fn parse_stamp(text: &str) -> Option<u64> {
     NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%SZ").ok()?.and_utc().timestamp().try_into().ok()
 }
 
@@ -68,7 +68,7 @@ mod tests {
         ] {
             assert_eq!(format_rfc3339(seconds), text);
         }
-        assert_eq!(format_file_name_timestamp(1_795_388_400), "20261122T230000Z");
-        assert_eq!(parse_file_name_timestamp("20261122T230000Z"), Some(1_795_388_400));
+        assert_eq!(format_stamp(1_795_388_400), "20261122T230000Z");
+        assert_eq!(parse_stamp("20261122T230000Z"), Some(1_795_388_400));
     }
 }

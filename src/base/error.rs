@@ -16,14 +16,14 @@ use crate::base::size::format_size;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Code and message of a defect, without its position in the file.
-pub(crate) type DefectCodeAndMessage = (&'static str, String);
+pub(crate) type BareDefect = (&'static str, String);
 
 /// Number of bytes in a megabyte, for error messages.
 const MEGABYTE: u64 = 1_000_000;
 
 /// Returns the message of the innermost error, because the messages of the outer errors only repeat it.
 #[cfg(feature = "client")]
-pub(crate) fn innermost_message(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -202,7 +202,7 @@ pub enum Error {
     },
 
     /// No endpoint could be used.
-    #[error("no endpoint answered: {}", join_endpoint_errors(tried))]
+    #[error("no endpoint answered: {}", join_errors(tried))]
     Unavailable {
         /// Pairs of an endpoint and the reason why the endpoint could not be used.
         tried: Vec<(String, String)>,
@@ -230,7 +230,7 @@ pub enum Error {
     #[error(
         "stopped with {done} of {planned} changes confirmed: {cause}; fix the cause and run the command again: \
          finished changes are skipped{}",
-        format_skipped_keys_warning(conflicts.len())
+        describe_skipped(conflicts.len())
     )]
     PutBackStopped {
         /// Number of planned changes that etcd has confirmed, or that were not necessary because the key already had
@@ -312,12 +312,12 @@ impl Error {
     /// Returns a function for `map_err` that adds the failed action and the path to an error of the operating system.
     pub fn io(failed_action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
-        move |source| Self::Io { action: failed_action, path: resolve_proc_fd_path(&path), source }
+        move |source| Self::Io { action: failed_action, path: display_path(&path), source }
     }
 
     /// Replaces the path in an [`Error::Io`], for errors from functions that get an open file but not its path. Other
     /// errors stay unchanged.
-    pub(crate) fn replace_io_error_path(self, path: &Path) -> Self {
+    pub(crate) fn with_path(self, path: &Path) -> Self {
         match self {
             Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },
             other => other,
@@ -364,7 +364,7 @@ impl Error {
 
 /// Converts an error while reading the file `path` to [`Error::Corrupt`] if it contains a [`Defect`], and else to
 /// [`Error::Io`].
-pub(crate) fn convert_read_error(error: impl Into<ReadError>, path: &Path) -> Error {
+pub(crate) fn read_error(error: impl Into<ReadError>, path: &Path) -> Error {
     match error.into() {
         ReadError::Damaged(defects) => Error::Corrupt { path: path.to_owned(), defects },
         ReadError::Io(error) => Error::io("reading", path)(error),
@@ -373,7 +373,7 @@ pub(crate) fn convert_read_error(error: impl Into<ReadError>, path: &Path) -> Er
 
 /// Converts a path below `/proc/self/fd/N` to the ordinary path of the file, for messages.
 /// [`PinnedDir`](crate::storage::disk::PinnedDir) uses such paths. All other paths are returned unchanged.
-pub(crate) fn resolve_proc_fd_path(path: &Path) -> PathBuf {
+pub(crate) fn display_path(path: &Path) -> PathBuf {
     let Ok(inside) = path.strip_prefix("/proc/self/fd") else { return path.to_owned() };
     let mut names = inside.components();
     let directory = names.next().and_then(|number| Path::new("/proc/self/fd").join(number).read_link().ok());
@@ -384,7 +384,7 @@ pub(crate) fn resolve_proc_fd_path(path: &Path) -> PathBuf {
 /// other clients changed them. Returns an empty string if there are none.
 ///
 /// The next run would overwrite these keys, because it plans its changes from their new values.
-fn format_skipped_keys_warning(conflict_count: usize) -> String {
+fn describe_skipped(conflict_count: usize) -> String {
     match conflict_count {
         0 => String::new(),
         1 => "; 1 key was skipped because another client changed it, but the next run would overwrite it".to_owned(),
@@ -426,7 +426,7 @@ fn summarize_defects(defects: &[Defect]) -> String {
     }
 }
 
-fn join_endpoint_errors(endpoints_with_errors: &[(String, String)]) -> String {
+fn join_errors(endpoints_with_errors: &[(String, String)]) -> String {
     let each: Vec<String> =
         endpoints_with_errors.iter().map(|(endpoint, reason)| format!("{endpoint}: {reason}")).collect();
     each.join("; ")

@@ -8,7 +8,7 @@ use crate::base::hex::{deserialize_hex_id, hex_id, serialize_hex_id};
 
 /// Header of an etcd response, without the revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct ResponseHeaderWithoutRevision {
+pub struct MemberListHeader {
     /// Id of the cluster to which the answering member belongs.
     #[serde(serialize_with = "serialize_hex_id")]
     pub cluster_id: u64,
@@ -40,13 +40,13 @@ impl Member {
     ///
     /// A member publishes its client URLs at its first start, so a member without client URLs has never started. The
     /// member name can't show this, because a restore writes the names of all members.
-    pub fn has_never_started(&self) -> bool {
+    pub fn is_unstarted(&self) -> bool {
         self.client_urls.is_empty()
     }
 
     /// Returns the member name and the hexadecimal id, for example `m1 (2bf4ebf7445e1eb9)`. Returns only the id if the
     /// member has no name.
-    pub fn name_and_id(&self) -> String {
+    pub fn label(&self) -> String {
         if self.name.is_empty() { hex_id(self.id) } else { format!("{} ({})", self.name, hex_id(self.id)) }
     }
 }
@@ -55,7 +55,7 @@ impl Member {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct MemberList {
     /// Ids of the cluster and of the member that answered the request.
-    pub header: ResponseHeaderWithoutRevision,
+    pub header: MemberListHeader,
     /// All members of the cluster.
     pub members: Vec<Member>,
 }
@@ -76,7 +76,7 @@ impl MemberList {
     }
 
     /// Returns the members of the cluster. The result is empty if a proxy hides them.
-    pub fn into_real_members(self) -> Vec<Member> {
+    pub fn into_members(self) -> Vec<Member> {
         if self.is_from_proxy() { Vec::new() } else { self.members }
     }
 }
@@ -139,7 +139,7 @@ pub struct HashKv {
 
 /// Returns whether two cluster ids in hex are both known, and differ. An id is 0 if the server did not return it.
 #[must_use]
-pub fn are_different_clusters(a: &str, b: &str) -> bool {
+pub fn clusters_differ(a: &str, b: &str) -> bool {
     a != b && [a, b].iter().all(|id| !matches!(*id, "" | "0"))
 }
 

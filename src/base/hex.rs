@@ -29,7 +29,7 @@ pub fn random_u64() -> u64 {
 
 /// Returns `digit_count` random hexadecimal digits for a unique name. `digit_count` is at most 16.
 #[must_use]
-pub fn generate_random_hex(digit_count: usize) -> String {
+pub fn random_hex(digit_count: usize) -> String {
     format!("{:016x}", random_u64()).chars().take(digit_count).collect()
 }
 

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use bbolt::{CheckAbortedError, Database, DatabaseVisitor, PageCounts, ReadAt, visit_entries_and_defects};
+use bbolt::{CheckAbortedError, Database, DatabaseVisitor, PageCounts, ReadAt, check_file};
 
 use crate::base::error::{Error, Result};
 
@@ -26,7 +26,7 @@ pub enum ProgressStage {
 impl ProgressStage {
     /// Returns the name of the stage, for example `receive`, for Python callbacks and progress bars.
     #[must_use]
-    pub fn stage_name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Receive => "receive",
             Self::Read => "read",
@@ -44,14 +44,14 @@ impl ProgressStage {
 pub trait Progress: Send + Sync {
     /// Reports that `done_bytes` of `total_bytes` are complete in `stage`. `total_bytes` is `None` if the total is
     /// unknown. Returns true to continue, and false to cancel the operation.
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool;
+    fn proceed(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool;
 
-    /// Calls [`Progress::should_continue_after_report`], and returns an error if the operation was cancelled.
+    /// Calls [`Progress::proceed`], and returns an error if the operation was cancelled.
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the callback cancelled the operation.
     fn report_progress(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> Result<()> {
-        if self.should_continue_after_report(stage, done_bytes, total_bytes) { Ok(()) } else { Err(Error::Interrupted) }
+        if self.proceed(stage, done_bytes, total_bytes) { Ok(()) } else { Err(Error::Interrupted) }
     }
 }
 
@@ -60,7 +60,7 @@ pub trait Progress: Send + Sync {
 pub struct NoProgress;
 
 impl Progress for NoProgress {
-    fn should_continue_after_report(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
+    fn proceed(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
         true
     }
 }
@@ -71,7 +71,7 @@ pub(crate) struct CancelAtOnce;
 
 #[cfg(test)]
 impl Progress for CancelAtOnce {
-    fn should_continue_after_report(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
+    fn proceed(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
         false
     }
 }
@@ -81,16 +81,14 @@ impl Progress for CancelAtOnce {
 ///
 /// # Errors
 /// [`Error::Interrupted`], and [`Error::Io`] with the path `database`. A defect is not an error.
-pub(crate) fn check_pages_with_progress<R: ReadAt, V: DatabaseVisitor>(
+pub(crate) fn check_database<R: ReadAt, V: DatabaseVisitor>(
     database: &Database<R>,
     visitor: &mut V,
     between_parts: &(dyn Fn() -> Result<()> + Sync),
     progress: &dyn Progress,
 ) -> Result<PageCounts> {
-    let report = |done, total| {
-        between_parts().is_ok() && progress.should_continue_after_report(ProgressStage::Check, done, Some(total))
-    };
-    visit_entries_and_defects(database, visitor, &report).map_err(|error| match error {
+    let report = |done, total| between_parts().is_ok() && progress.proceed(ProgressStage::Check, done, Some(total));
+    check_file(database, visitor, &report).map_err(|error| match error {
         CheckAbortedError::Read(source) => Error::io("reading", Path::new("database"))(source),
         CheckAbortedError::Cancelled => Error::Interrupted,
     })

@@ -1,7 +1,6 @@
 //! Starts threads, and cancels their work with flags.
 //!
-//! A new thread can be cancelled only after it has called [`use_cancel_flag_for_this_thread`]. Several threads can
-//! share a flag.
+//! A new thread can be cancelled only after it has called [`set_cancel_flag`]. Several threads can share a flag.
 //!
 //! If a thread can't be started, the error names the limits that the user can raise: `ulimit -u`, systemd's `TasksMax`,
 //! or `pids.max` of a container.
@@ -24,23 +23,23 @@ thread_local! {
 ///
 /// While the thread waits for an object store, it checks the flag regularly. Reading a file needs no such check,
 /// because it takes only a short time.
-pub(crate) fn use_cancel_flag_for_this_thread(flag: CancelFlag) {
+pub(crate) fn set_cancel_flag(flag: CancelFlag) {
     CANCEL_FLAG.set(flag);
 }
 
 /// Returns the flag that cancels the work of this thread, for other threads that do a part of the work.
-pub(crate) fn cancel_flag_of_this_thread() -> CancelFlag {
+pub(crate) fn cancel_flag() -> CancelFlag {
     CANCEL_FLAG.with_borrow(Arc::clone)
 }
 
 /// Returns whether the work of this thread is cancelled.
-pub(crate) fn is_this_thread_cancelled() -> bool {
-    cancel_flag_of_this_thread().load(Ordering::Relaxed)
+pub(crate) fn is_cancelled() -> bool {
+    cancel_flag().load(Ordering::Relaxed)
 }
 
 /// Runs `function` to its end, even if the work of this thread is cancelled.
 #[cfg(feature = "client")]
-pub(crate) fn run_despite_cancellation<T>(function: impl FnOnce() -> T) -> T {
+pub(crate) fn uncancellable<T>(function: impl FnOnce() -> T) -> T {
     let flag = CANCEL_FLAG.replace(Arc::default());
     let result = function();
     CANCEL_FLAG.set(flag);
@@ -51,14 +50,11 @@ pub(crate) fn run_despite_cancellation<T>(function: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// The error of the operating system, with a message that names the limits to raise.
-pub(crate) fn start_named_thread<T: Send + 'static>(
+pub(crate) fn spawn_named<T: Send + 'static>(
     name: &str,
     thread_function: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    Builder::new()
-        .name(name.to_owned())
-        .spawn(thread_function)
-        .map_err(|error| add_advice_to_raise_thread_limits(&error))
+    Builder::new().name(name.to_owned()).spawn(thread_function).map_err(|error| spawn_error(&error))
 }
 
 /// Checks that another thread can be started. Tokio panics if it can't start a thread for a DNS request.
@@ -66,12 +62,12 @@ pub(crate) fn start_named_thread<T: Send + 'static>(
 /// # Errors
 /// An error if no thread can be started. Its message names the limits to raise.
 #[cfg(feature = "python")]
-pub(crate) fn check_can_start_thread() -> io::Result<()> {
+pub(crate) fn check_thread_limit() -> io::Result<()> {
     // The new thread is only a test and does nothing, so the result of `join` is ignored.
-    start_named_thread("dcos-etcd-try", || ()).map(|thread| drop(thread.join()))
+    spawn_named("dcos-etcd-try", || ()).map(|thread| drop(thread.join()))
 }
 
-fn add_advice_to_raise_thread_limits(error: &io::Error) -> io::Error {
+fn spawn_error(error: &io::Error) -> io::Error {
     let message = format!("can't start another thread ({error}): raise ulimit -u, TasksMax or pids.max");
     io::Error::new(error.kind(), message)
 }

@@ -14,7 +14,7 @@ pub struct EtcdVersion {
 impl EtcdVersion {
     /// Parses an etcd version such as `3.5.30` or `3.5.30-custom`. The suffix is ignored. Returns `None` if `text` is
     /// not a version.
-    pub fn parse_version(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let text = text.split(['-', '+']).next()?;
         let mut numbers = text.split('.').map(|number| number.parse::<u32>().ok());
         let version = Self { major: numbers.next()??, minor: numbers.next()??, patch: numbers.next()?? };
@@ -23,7 +23,7 @@ impl EtcdVersion {
 
     /// Returns whether a watch of old revisions can lack deletions, if one of the revisions was just compacted (etcd
     /// issues 18089 and 19179).
-    pub fn can_lose_watched_deletions(self) -> bool {
+    pub fn loses_deletions(self) -> bool {
         match (self.major, self.minor) {
             (3, 4) => self.patch < 36,
             (3, 5) => self.patch < 18,
@@ -54,10 +54,10 @@ mod tests {
             ("3.5.3", false),
             ("3.6.0", false),
         ] {
-            assert_eq!(loses, EtcdVersion::parse_version(text).unwrap().has_data_loss_bug(), "{text}");
+            assert_eq!(loses, EtcdVersion::parse(text).unwrap().has_data_loss_bug(), "{text}");
         }
         for text in ["", "3.5", "3.5.1.2", "three"] {
-            assert_eq!(None, EtcdVersion::parse_version(text), "{text}");
+            assert_eq!(None, EtcdVersion::parse(text), "{text}");
         }
     }
 }

@@ -56,7 +56,7 @@ impl ClusterAccess {
         let mut parsed: Vec<EndpointUrl> = Vec::new();
         for text in &self.endpoints {
             let endpoint = EndpointUrl::parse(text, self.tls.is_some())?;
-            if !parsed.iter().any(|known| known.normalized_url == endpoint.normalized_url) {
+            if !parsed.iter().any(|known| known.url == endpoint.url) {
                 parsed.push(endpoint);
             }
         }
@@ -67,7 +67,7 @@ impl ClusterAccess {
     }
 
     /// Checks the timeouts, the user name, and that a certificate and its private key are given together.
-    pub(super) fn check_connection_options(&self) -> Result<()> {
+    pub(super) fn validate(&self) -> Result<()> {
         if self.dial_timeout.is_zero() || self.command_timeout.is_zero() {
             return Err(Error::invalid_argument("--dial-timeout and --command-timeout must be greater than 0"));
         }
@@ -99,7 +99,7 @@ impl fmt::Debug for ClusterAccess {
 pub struct EndpointUrl {
     typed_text: String,
     pub(super) is_tls: bool,
-    normalized_url: String,
+    url: String,
 }
 
 impl EndpointUrl {
@@ -113,7 +113,7 @@ impl EndpointUrl {
                 "an endpoint contains a user name or password (`@`): use --user instead",
             ));
         }
-        parse_endpoint_if_valid(endpoint, tls_if_no_scheme).ok_or_else(|| {
+        parse_url(endpoint, tls_if_no_scheme).ok_or_else(|| {
             Error::invalid_argument(format!(
                 "endpoint {endpoint:?} is not valid: give host and port, for example http://10.0.0.1:2379 or \
                  https://[::1]:2379, and separate several endpoints by commas"
@@ -122,8 +122,8 @@ impl EndpointUrl {
     }
 
     /// Returns the endpoint as a URL with scheme, host and port. Different spellings of one endpoint have the same URL.
-    pub fn normalized_url(&self) -> &str {
-        &self.normalized_url
+    pub fn url(&self) -> &str {
+        &self.url
     }
 }
 
@@ -133,7 +133,7 @@ impl fmt::Display for EndpointUrl {
     }
 }
 
-fn parse_endpoint_if_valid(endpoint: &str, tls_if_no_scheme: bool) -> Option<EndpointUrl> {
+fn parse_url(endpoint: &str, tls_if_no_scheme: bool) -> Option<EndpointUrl> {
     let (scheme, address) = endpoint.split_once("://").unwrap_or(("", endpoint));
     let is_tls = match scheme.to_ascii_lowercase().as_str() {
         "" => tls_if_no_scheme,
@@ -157,7 +157,7 @@ fn parse_endpoint_if_valid(endpoint: &str, tls_if_no_scheme: bool) -> Option<End
     (is_valid_host && is_valid_port).then(|| EndpointUrl {
         typed_text: endpoint.to_owned(),
         is_tls,
-        normalized_url: format!("{scheme}://{host}:{port}"),
+        url: format!("{scheme}://{host}:{port}"),
     })
 }
 
@@ -165,13 +165,13 @@ fn parse_endpoint_if_valid(endpoint: &str, tls_if_no_scheme: bool) -> Option<End
 ///
 /// tonic does not check PEM files. If a CA file contains no valid certificate, tonic reports an "unknown issuer" error
 /// when it connects. This function finds the problem earlier, and its error names the file.
-pub(super) fn load_tls_files(options: &TlsOptions) -> Result<ClientTlsConfig> {
+pub(super) fn load_tls(options: &TlsOptions) -> Result<ClientTlsConfig> {
     let mut config = match &options.cacert {
-        Some(path) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_and_check_ca_pem(path)?)),
+        Some(path) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_ca(path)?)),
         None => ClientTlsConfig::new().with_native_roots(),
     };
     if let (Some(cert), Some(key)) = (&options.cert, &options.key) {
-        config = config.identity(read_and_check_client_identity(cert, key)?);
+        config = config.identity(read_identity(cert, key)?);
     }
     if let Some(name) = &options.server_name {
         rustls::pki_types::ServerName::try_from(name.as_str())
@@ -181,19 +181,19 @@ pub(super) fn load_tls_files(options: &TlsOptions) -> Result<ClientTlsConfig> {
     Ok(config)
 }
 
-fn read_and_check_ca_pem(path: &Path) -> Result<Vec<u8>> {
+fn read_ca(path: &Path) -> Result<Vec<u8>> {
     let pem = read_file(path, "reading --cacert")?;
     let mut roots = RootCertStore::empty();
-    for certificate in parse_certificates("--cacert", path, &pem)? {
-        roots.add(certificate).map_err(|error| unusable_tls_file_error("--cacert", path, &error.to_string()))?;
+    for certificate in parse_certs("--cacert", path, &pem)? {
+        roots.add(certificate).map_err(|error| tls_error("--cacert", path, &error.to_string()))?;
     }
     Ok(pem)
 }
 
-fn read_and_check_client_identity(cert_path: &Path, key_path: &Path) -> Result<Identity> {
+fn read_identity(cert_path: &Path, key_path: &Path) -> Result<Identity> {
     let cert_pem = read_file(cert_path, "reading --cert")?;
     let key_pem = read_file(key_path, "reading --key")?;
-    let chain = parse_certificates("--cert", cert_path, &cert_pem)?;
+    let chain = parse_certs("--cert", cert_path, &cert_pem)?;
     let private_key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| {
         let encrypted = key_pem.windows(9).any(|window| window == b"ENCRYPTED");
         let reason = if encrypted {
@@ -201,7 +201,7 @@ fn read_and_check_client_identity(cert_path: &Path, key_path: &Path) -> Result<I
         } else {
             "the file contains no PEM private key"
         };
-        unusable_tls_file_error("--key", key_path, reason)
+        tls_error("--key", key_path, reason)
     })?;
     match CertifiedKey::from_der(chain, private_key, &default_provider()) {
         Ok(_) => Ok(Identity::from_pem(cert_pem, key_pem)),
@@ -210,19 +210,17 @@ fn read_and_check_client_identity(cert_path: &Path, key_path: &Path) -> Result<I
             key_path.display(),
             cert_path.display()
         ))),
-        Err(rustls::Error::InvalidCertificate(error)) => {
-            Err(unusable_tls_file_error("--cert", cert_path, &error.to_string()))
-        }
-        Err(error) => Err(unusable_tls_file_error("--key", key_path, &error.to_string())),
+        Err(rustls::Error::InvalidCertificate(error)) => Err(tls_error("--cert", cert_path, &error.to_string())),
+        Err(error) => Err(tls_error("--key", key_path, &error.to_string())),
     }
 }
 
-fn parse_certificates(option_name: &str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
+fn parse_certs(option_name: &str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
     let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        Ok(_) => Err(unusable_tls_file_error(option_name, path, "the file contains no PEM certificate")),
-        Err(_) => Err(unusable_tls_file_error(option_name, path, "its PEM data is damaged")),
+        Ok(_) => Err(tls_error(option_name, path, "the file contains no PEM certificate")),
+        Err(_) => Err(tls_error(option_name, path, "its PEM data is damaged")),
     }
 }
 
@@ -230,7 +228,7 @@ fn read_file(path: &Path, action_in_error: &'static str) -> Result<Vec<u8>> {
     read_key_file(path).map_err(Error::io(action_in_error, path))
 }
 
-fn unusable_tls_file_error(option_name: &str, path: &Path, reason: &str) -> Error {
+fn tls_error(option_name: &str, path: &Path, reason: &str) -> Error {
     Error::invalid_argument(format!("{option_name} {} can't be used: {reason}", path.display()))
 }
 
@@ -261,7 +259,7 @@ mod tests {
         let mut access = ClusterAccess::new(vec!["a:2379".to_owned()]);
         access.tls = Some(TlsOptions { cert: Some("c.pem".into()), ..TlsOptions::default() });
 
-        assert!(access.check_connection_options().unwrap_err().to_string().contains("--key"));
+        assert!(access.validate().unwrap_err().to_string().contains("--key"));
     }
 
     #[test]
@@ -275,7 +273,7 @@ mod tests {
             (" [::1]:2379 ", false, "http://[::1]:2379"),
             ("https://[fe80::1]", false, "https://[fe80::1]:443"),
         ] {
-            assert_eq!(EndpointUrl::parse(text, tls_if_no_scheme).unwrap().normalized_url(), url, "{text}");
+            assert_eq!(EndpointUrl::parse(text, tls_if_no_scheme).unwrap().url(), url, "{text}");
         }
     }
 
@@ -315,7 +313,7 @@ mod tests {
     }
 
     fn message(tls: &TlsOptions) -> String {
-        load_tls_files(tls).map(|_| ()).unwrap_err().to_string()
+        load_tls(tls).map(|_| ()).unwrap_err().to_string()
     }
 
     #[test]
@@ -324,7 +322,7 @@ mod tests {
         let path = dir.path().join("absent.pem");
         let tls = TlsOptions { cacert: Some(path.clone()), ..TlsOptions::default() };
 
-        assert!(matches!(load_tls_files(&tls), Err(Error::Io { path: named, .. }) if named == path));
+        assert!(matches!(load_tls(&tls), Err(Error::Io { path: named, .. }) if named == path));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tonic_prost::ProstCodec;
 
 use super::connect::Connection;
 use super::failure::{FailureKind, RequestResult};
-use super::requests::{MayContainClusterId, SMALLEST_KEY};
+use super::requests::{Response, SMALLEST_KEY};
 use crate::base::facts::AuthStatus;
 
 /// The accepted user of a connection. etcd-client has no `AuthStatus` request, and does not share its token. So this
@@ -35,8 +35,8 @@ struct AuthStatusResponse {
     revision: u64,
 }
 
-impl MayContainClusterId for Option<AuthStatus> {}
-impl MayContainClusterId for etcd_client::AuthenticateResponse {}
+impl Response for Option<AuthStatus> {}
+impl Response for etcd_client::AuthenticateResponse {}
 
 impl Connection {
     /// Returns the state of authentication. The revision is unknown on etcd 3.4, and if the user may not read it.
@@ -46,7 +46,7 @@ impl Connection {
     pub async fn auth_status(&self) -> RequestResult<Option<AuthStatus>> {
         let mut answer = self.send_auth_status().await;
         if let (Err(failure), Some(login)) = (&answer, &self.login)
-            && (failure.kind == FailureKind::Denied || failure.is_auth_revision_outdated())
+            && (failure.kind == FailureKind::Denied || failure.is_token_stale())
         {
             let ((name, password), mut client) = (login.user.clone(), self.client.auth_client());
             let accepted = self.send_request("Authenticate", client.authenticate(name, password)).await?;
@@ -88,7 +88,7 @@ impl Connection {
             return Ok(Some(AuthStatus::ENABLED));
         }
         let options = GetOptions::new().with_count_only();
-        match self.send_range_request("a linearizable read", SMALLEST_KEY, options).await {
+        match self.range("a linearizable read", SMALLEST_KEY, options).await {
             Ok(_) if self.connection_state().client_certificate => Ok(None),
             Ok(_) => Ok(Some(AuthStatus { enabled: false, revision: None })),
             Err(failure) if failure.is_denied() => Ok(Some(AuthStatus::ENABLED)),

@@ -8,7 +8,7 @@ use etcd_client::{Channel, Client, ConnectOptions};
 use tokio::time::timeout;
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
-use super::access::{ClusterAccess, EndpointUrl, load_tls_files};
+use super::access::{ClusterAccess, EndpointUrl, load_tls};
 use super::auth::Login;
 use super::failure::{ConnectionState, FailureKind, RequestFailure, RequestResult};
 use crate::base::error::{Error, Result};
@@ -44,8 +44,8 @@ impl EndpointConnector {
     /// # Errors
     /// `InvalidArgument` for endpoints, timeouts or files that can't work, `Io` for files that can't be read.
     pub fn new(access: &ClusterAccess) -> Result<Self> {
-        access.check_connection_options()?;
-        let tls_config = load_tls_files(&access.tls.clone().unwrap_or_default())?;
+        access.validate()?;
+        let tls_config = load_tls(&access.tls.clone().unwrap_or_default())?;
         let (endpoints, requires_leader) = (access.parse_endpoints()?, false);
         Ok(Self { endpoints, tls_config, requires_leader, access: access.clone() })
     }
@@ -92,7 +92,7 @@ impl EndpointConnector {
             answered: false,
         };
         let dial_timeout = self.access.dial_timeout;
-        let dial = Endpoint::from_shared(endpoint.normalized_url().to_owned()).and_then(|dial| {
+        let dial = Endpoint::from_shared(endpoint.url().to_owned()).and_then(|dial| {
             let dial = dial
                 .connect_timeout(dial_timeout)
                 .tcp_nodelay(true)
@@ -103,7 +103,7 @@ impl EndpointConnector {
                 .initial_connection_window_size(CONNECTION_WINDOW);
             if endpoint.is_tls { dial.tls_config(self.tls_config.clone()) } else { Ok(dial) }
         });
-        let transport_failure = |error| RequestFailure::from_transport_error(&error, connection_state);
+        let transport_failure = |error| RequestFailure::from_transport(&error, connection_state);
         let connected = timeout(dial_timeout, dial.map_err(transport_failure)?.connect()).await;
         let no_connection = |_| {
             let message = format!("no connection within {} s", dial_timeout.as_secs_f64());
@@ -113,7 +113,7 @@ impl EndpointConnector {
         let options = ConnectOptions::new().with_require_leader(self.requires_leader);
         let client = Client::from_channel(Channel::Tonic(channel.clone()), Some(options.clone()))
             .await
-            .map_err(|error| RequestFailure::from_client_error(&error, connection_state))?;
+            .map_err(|error| RequestFailure::from_client(&error, connection_state))?;
         let mut connection = Connection {
             endpoint: endpoint.clone(),
             client,
@@ -123,13 +123,12 @@ impl EndpointConnector {
             answered: Arc::default(),
             command_timeout: self.access.command_timeout,
             expected_cluster_id: None,
-            login_unavailable_reason: None,
+            login_failure: None,
         };
         if let Some((name, password)) = &self.access.user {
             let options = options.with_user(name.clone(), password.clone()).with_auto_token_refresh(true);
             let login_request = Client::from_channel(Channel::Tonic(channel), Some(options));
-            Box::pin(connection.log_in_if_possible(login_request, Login::new((name.clone(), password.clone()))))
-                .await?;
+            Box::pin(connection.try_log_in(login_request, Login::new((name.clone(), password.clone())))).await?;
         }
         Ok(connection)
     }
@@ -152,7 +151,7 @@ pub struct Connection {
     ///
     /// Answers of other clusters are rejected, because a load balancer can forward each request to a different cluster.
     pub(super) expected_cluster_id: Option<u64>,
-    login_unavailable_reason: Option<String>,
+    login_failure: Option<String>,
 }
 
 impl Connection {
@@ -161,8 +160,8 @@ impl Connection {
         &self.endpoint
     }
 
-    /// Returns the id of the cluster that has answered [`Connection::read_revision_and_store_cluster_id`], or 0.
-    pub fn cluster_id_or_zero(&self) -> u64 {
+    /// Returns the id of the cluster that has answered [`Connection::pin_cluster`], or 0.
+    pub fn cluster_id(&self) -> u64 {
         self.expected_cluster_id.unwrap_or_default()
     }
 
@@ -171,8 +170,8 @@ impl Connection {
     ///
     /// Learners and clusters without a leader can't check passwords. They still answer requests that need no auth
     /// token.
-    pub fn login_unavailable_reason(&self) -> Option<&str> {
-        self.login_unavailable_reason.as_deref()
+    pub fn login_failure(&self) -> Option<&str> {
+        self.login_failure.as_deref()
     }
 
     /// Returns the state of the connection, which helps to explain errors.
@@ -182,20 +181,17 @@ impl Connection {
 
     /// Converts the result of a request. If the server has answered, sets the flag `answered` of the connection. A
     /// rejected certificate, user name or password does not count as an answer.
-    pub(super) fn convert_result_and_mark_answered<T>(
-        &self,
-        result: std::result::Result<T, etcd_client::Error>,
-    ) -> RequestResult<T> {
-        let converted = result.map_err(|error| self.convert_client_error(&error));
-        if converted.as_ref().err().is_none_or(RequestFailure::is_error_answer_after_login) {
+    pub(super) fn note_result<T>(&self, result: std::result::Result<T, etcd_client::Error>) -> RequestResult<T> {
+        let converted = result.map_err(|error| self.explain(&error));
+        if converted.as_ref().err().is_none_or(RequestFailure::is_after_login) {
             self.answered.store(true, Ordering::Relaxed);
         }
         converted
     }
 
     /// Converts an error of the etcd client library to a [`RequestFailure`] with advice.
-    pub(super) fn convert_client_error(&self, error: &etcd_client::Error) -> RequestFailure {
-        RequestFailure::from_client_error(error, self.connection_state())
+    pub(super) fn explain(&self, error: &etcd_client::Error) -> RequestFailure {
+        RequestFailure::from_client(error, self.connection_state())
     }
 
     /// Gets an auth token for the user, and stores the token in the connection. A rejected password is an error. If the
@@ -203,7 +199,7 @@ impl Connection {
     ///
     /// The `Authenticate` request needs a leader. A `Status` request needs no leader, and is sent at the same time. So
     /// the client finds out within one timeout whether the member is alive.
-    async fn log_in_if_possible(
+    async fn try_log_in(
         &mut self,
         login_request: impl Future<Output = std::result::Result<Client, etcd_client::Error>>,
         user: Login,
@@ -220,12 +216,12 @@ impl Connection {
         if failure.is_denied() || status.is_err_and(|failure| failure.is_unanswered()) {
             return Err(failure);
         }
-        let reason = if failure.is_unsupported_by_learner() {
+        let reason = if failure.is_learner_refusal() {
             "a learner can't check passwords"
         } else {
             "checking a password needs a leader"
         };
-        self.login_unavailable_reason = Some(format!("{failure} ({reason})"));
+        self.login_failure = Some(format!("{failure} ({reason})"));
         Ok(())
     }
 }
@@ -234,8 +230,8 @@ impl Connection {
 /// request succeeds. Returns its answer.
 ///
 /// # Errors
-/// The errors of [`EndpointConnector::new`] and [`all_endpoints_failed_error`].
-pub(super) async fn try_endpoints_in_order<T, R: Future<Output = RequestResult<T>>>(
+/// The errors of [`EndpointConnector::new`] and [`all_failed`].
+pub(super) async fn try_endpoints<T, R: Future<Output = RequestResult<T>>>(
     access: &ClusterAccess,
     send_request: impl Fn(Connection) -> R,
 ) -> Result<T> {
@@ -254,14 +250,14 @@ pub(super) async fn try_endpoints_in_order<T, R: Future<Output = RequestResult<T
             }
         }
     }
-    Err(all_endpoints_failed_error(&failures))
+    Err(all_failed(&failures))
 }
 
 /// Creates the error for a request that failed at all endpoints.
 ///
 /// If an endpoint denied access, the error is [`Error::Denied`], because the user can then correct the options. All
 /// other failures give [`Error::Unavailable`].
-pub(crate) fn all_endpoints_failed_error(failures_by_endpoint: &[(String, RequestFailure)]) -> Error {
+pub(crate) fn all_failed(failures_by_endpoint: &[(String, RequestFailure)]) -> Error {
     let Some((endpoint, denied)) = failures_by_endpoint.iter().find(|(_, failure)| failure.is_denied()) else {
         let tried = failures_by_endpoint.iter().map(|(endpoint, failure)| (endpoint.clone(), failure.message.clone()));
         return Error::Unavailable { tried: tried.collect() };
@@ -280,8 +276,8 @@ mod tests {
     fn error_contains_every_endpoint_and_denied_access_first() {
         let failed = |endpoint: &str, kind| (endpoint.to_owned(), RequestFailure::new(kind, "why"));
         let unreachable = failed("a", FailureKind::Unreachable);
-        let denied = all_endpoints_failed_error(&[unreachable.clone(), failed("b", FailureKind::Denied)]);
-        let unavailable = all_endpoints_failed_error(&[unreachable, failed("b", FailureKind::TimedOut)]);
+        let denied = all_failed(&[unreachable.clone(), failed("b", FailureKind::Denied)]);
+        let unavailable = all_failed(&[unreachable, failed("b", FailureKind::TimedOut)]);
 
         assert!(matches!(&denied, Error::Denied { endpoint, .. } if endpoint == "b"));
         assert_eq!(denied.to_string(), "b: why (and a: why)");

@@ -83,26 +83,24 @@ impl RequestFailure {
     }
 
     /// Creates the failure for a request that got no answer within `timeout`.
-    pub(super) fn from_request_timeout(request_name: &str, timeout: Duration) -> Self {
+    pub(super) fn timed_out(request_name: &str, timeout: Duration) -> Self {
         Self::new(FailureKind::TimedOut, format!("no answer to {request_name} within {} s", timeout.as_secs_f64()))
     }
 
     /// Creates the failure for a connection that could not be opened.
-    pub(super) fn from_transport_error(error: &tonic::transport::Error, connection_state: ConnectionState) -> Self {
-        failure_from_connection_error(&format_error_chain(error), connection_state)
+    pub(super) fn from_transport(error: &tonic::transport::Error, connection_state: ConnectionState) -> Self {
+        connection_failure(&error_chain(error), connection_state)
     }
 
     /// Converts an error of the etcd client library to a failure with advice.
-    pub(super) fn from_client_error(error: &etcd_client::Error, connection_state: ConnectionState) -> Self {
+    pub(super) fn from_client(error: &etcd_client::Error, connection_state: ConnectionState) -> Self {
         match error {
             // If `source()` returns a cause, tonic created the error on this machine. Errors from the server have none.
             etcd_client::Error::GRpcStatus(status) if status.source().is_some() => {
-                failure_from_connection_error(&format_error_chain(status), connection_state)
+                connection_failure(&error_chain(status), connection_state)
             }
-            etcd_client::Error::GRpcStatus(status) => {
-                failure_from_server_error(status.code(), status.message(), connection_state)
-            }
-            etcd_client::Error::TransportError(error) => RequestFailure::from_transport_error(error, connection_state),
+            etcd_client::Error::GRpcStatus(status) => server_failure(status.code(), status.message(), connection_state),
+            etcd_client::Error::TransportError(error) => RequestFailure::from_transport(error, connection_state),
             other => Self::new(FailureKind::ServerError, other.to_string()),
         }
     }
@@ -114,29 +112,27 @@ impl RequestFailure {
 
     /// Returns whether the request may succeed if the client sends it again.
     pub fn is_transient(&self) -> bool {
-        self.is_unanswered()
-            || self.message_contains_any(&NOT_EXECUTED_ERRORS)
-            || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
+        self.is_unanswered() || self.mentions(&NOT_EXECUTED_ERRORS) || self.mentions(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server may have executed the request, or may still execute it later. An example is a server
     /// that was paused when it received the request.
     pub fn has_unknown_outcome(&self) -> bool {
-        self.is_unanswered() || self.message_contains_any(&UNKNOWN_OUTCOME_ERRORS)
+        self.is_unanswered() || self.mentions(&UNKNOWN_OUTCOME_ERRORS)
     }
 
     /// Returns whether the server rejected the request because the auth token is older than the last change of users or
     /// roles.
-    pub(super) fn is_auth_revision_outdated(&self) -> bool {
-        self.message_contains_any(&OUTDATED_TOKEN_ERRORS)
+    pub(super) fn is_token_stale(&self) -> bool {
+        self.mentions(&OUTDATED_TOKEN_ERRORS)
     }
 
-    fn message_contains_any(&self, texts: &[&str]) -> bool {
+    fn mentions(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.message.contains(text))
     }
 
     /// Returns whether the requested revision was removed by a compaction.
-    pub fn is_revision_compacted(&self) -> bool {
+    pub fn is_compacted(&self) -> bool {
         self.message.contains("required revision has been compacted")
     }
 
@@ -146,12 +142,12 @@ impl RequestFailure {
     }
 
     /// Returns whether the answer was larger than the client accepts.
-    pub fn is_answer_too_large(&self) -> bool {
+    pub fn is_oversized(&self) -> bool {
         self.message.contains(MESSAGE_TOO_LARGE)
     }
 
     /// Returns whether the server accepted the connection and the user, and then answered with an error.
-    pub fn is_error_answer_after_login(&self) -> bool {
+    pub fn is_after_login(&self) -> bool {
         matches!(self.kind, FailureKind::ServerError | FailureKind::PermissionDenied)
     }
 
@@ -166,7 +162,7 @@ impl RequestFailure {
     }
 
     /// Returns whether the request failed because the member is a learner. Learners reject most requests.
-    pub fn is_unsupported_by_learner(&self) -> bool {
+    pub fn is_learner_refusal(&self) -> bool {
         self.kind == FailureKind::ServerError && self.message.contains("not supported for learner")
     }
 
@@ -188,11 +184,7 @@ impl fmt::Display for RequestFailure {
 }
 
 /// Converts an error that the server returned to a [`RequestFailure`] with advice.
-pub(super) fn failure_from_server_error(
-    code: Code,
-    message: &str,
-    connection_state: ConnectionState,
-) -> RequestFailure {
+pub(super) fn server_failure(code: Code, message: &str, connection_state: ConnectionState) -> RequestFailure {
     let contains = |text: &str| message.contains(text);
     let (kind, advice) = if code == Code::PermissionDenied
         || contains("permission denied")
@@ -212,7 +204,7 @@ pub(super) fn failure_from_server_error(
     } else if code == Code::Unimplemented || contains("grpc-status header missing") {
         (FailureKind::Unreachable, "check that this is an etcd client port")
     } else if code == Code::Unavailable && connection_state.tls && contains("error reading from server") {
-        return failure_from_connection_error(message, connection_state);
+        return connection_failure(message, connection_state);
     } else if message.is_empty() {
         return RequestFailure::new(FailureKind::ServerError, format!("the server answered with gRPC code {code:?}"));
     } else {
@@ -223,7 +215,7 @@ pub(super) fn failure_from_server_error(
 
 /// Converts a connection error to a [`RequestFailure`] with advice. `message` contains the messages of the error and
 /// all its causes.
-fn failure_from_connection_error(message: &str, connection_state: ConnectionState) -> RequestFailure {
+fn connection_failure(message: &str, connection_state: ConnectionState) -> RequestFailure {
     let contains_any = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
     let broken_texts =
         ["broken pipe", "Broken pipe", "BrokenPipe", "connection reset", "Connection reset", "closed", "was not ready"];
@@ -269,7 +261,7 @@ fn failure_from_connection_error(message: &str, connection_state: ConnectionStat
 
 /// Joins the messages of an error and its causes with `": "`. Many libraries repeat the message of the cause, so
 /// repeated messages are skipped.
-fn format_error_chain(error: &(dyn StdError + 'static)) -> String {
+fn error_chain(error: &(dyn StdError + 'static)) -> String {
     let mut parts: Vec<String> = Vec::new();
     let mut next: Option<&(dyn StdError + 'static)> = Some(error);
     while let Some(error) = next {
@@ -319,7 +311,7 @@ mod tests {
                 "password",
             ),
         ] {
-            let failure = failure_from_server_error(code, text, PLAIN);
+            let failure = server_failure(code, text, PLAIN);
             assert_eq!(failure.kind, kind, "{text}");
             assert!(failure.message.contains(advice), "{}", failure.message);
         }
@@ -333,10 +325,7 @@ mod tests {
             (Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted"),
             (Code::Unavailable, "etcdserver: rpc not supported for learner"),
         ] {
-            assert_eq!(
-                failure_from_server_error(code, text, PLAIN),
-                RequestFailure::new(FailureKind::ServerError, text)
-            );
+            assert_eq!(server_failure(code, text, PLAIN), RequestFailure::new(FailureKind::ServerError, text));
         }
     }
 
@@ -357,7 +346,7 @@ mod tests {
             (Code::PermissionDenied, "etcdserver: permission denied", false, false),
             (Code::InvalidArgument, "etcdserver: revision of auth store is old", false, false),
         ] {
-            let failure = failure_from_server_error(code, text, ANSWERED);
+            let failure = server_failure(code, text, ANSWERED);
             assert_eq!((failure.is_transient(), failure.has_unknown_outcome()), (passes, open), "{text}");
         }
     }
@@ -366,7 +355,7 @@ mod tests {
     fn incomplete_answer_is_a_broken_connection() {
         let text = "protocol error: missing grpc-status trailer, stream was terminated without a final status";
         for connection_state in [PLAIN, TLS, ANSWERED] {
-            assert_eq!(failure_from_server_error(Code::Unknown, text, connection_state).kind, FailureKind::Unreachable);
+            assert_eq!(server_failure(Code::Unknown, text, connection_state).kind, FailureKind::Unreachable);
         }
     }
 
@@ -393,7 +382,7 @@ mod tests {
             ("operation was canceled: connection closed", PLAIN, FailureKind::Unreachable, "https://"),
             ("Connection refused (os error 111)", TLS, FailureKind::Unreachable, "refused"),
         ] {
-            let failure = failure_from_connection_error(text, connection_state);
+            let failure = connection_failure(text, connection_state);
             assert_eq!(failure.kind, kind, "{text}");
             assert!(failure.message.contains(advice), "{}", failure.message);
         }

@@ -6,7 +6,7 @@ use etcd_client::proto::PbKeyValue;
 use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
 use super::failure::RequestFailure;
-use super::requests::{ClusterMetadata, SMALLEST_KEY, connect_and_read_newest_revision};
+use super::requests::{ClusterMetadata, SMALLEST_KEY, connect_any};
 use crate::base::error::{Error, Result};
 use crate::snapshot::schema::KeyVersion;
 
@@ -29,7 +29,7 @@ const MAX_PAGE_KEYS: i64 = 16384;
 pub struct ClusterKeyReader {
     connection: Connection,
     revision: i64,
-    newest_revision_at_open: i64,
+    newest_revision: i64,
     is_revision_given: bool,
     start: Vec<u8>,
     next: Option<Vec<u8>>,
@@ -52,16 +52,16 @@ impl ClusterKeyReader {
             return Err(Error::invalid_argument(format!("revision {revision} is not valid: the first revision is 1")));
         }
         let start = if start.is_empty() { SMALLEST_KEY } else { start };
-        let (connection, newest_revision_at_open) = connect_and_read_newest_revision(access, start).await?;
-        let (is_revision_given, revision) = (revision.is_some(), revision.unwrap_or(newest_revision_at_open));
-        if revision > newest_revision_at_open {
-            return Err(Error::FutureRevision { revision, current_revision: newest_revision_at_open });
+        let (connection, newest_revision) = connect_any(access, start).await?;
+        let (is_revision_given, revision) = (revision.is_some(), revision.unwrap_or(newest_revision));
+        if revision > newest_revision {
+            return Err(Error::FutureRevision { revision, current_revision: newest_revision });
         }
         // etcd treats a range end of one NUL byte as "no end".
         let end = end.map_or_else(|| SMALLEST_KEY.to_vec(), <[u8]>::to_vec);
         let is_behind_proxy = connection.local_member_list().await.is_ok_and(|list| list.is_from_proxy());
         Ok(Self {
-            newest_revision_at_open,
+            newest_revision,
             is_revision_given,
             start: start.to_vec(),
             next: Some(start.to_vec()),
@@ -76,7 +76,7 @@ impl ClusterKeyReader {
         Self {
             connection,
             revision,
-            newest_revision_at_open: revision,
+            newest_revision: revision,
             is_revision_given: true,
             start: SMALLEST_KEY.to_vec(),
             next: Some(SMALLEST_KEY.to_vec()),
@@ -96,18 +96,18 @@ impl ClusterKeyReader {
     }
 
     /// Returns the revision at which this reader reads the keys.
-    pub fn revision_of_read_keys(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.revision
     }
 
     /// Returns the revision that the cluster had when this reader was opened.
-    pub fn newest_revision_at_open(&self) -> i64 {
-        self.newest_revision_at_open
+    pub fn newest_revision(&self) -> i64 {
+        self.newest_revision
     }
 
     /// Returns the id of the cluster that the keys come from.
     pub fn cluster_id(&self) -> u64 {
-        self.connection.cluster_id_or_zero()
+        self.connection.cluster_id()
     }
 
     /// Returns the endpoint that the keys come from.
@@ -120,26 +120,26 @@ impl ClusterKeyReader {
     ///
     /// # Errors
     /// `Denied` if the cluster uses authentication and the user does not have the role root. `Refused`, `Unavailable`.
-    pub async fn read_cluster_metadata(&self) -> Result<ClusterMetadata> {
-        self.connection.read_cluster_metadata().await.map_err(|failure| failure.into_error(self.endpoint()))
+    pub async fn metadata(&self) -> Result<ClusterMetadata> {
+        self.connection.metadata().await.map_err(|failure| failure.into_error(self.endpoint()))
     }
 
     /// Returns the maximum number of keys in the next page.
-    pub fn max_keys_in_next_page(&self) -> usize {
+    pub fn page_limit(&self) -> usize {
         usize::try_from(self.limit).unwrap_or(1)
     }
 
     /// Reads the next page of keys. An empty page means that there are no more keys.
     ///
     /// `page_end_hint` is a key at which the page may end. If possible, the caller should pass a key that is about
-    /// [`Self::max_keys_in_next_page`] keys after the last page. Without a hint, etcd counts all remaining keys of the
-    /// range for every page (`Revisions` in etcd's `server/storage/mvcc/index.go`). The total time would then grow with
-    /// the square of the number of keys.
+    /// [`Self::page_limit`] keys after the last page. Without a hint, etcd counts all remaining keys of the range for
+    /// every page (`Revisions` in etcd's `server/storage/mvcc/index.go`). The total time would then grow with the
+    /// square of the number of keys.
     ///
     /// # Errors
     /// `Compacted` if the given revision was compacted. `Refused` if the newest revision was compacted during the read,
     /// or if the answer is not valid. `Denied`, `Unavailable`.
-    pub async fn read_next_page(&mut self, page_end_hint: Option<&[u8]>) -> Result<Vec<KeyVersion>> {
+    pub async fn next_page(&mut self, page_end_hint: Option<&[u8]>) -> Result<Vec<KeyVersion>> {
         while let Some(start) = self.next.clone() {
             let is_inside = |page_end_hint: &&[u8]| {
                 *page_end_hint > start.as_slice() && (self.end == SMALLEST_KEY || **page_end_hint < *self.end)
@@ -150,9 +150,9 @@ impl ClusterKeyReader {
                 .with_revision(self.revision)
                 .with_limit(self.limit);
             let options = if self.is_behind_proxy { options } else { options.with_serializable() };
-            let page = match self.connection.send_range_request("Range", &start, options).await {
+            let page = match self.connection.range("Range", &start, options).await {
                 Ok(page) => page.0,
-                Err(failure) if failure.is_answer_too_large() && self.limit > 1 => {
+                Err(failure) if failure.is_oversized() && self.limit > 1 => {
                     self.limit /= 2;
                     continue;
                 }
@@ -161,10 +161,10 @@ impl ClusterKeyReader {
                     self.is_behind_proxy = true;
                     continue;
                 }
-                Err(failure) => return Err(self.explain_key_page_failure(failure).await),
+                Err(failure) => return Err(self.explain(failure).await),
             };
             let keys: Vec<KeyVersion> = page.kvs.into_iter().map(KeyVersion::from).collect();
-            self.check_page_order(&keys, &start)?;
+            self.check_order(&keys, &start)?;
             let after_last = keys.last().filter(|_| page.more).map(|last| [&last.key, SMALLEST_KEY].concat());
             self.next = after_last.or_else(|| page_end_hint.map(<[u8]>::to_vec));
             if keys.is_empty() && self.next.is_some() {
@@ -180,7 +180,7 @@ impl ClusterKeyReader {
 
     /// Checks that the keys of a page are sorted, and that no key is before `page_start`. A server that repeats pages
     /// would otherwise cause an endless loop.
-    fn check_page_order(&self, page_keys: &[KeyVersion], page_start: &[u8]) -> Result<()> {
+    fn check_order(&self, page_keys: &[KeyVersion], page_start: &[u8]) -> Result<()> {
         let begins_after_last = page_keys.first().is_none_or(|first| first.key.as_slice() >= page_start);
         if begins_after_last && page_keys.is_sorted_by(|one, next| one.key < next.key) {
             return Ok(());
@@ -195,10 +195,9 @@ impl ClusterKeyReader {
 
     /// Converts the failure of a key page request to an [`Error`]. If the requested revision was compacted, the
     /// revision of the last compaction is requested from the server, and is part of the error.
-    async fn explain_key_page_failure(&self, failure: RequestFailure) -> Error {
-        if failure.is_revision_compacted()
-            && let Ok(Some(compact_revision)) =
-                self.connection.fetch_last_compacted_revision(&self.start, self.revision).await
+    async fn explain(&self, failure: RequestFailure) -> Error {
+        if failure.is_compacted()
+            && let Ok(Some(compact_revision)) = self.connection.probe_compaction(&self.start, self.revision).await
         {
             let revision = self.revision;
             if self.is_revision_given {

@@ -23,4 +23,4 @@ pub use snapshot_stream::{SnapshotOpenError, SnapshotStream};
 pub use transaction::{ClusterWriter, ConditionalWrite, TransactionOutcome, WriteAction};
 pub use watch::{KeySpaceWatch, ReceivedChange, ReceivedRevision, WatchMessage};
 
-pub(crate) use connect::all_endpoints_failed_error;
+pub(crate) use connect::all_failed;

@@ -8,10 +8,10 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::time::{Instant, timeout};
 
 use super::access::ClusterAccess;
-use super::connect::{Connection, EndpointConnector, try_endpoints_in_order};
+use super::connect::{Connection, EndpointConnector, try_endpoints};
 use super::failure::{FailureKind, RequestFailure, RequestResult};
 use crate::base::error::{Error, Result};
-use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberStatus, ResponseHeaderWithoutRevision};
+use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader, MemberStatus};
 use crate::base::hex::hex_id;
 use crate::snapshot::schema::{StoredPermission, StoredRole, StoredUser};
 
@@ -56,7 +56,7 @@ pub struct ClusterMetadata {
 
 /// The answer to a request. It may contain a cluster id, which [`Connection::send_request`] uses to reject answers from
 /// an unexpected cluster.
-pub(super) trait MayContainClusterId {
+pub(super) trait Response {
     /// Returns the id of the cluster that sent the answer, or `None` if the answer does not contain this id.
     fn cluster_id(&self) -> Option<u64> {
         None
@@ -65,7 +65,7 @@ pub(super) trait MayContainClusterId {
 
 macro_rules! implement_cluster_id_from_header {
     ($($answer:ident)*) => {
-        $(impl MayContainClusterId for etcd_client::$answer {
+        $(impl Response for etcd_client::$answer {
             fn cluster_id(&self) -> Option<u64> {
                 self.header().map(etcd_client::ResponseHeader::cluster_id)
             }
@@ -78,10 +78,10 @@ implement_cluster_id_from_header! {
     RoleGetResponse RoleListResponse StatusResponse TxnResponse UserGetResponse UserListResponse
 }
 
-impl MayContainClusterId for Client {}
-impl MayContainClusterId for () {}
-impl MayContainClusterId for Option<i64> {}
-impl MayContainClusterId for WatchStream {}
+impl Response for Client {}
+impl Response for () {}
+impl Response for Option<i64> {}
+impl Response for WatchStream {}
 
 /// Returns the member list of a cluster from the first endpoint that answers without an error.
 ///
@@ -90,7 +90,7 @@ impl MayContainClusterId for WatchStream {}
 /// every endpoint.
 pub async fn member_list(access: &ClusterAccess) -> Result<MemberList> {
     let request = |connection: Connection| async move { connection.local_member_list().await };
-    try_endpoints_in_order(access, request).await
+    try_endpoints(access, request).await
 }
 
 /// Returns the hash of the key space at `revision` from the first endpoint. No other endpoint is tried, because the
@@ -106,30 +106,27 @@ pub async fn hash_kv(access: &ClusterAccess, revision: i64) -> Result<HashKv> {
 /// Returns the connection and the newest revision.
 ///
 /// The connection accepts only answers of the cluster that answered this read.
-pub(super) async fn connect_and_read_newest_revision(
-    access: &ClusterAccess,
-    readable_key: &[u8],
-) -> Result<(Connection, i64)> {
+pub(super) async fn connect_any(access: &ClusterAccess, readable_key: &[u8]) -> Result<(Connection, i64)> {
     let request = |mut connection: Connection| async move {
-        let newest_revision = connection.read_revision_and_store_cluster_id(readable_key).await?;
+        let newest_revision = connection.pin_cluster(readable_key).await?;
         Ok((connection, newest_revision))
     };
-    try_endpoints_in_order(access, request).await
+    try_endpoints(access, request).await
 }
 
 impl Connection {
     /// Waits for the answer to a request, but not longer than the command timeout.
     ///
     /// If this connection has an `expected_cluster_id`, an answer of a different cluster is a failure.
-    pub(super) async fn send_request<T: MayContainClusterId>(
+    pub(super) async fn send_request<T: Response>(
         &self,
         request_name: &str,
         request: impl Future<Output = std::result::Result<T, etcd_client::Error>>,
     ) -> RequestResult<T> {
         let (endpoint, started) = (self.endpoint(), Instant::now());
         let answer = match timeout(self.command_timeout, request).await {
-            Ok(outcome) => self.convert_result_and_mark_answered(outcome),
-            Err(_) => Err(RequestFailure::from_request_timeout(request_name, self.command_timeout)),
+            Ok(outcome) => self.note_result(outcome),
+            Err(_) => Err(RequestFailure::timed_out(request_name, self.command_timeout)),
         };
         let answer = answer.inspect_err(|failure| log::info!("{request_name} to {endpoint} failed: {failure}"))?;
         log::debug!("{request_name} to {endpoint} took {:.3} s", started.elapsed().as_secs_f64());
@@ -151,7 +148,7 @@ impl Connection {
     ///
     /// A signed token (`--auth-token=jwt`) is outdated after each change of users or roles. etcd's own client also gets
     /// a new token in this case (`shouldRefreshToken` in `client/v3/retry_interceptor.go`).
-    pub(super) async fn send_kv_request<T: MayContainClusterId, R>(
+    pub(super) async fn send_kv<T: Response, R>(
         &self,
         request_name: &str,
         request: impl Fn(KvClient) -> R,
@@ -162,7 +159,7 @@ impl Connection {
         let mut tokens = 0;
         loop {
             match self.send_request(request_name, request(self.client.kv_client())).await {
-                Err(failure) if failure.is_auth_revision_outdated() && tokens < MAX_NEW_TOKENS => {
+                Err(failure) if failure.is_token_stale() && tokens < MAX_NEW_TOKENS => {
                     tokens += 1;
                     // A client that uses a certificate instead of a password has no auth token. In this case
                     // `refresh_token` sends nothing, and only the request is sent again.
@@ -174,7 +171,7 @@ impl Connection {
     }
 
     /// Sends `KV.Range`, which reads `key` or a range that starts at `key`.
-    pub(super) async fn send_range_request(
+    pub(super) async fn range(
         &self,
         request_name: &str,
         key: &[u8],
@@ -184,14 +181,14 @@ impl Connection {
             let options = options.clone();
             async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(key, Some(options)).await }
         };
-        Box::pin(self.send_kv_request(request_name, get)).await
+        Box::pin(self.send_kv(request_name, get)).await
     }
 
     /// Returns the newest revision of the cluster, with a linearizable read of `readable_key`. From now on, the
     /// connection accepts only answers of this cluster.
-    pub async fn read_revision_and_store_cluster_id(&mut self, readable_key: &[u8]) -> RequestResult<i64> {
+    pub async fn pin_cluster(&mut self, readable_key: &[u8]) -> RequestResult<i64> {
         let options = GetOptions::new().with_count_only();
-        let answer = self.send_range_request("a linearizable read", readable_key, options).await?.0;
+        let answer = self.range("a linearizable read", readable_key, options).await?.0;
         let header = answer.header.unwrap_or_default();
         self.expected_cluster_id = Some(header.cluster_id);
         Ok(header.revision)
@@ -233,7 +230,7 @@ impl Connection {
             is_learner: member.is_learner,
         });
         Ok(MemberList {
-            header: ResponseHeaderWithoutRevision {
+            header: MemberListHeader {
                 cluster_id: header.cluster_id,
                 member_id: header.member_id,
                 raft_term: header.raft_term,
@@ -262,13 +259,13 @@ impl Connection {
     /// Reads one key to check the health of a member, like `etcdctl endpoint health`.
     ///
     /// The answer "permission denied" counts as healthy, because the member has processed the request.
-    pub async fn check_health_by_reading_key(&self, linearizable: bool) -> RequestResult<()> {
+    pub async fn check_health(&self, linearizable: bool) -> RequestResult<()> {
         let (request_name, options) = if linearizable {
             ("a linearizable read", GetOptions::new().with_keys_only())
         } else {
             ("a serializable read", GetOptions::new().with_keys_only().with_serializable())
         };
-        match self.send_range_request(request_name, b"health", options).await {
+        match self.range(request_name, b"health", options).await {
             Err(failure) if failure.kind != FailureKind::PermissionDenied => Err(failure),
             _ => Ok(()),
         }
@@ -281,11 +278,11 @@ impl Connection {
     pub async fn has_keys(&self, likely_key: Option<&[u8]>) -> RequestResult<bool> {
         let options = GetOptions::new().with_count_only().with_serializable();
         if let Some(key) = likely_key
-            && self.send_range_request("Range", key, options.clone()).await?.0.count > 0
+            && self.range("Range", key, options.clone()).await?.0.count > 0
         {
             return Ok(true);
         }
-        Ok(self.send_range_request("Range", SMALLEST_KEY, options.with_all_keys()).await?.0.count > 0)
+        Ok(self.range("Range", SMALLEST_KEY, options.with_all_keys()).await?.0.count > 0)
     }
 
     /// Sends `Maintenance.HashKV`, which returns a hash of all keys at `positive_revision`.
@@ -295,13 +292,13 @@ impl Connection {
     }
 
     /// Reads the members, alarms, leases, users, roles and storage version of the cluster.
-    pub(super) async fn read_cluster_metadata(&self) -> RequestResult<ClusterMetadata> {
+    pub(super) async fn metadata(&self) -> RequestResult<ClusterMetadata> {
         Ok(ClusterMetadata {
-            members: self.local_member_list().await?.into_real_members(),
+            members: self.local_member_list().await?.into_members(),
             alarms: self.alarms().await?,
-            leases: self.fetch_lease_ids_and_granted_ttls().await?,
-            users: self.fetch_users_with_roles().await?,
-            roles: self.fetch_roles_with_permissions().await?,
+            leases: self.leases().await?,
+            users: self.users().await?,
+            roles: self.roles().await?,
             // A newer server reports 3.5.0 for a database that stores no version, for example during an upgrade.
             storage_version: Some(self.status().await?.storage_version)
                 .filter(|version| !["", "3.5.0"].contains(&version.as_str())),
@@ -309,9 +306,9 @@ impl Connection {
         })
     }
 
-    async fn fetch_lease_ids_and_granted_ttls(&self) -> RequestResult<Vec<(i64, i64)>> {
+    async fn leases(&self) -> RequestResult<Vec<(i64, i64)>> {
         let listed = self.send_request("LeaseLeases", self.client.lease_client().leases()).await?.0.leases;
-        let answers = listed.iter().map(|lease| self.fetch_granted_ttl(lease.id));
+        let answers = listed.iter().map(|lease| self.granted_ttl(lease.id));
         let ttls: Vec<Option<i64>> = stream::iter(answers).buffered(MAX_PARALLEL_REQUESTS).try_collect().await?;
         // A lease is left out if it has expired after the list of leases was read.
         let mut leases: Vec<_> = listed.iter().zip(ttls).filter_map(|(lease, ttl)| Some((lease.id, ttl?))).collect();
@@ -321,8 +318,8 @@ impl Connection {
 
     /// Returns the granted time to live in seconds for each lease id, or 0 for an expired lease. If a request fails,
     /// the function returns the results that it has so far.
-    pub async fn fetch_granted_ttls_until_failure(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
-        let answers = lease_ids.iter().map(|&id| async move { (id, self.fetch_granted_ttl(id).await) });
+    pub async fn granted_ttls(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
+        let answers = lease_ids.iter().map(|&id| async move { (id, self.granted_ttl(id).await) });
         let mut answers = pin!(stream::iter(answers).buffered(MAX_PARALLEL_TTL_REQUESTS));
         let mut ttls = BTreeMap::new();
         while let Some((id, Ok(ttl))) = answers.next().await {
@@ -332,14 +329,14 @@ impl Connection {
     }
 
     /// Returns the granted time to live of a lease in seconds, or `None` if the lease has expired.
-    async fn fetch_granted_ttl(&self, lease_id: i64) -> RequestResult<Option<i64>> {
+    async fn granted_ttl(&self, lease_id: i64) -> RequestResult<Option<i64>> {
         let mut client = self.client.lease_client();
         let answer = self.send_request("LeaseTimeToLive", client.time_to_live(lease_id, None)).await?.0;
         // etcd returns a time to live of -1 for a lease that does not exist.
         Ok((answer.ttl >= 0).then_some(answer.granted_ttl))
     }
 
-    async fn fetch_users_with_roles(&self) -> RequestResult<Vec<StoredUser>> {
+    async fn users(&self) -> RequestResult<Vec<StoredUser>> {
         let names = self.send_request("UserList", self.client.auth_client().user_list()).await?.0.users;
         let users = names.into_iter().map(|name| async move {
             let roles = self.send_request("UserGet", self.client.auth_client().user_get(name.clone())).await?.0.roles;
@@ -348,7 +345,7 @@ impl Connection {
         stream::iter(users).buffered(MAX_PARALLEL_REQUESTS).try_collect().await
     }
 
-    async fn fetch_roles_with_permissions(&self) -> RequestResult<Vec<StoredRole>> {
+    async fn roles(&self) -> RequestResult<Vec<StoredRole>> {
         let names = self.send_request("RoleList", self.client.auth_client().role_list()).await?.0.roles;
         let roles = names.into_iter().map(|name| async move {
             let found = self.send_request("RoleGet", self.client.auth_client().role_get(name.clone())).await?.0.perm;

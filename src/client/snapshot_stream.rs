@@ -36,7 +36,7 @@ pub struct SnapshotStream {
     storage_version: String,
     database_len: u64,
     received_bytes: u64,
-    /// Bytes of the first message, until [`SnapshotStream::next_snapshot_chunk`] returns them.
+    /// Bytes of the first message, until [`SnapshotStream::next_chunk`] returns them.
     first_chunk: Option<Vec<u8>>,
 }
 
@@ -53,8 +53,7 @@ impl SnapshotStream {
     /// Requests a snapshot from a member, and waits for the first message.
     ///
     /// `stall_timeout` is the maximum time without a received byte. It also applies to later calls of
-    /// [`next_snapshot_chunk`](Self::next_snapshot_chunk). Time that the caller spends between
-    /// two calls does not count.
+    /// [`next_chunk`](Self::next_chunk). Time that the caller spends between two calls does not count.
     ///
     /// # Errors
     /// Returns the reason why this endpoint sends no snapshot.
@@ -68,8 +67,8 @@ impl SnapshotStream {
         // first message, and not as an error of the request.
         let first_message = async {
             let opened = connection.client.maintenance_client().snapshot().await;
-            let mut messages = connection.convert_result_and_mark_answered(opened)?;
-            let first = messages.message().await.map_err(|error| connection.convert_client_error(&error))?;
+            let mut messages = connection.note_result(opened)?;
+            let first = messages.message().await.map_err(|error| connection.explain(&error))?;
             Ok((messages, first))
         };
         let Ok(answer) = timeout(stall_timeout, first_message).await else {
@@ -77,17 +76,17 @@ impl SnapshotStream {
             return Err(SnapshotOpenError::Broken(Error::Stalled { endpoint, after, received: 0, expected: None }));
         };
         let (messages, first) = answer.map_err(SnapshotOpenError::Failed)?;
-        let broken_stream_error = |reason: &str| {
+        let broken = |reason: &str| {
             let (endpoint, reason) = (endpoint.clone(), reason.to_owned());
             SnapshotOpenError::Broken(Error::SnapshotTransfer { endpoint, received: 0, reason })
         };
-        let Some(first) = first else { return Err(broken_stream_error("it ended before the first message")) };
+        let Some(first) = first else { return Err(broken("it ended before the first message")) };
         let (version, blob, remaining_bytes) = (first.0.version, first.0.blob, first.0.remaining_bytes);
         let received_bytes = blob.len() as u64;
         let database_len = received_bytes
             .checked_add(remaining_bytes)
             .filter(|len| *len > 0 && len.is_multiple_of(SIZE_UNIT))
-            .ok_or_else(|| broken_stream_error("the server announced a size that no database has"))?;
+            .ok_or_else(|| broken("the server announced a size that no database has"))?;
         let first_chunk = Some(blob);
         Ok(Self {
             endpoint,
@@ -106,7 +105,7 @@ impl SnapshotStream {
     }
 
     /// Returns the size of the whole stream in bytes, which is the size of the database and its hash.
-    pub fn expected_stream_len(&self) -> u64 {
+    pub fn expected_len(&self) -> u64 {
         self.database_len + HASH_LEN
     }
 
@@ -126,7 +125,7 @@ impl SnapshotStream {
     /// # Errors
     /// `Stalled` if no byte was received within the stall timeout. `SnapshotTransfer` if the connection broke, or if
     /// the server sent more or fewer bytes than it announced.
-    pub async fn next_snapshot_chunk(&mut self) -> Result<Option<Vec<u8>>> {
+    pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first_chunk) = self.first_chunk.take() {
             return Ok(Some(first_chunk));
         }
@@ -134,58 +133,58 @@ impl SnapshotStream {
         for _ in 0..MAX_EMPTY_MESSAGES {
             let message = match timeout_at(stall_end, self.messages.message()).await {
                 Ok(Ok(Some(message))) => message.0,
-                Ok(Ok(None)) if self.received_bytes == self.expected_stream_len() => return Ok(None),
+                Ok(Ok(None)) if self.received_bytes == self.expected_len() => return Ok(None),
                 Ok(Ok(None)) => {
-                    let total = format_size(self.expected_stream_len());
-                    return Err(self.broken_stream_error(format!("it ended before all {total} were received")));
+                    let total = format_size(self.expected_len());
+                    return Err(self.broken(format!("it ended before all {total} were received")));
                 }
-                Ok(Err(error)) => return Err(self.broken_stream_error(describe_stream_error(&error))),
+                Ok(Err(error)) => return Err(self.broken(describe_error(&error))),
                 Err(_) => {
                     return Err(Error::Stalled {
                         endpoint: self.endpoint.clone(),
                         after: self.stall_timeout,
                         received: self.received_bytes,
-                        expected: Some(self.expected_stream_len()),
+                        expected: Some(self.expected_len()),
                     });
                 }
             };
-            self.count_and_check_message_bytes(message.blob.len() as u64, message.remaining_bytes)?;
+            self.advance(message.blob.len() as u64, message.remaining_bytes)?;
             if !message.blob.is_empty() {
                 return Ok(Some(message.blob));
             }
         }
-        Err(self.broken_stream_error(format!(
+        Err(self.broken(format!(
             "{MAX_EMPTY_MESSAGES} messages in a row were empty; the server can't read its own database, see its log"
         )))
     }
 
     /// Adds the size of a message to `received_bytes`. Fails if the message announces a wrong number of remaining
     /// bytes.
-    fn count_and_check_message_bytes(&mut self, message_bytes: u64, announced_remaining_bytes: u64) -> Result<()> {
+    fn advance(&mut self, message_bytes: u64, announced_remaining_bytes: u64) -> Result<()> {
         self.received_bytes += message_bytes;
         let (received, database_len) = (self.received_bytes, self.database_len);
-        if received > self.expected_stream_len() {
-            return Err(self.broken_stream_error(format!(
+        if received > self.expected_len() {
+            return Err(self.broken(format!(
                 "{received} bytes were received, but only {database_len} bytes of database and {HASH_LEN} bytes of \
                  hash were announced"
             )));
         }
         let remaining = database_len.saturating_sub(received);
         if announced_remaining_bytes != remaining {
-            return Err(self.broken_stream_error(format!(
+            return Err(self.broken(format!(
                 "the server announced {announced_remaining_bytes} remaining bytes, but {remaining} bytes remain"
             )));
         }
         Ok(())
     }
 
-    fn broken_stream_error(&self, reason: String) -> Error {
+    fn broken(&self, reason: String) -> Error {
         Error::SnapshotTransfer { endpoint: self.endpoint.clone(), received: self.received_bytes, reason }
     }
 }
 
 /// Describes why an open snapshot stream broke.
-fn describe_stream_error(error: &etcd_client::Error) -> String {
+fn describe_error(error: &etcd_client::Error) -> String {
     match error {
         etcd_client::Error::GRpcStatus(status) if !status.message().is_empty() => {
             format!("the server or the connection failed: {}", status.message())

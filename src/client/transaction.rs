@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
 use super::failure::{RequestFailure, RequestResult};
-use super::requests::connect_and_read_newest_revision;
+use super::requests::connect_any;
 use crate::base::error::Result;
 use crate::snapshot::schema::KeyVersion;
 
@@ -67,7 +67,7 @@ pub struct ClusterWriter {
     /// A key that the user may read. It is read to test a new connection.
     readable_key: Vec<u8>,
     connection: Connection,
-    last_write_endpoints_with_unknown_outcome: Vec<EndpointUrl>,
+    unanswered: Vec<EndpointUrl>,
 }
 
 impl ClusterWriter {
@@ -77,14 +77,14 @@ impl ClusterWriter {
     /// # Errors
     /// `Denied`, `Unavailable`.
     pub async fn open(access: &ClusterAccess, readable_key: &[u8]) -> Result<Self> {
-        let (connection, _) = connect_and_read_newest_revision(access, readable_key).await?;
+        let (connection, _) = connect_any(access, readable_key).await?;
         let (access, readable_key) = (access.clone(), readable_key.to_vec());
-        Ok(Self { access, readable_key, connection, last_write_endpoints_with_unknown_outcome: Vec::new() })
+        Ok(Self { access, readable_key, connection, unanswered: Vec::new() })
     }
 
     /// Returns the id of the cluster that receives the writes.
     pub fn cluster_id(&self) -> u64 {
-        self.connection.cluster_id_or_zero()
+        self.connection.cluster_id()
     }
 
     /// Returns the endpoint that receives the writes.
@@ -92,36 +92,34 @@ impl ClusterWriter {
         self.connection.endpoint()
     }
 
-    /// Returns the endpoints at which the outcome of the last
-    /// [`write_in_one_transaction`](Self::write_in_one_transaction) call is unknown, in the order of the attempts.
-    /// These endpoints gave no answer, or an error such as "request timed out".
+    /// Returns the endpoints at which the outcome of the last [`commit`](Self::commit) call is unknown, in the order of
+    /// the attempts. These endpoints gave no answer, or an error such as "request timed out".
     ///
     /// They may still execute the transaction later, if all its conditions are met at that time. A condition on an
     /// existing revision is never met again after the key has changed. A condition that a key must not exist can be met
     /// again after the key is deleted.
-    pub fn last_write_endpoints_with_unknown_outcome(&self) -> &[EndpointUrl] {
-        &self.last_write_endpoints_with_unknown_outcome
+    pub fn unanswered(&self) -> &[EndpointUrl] {
+        &self.unanswered
     }
 
     /// Executes all changes in one transaction. If a key has a different revision than expected, no change is executed.
     ///
     /// If a request gets no answer, it is sent again. The server may have executed the first request. The second
-    /// request then returns [`TransactionOutcome::ConditionFailed`], because the keys have changed. The server
-    /// may also execute the first request later, see
-    /// [`last_write_endpoints_with_unknown_outcome`](Self::last_write_endpoints_with_unknown_outcome).
+    /// request then returns [`TransactionOutcome::ConditionFailed`], because the keys have changed. The server may also
+    /// execute the first request later, see [`unanswered`](Self::unanswered).
     ///
     /// # Errors
     /// The failure of the last attempt.
-    pub async fn write_in_one_transaction(&mut self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
-        self.last_write_endpoints_with_unknown_outcome.clear();
+    pub async fn commit(&mut self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
+        self.unanswered.clear();
         let mut tries = 0;
         loop {
-            let outcome = self.send_transaction(writes).await;
+            let outcome = self.send(writes).await;
             let Err(failure) = &outcome else { return outcome };
             if failure.has_unknown_outcome() {
-                self.last_write_endpoints_with_unknown_outcome.push(self.connection.endpoint().clone());
+                self.unanswered.push(self.connection.endpoint().clone());
             }
-            if !Box::pin(self.try_reconnect_if_transient(failure, &mut tries)).await {
+            if !Box::pin(self.try_reconnect(failure, &mut tries)).await {
                 return outcome;
             }
         }
@@ -134,11 +132,11 @@ impl ClusterWriter {
     pub async fn read_key(&mut self, key: &[u8]) -> RequestResult<Option<KeyVersion>> {
         let mut tries = 0;
         loop {
-            let failure = match self.connection.send_range_request("Range", key, GetOptions::new()).await {
+            let failure = match self.connection.range("Range", key, GetOptions::new()).await {
                 Ok(answer) => return Ok(answer.0.kvs.into_iter().next().map(KeyVersion::from)),
                 Err(failure) => failure,
             };
-            if !Box::pin(self.try_reconnect_if_transient(&failure, &mut tries)).await {
+            if !Box::pin(self.try_reconnect(&failure, &mut tries)).await {
                 return Err(failure);
             }
         }
@@ -146,7 +144,7 @@ impl ClusterWriter {
 
     /// Connects to the first endpoint that answers, if `failure` is transient. Returns true if the caller can now send
     /// the failed request again, over the new connection.
-    async fn try_reconnect_if_transient(&mut self, failure: &RequestFailure, retry_count: &mut u32) -> bool {
+    async fn try_reconnect(&mut self, failure: &RequestFailure, retry_count: &mut u32) -> bool {
         if !failure.is_transient() {
             return false;
         }
@@ -154,7 +152,7 @@ impl ClusterWriter {
             *retry_count += 1;
             log::warn!("{}: {failure}; retry {retry_count} of {MAX_RETRIES}", self.connection.endpoint());
             sleep(RETRY_PAUSE).await;
-            if let Ok((connection, _)) = connect_and_read_newest_revision(&self.access, &self.readable_key).await
+            if let Ok((connection, _)) = connect_any(&self.access, &self.readable_key).await
                 && connection.expected_cluster_id == self.connection.expected_cluster_id
             {
                 self.connection = connection;
@@ -164,7 +162,7 @@ impl ClusterWriter {
         false
     }
 
-    async fn send_transaction(&self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
+    async fn send(&self, writes: &[ConditionalWrite]) -> RequestResult<TransactionOutcome> {
         let (mut conditions, mut operations, mut reads) = (Vec::new(), Vec::new(), Vec::new());
         for ConditionalWrite { key, mod_revision, write } in writes {
             conditions.push(Compare::mod_revision(key.clone(), CompareOp::Equal, *mod_revision));
@@ -182,7 +180,7 @@ impl ClusterWriter {
             let txn = txn.clone();
             async move { client.txn(txn).await }
         };
-        let answer = self.connection.send_kv_request("Txn", request).await?.0;
+        let answer = self.connection.send_kv("Txn", request).await?.0;
         if answer.succeeded {
             return Ok(TransactionOutcome::Written);
         }

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use tonic::Code;
 
 use super::connect::Connection;
-use super::failure::{FailureKind, RequestFailure, RequestResult, failure_from_server_error};
+use super::failure::{FailureKind, RequestFailure, RequestResult, server_failure};
 use super::requests::SMALLEST_KEY;
 use crate::snapshot::schema::KeyValue;
 
@@ -89,14 +89,14 @@ impl KeySpaceWatch {
                 Ok(None) => {
                     return Err(RequestFailure::new(FailureKind::Unreachable, "the server has ended the watch"));
                 }
-                Err(error) => return Err(self.connection.convert_client_error(&error)),
+                Err(error) => return Err(self.connection.explain(&error)),
             };
             if answer.compact_revision > 0 {
                 return Ok(WatchMessage::Compacted { compact_revision: answer.compact_revision });
             }
             if answer.canceled {
                 let connection_state = self.connection.connection_state();
-                return Err(failure_from_server_error(Code::Unknown, &answer.cancel_reason, connection_state));
+                return Err(server_failure(Code::Unknown, &answer.cancel_reason, connection_state));
             }
             let cluster_id = answer.header.unwrap_or_default().cluster_id;
             // A proxy confirms a watch without a cluster id, if it shares the watch of another client.
@@ -105,13 +105,13 @@ impl KeySpaceWatch {
                 return Err(RequestFailure::new(FailureKind::ServerError, message));
             }
             if !answer.events.is_empty() {
-                return Ok(WatchMessage::Revisions(group_events_by_revision(answer.events)));
+                return Ok(WatchMessage::Revisions(group_events(answer.events)));
             }
         }
     }
 }
 
-fn group_events_by_revision(events: Vec<PbEvent>) -> Vec<ReceivedRevision> {
+fn group_events(events: Vec<PbEvent>) -> Vec<ReceivedRevision> {
     let mut revisions: Vec<ReceivedRevision> = Vec::new();
     for event in events {
         let is_deletion = event.r#type == DELETION;
@@ -145,7 +145,7 @@ impl Connection {
     ///
     /// The watch does not ask etcd to split large revisions into several messages, because etcd needs minutes to split
     /// a revision that deletes 50,000 keys (`sendFragments` in etcd's `watch.go`).
-    pub async fn watch_all_keys(&self, first_revision: i64) -> RequestResult<KeySpaceWatch> {
+    pub async fn watch_all(&self, first_revision: i64) -> RequestResult<KeySpaceWatch> {
         let options = WatchOptions::new().with_range(SMALLEST_KEY).with_start_revision(first_revision);
         let mut client = self.client.watch_client().max_decoding_message_size(MAX_MESSAGE_BYTES);
         let stream = self.send_request("Watch", client.watch(SMALLEST_KEY, Some(options))).await?;
@@ -154,17 +154,17 @@ impl Connection {
 
     /// Returns the revision of the last compaction on this member. `known_compaction` is an earlier result, or 0. It is
     /// returned unchanged if there was no newer compaction.
-    pub async fn find_last_compaction(&self, known_compaction: i64) -> RequestResult<i64> {
+    pub async fn last_compaction(&self, known_compaction: i64) -> RequestResult<i64> {
         let revision = known_compaction.max(1);
         // `etcd grpc-proxy` answers a repeated serializable read from its cache. So each request has another limit,
         // which has no effect on a count. A linearizable read would delay the recorder while the quorum is lost.
         let limit = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         let limit = i64::try_from(limit).unwrap_or_default();
         let options = GetOptions::new().with_count_only().with_serializable().with_revision(revision).with_limit(limit);
-        match self.send_range_request("a serializable read", SMALLEST_KEY, options).await {
+        match self.range("a serializable read", SMALLEST_KEY, options).await {
             Ok(_) => Ok(known_compaction),
-            Err(failure) if failure.is_revision_compacted() => {
-                let found = self.fetch_last_compacted_revision(SMALLEST_KEY, revision).await?;
+            Err(failure) if failure.is_compacted() => {
+                let found = self.probe_compaction(SMALLEST_KEY, revision).await?;
                 Ok(found.unwrap_or(known_compaction))
             }
             Err(failure) => Err(failure),
@@ -172,14 +172,10 @@ impl Connection {
     }
 
     /// Returns the revision of the last compaction. To find it, the function starts a watch of `readable_key` at
-    /// `revision_rejected_as_compacted`. etcd ends this watch, and its answer contains the revision of the last
-    /// compaction. The result is `None` if etcd ends the watch for another reason.
-    pub(super) async fn fetch_last_compacted_revision(
-        &self,
-        readable_key: &[u8],
-        revision_rejected_as_compacted: i64,
-    ) -> RequestResult<Option<i64>> {
-        let options = WatchOptions::new().with_start_revision(revision_rejected_as_compacted);
+    /// `compacted`. etcd ends this watch, and its answer contains the revision of the last compaction. The result is
+    /// `None` if etcd ends the watch for another reason.
+    pub(super) async fn probe_compaction(&self, readable_key: &[u8], compacted: i64) -> RequestResult<Option<i64>> {
+        let options = WatchOptions::new().with_start_revision(compacted);
         let mut client = self.client.watch_client();
         let asked = async {
             let mut stream = client.watch(readable_key, Some(options)).await?;

@@ -1,6 +1,6 @@
 //! Chooses the data that a drill tests. The drill itself is in the Python package, which starts the servers.
 
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
 use crate::base::progress::Progress;
@@ -42,7 +42,7 @@ pub fn plan(
     progress: &dyn Progress,
 ) -> Result<DrillPlan> {
     let random = is_random.then(random_u64);
-    let mut survey = Survey::new(repository, identities, current_unix_seconds(), progress)?;
+    let mut survey = Survey::new(repository, identities, now_seconds(), progress)?;
     survey.ask(|timeline| choose(timeline, repository.location(), selection, random))?
 }
 
@@ -50,7 +50,7 @@ pub fn plan(
 pub fn find_backup(archive: &Location, progress: &dyn Progress) -> Result<Option<(Location, StoredBackup)>> {
     let Some((repository, name)) = Repository::containing(archive) else { return Ok(None) };
     let identities = Identities::default();
-    let mut survey = Survey::of_backups(&repository, &identities, current_unix_seconds(), progress)?;
+    let mut survey = Survey::of_backups(&repository, &identities, now_seconds(), progress)?;
     let Some(backup) = survey.timeline().find_archive(&name) else { return Ok(None) };
     survey.ask(|timeline| timeline.is_good(backup))?;
     Ok(Some((repository.location().clone(), survey.timeline().described(backup))))

@@ -61,7 +61,7 @@ impl Input {
 /// Reads the members, alarms, users, roles and versions of a snapshot. The leases are left out, because finding their
 /// keys takes long.
 pub fn read_metadata(reader: &SnapshotReader) -> Result<ClusterMetadata> {
-    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.alarm_type_name().to_owned() };
+    let to_alarm = |alarm: StoredAlarm| Alarm { member_id: alarm.member_id, name: alarm.type_name().to_owned() };
     Ok(ClusterMetadata {
         members: reader.members()?.into_iter().map(Member::from).collect(),
         alarms: reader.alarms()?.into_iter().map(to_alarm).collect(),

@@ -7,7 +7,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
 use tokio::time::sleep;
 
-use crate::base::error::innermost_message;
+use crate::base::error::root_cause;
 use crate::base::timing::timed;
 
 /// Time limit for one request. It is short, because the command ends only after the last attempt.
@@ -38,7 +38,7 @@ impl From<reqwest::Error> for Rejection {
         let is_transient = error.status().is_none_or(|status| {
             status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
         });
-        Self { reason: innermost_message(&error.without_url()), is_transient }
+        Self { reason: root_cause(&error.without_url()), is_transient }
     }
 }
 

@@ -17,7 +17,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 
 use crate::base::error::{Error, Result};
-use crate::storage::disk::{PinnedDir, find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
+use crate::storage::disk::{PinnedDir, flock_holder, open_trusted};
 
 /// A running process that has locked a file of a member, and the path of this file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl MemberLockHolder {
     /// Describes the process that holds the lock, for example `etcd (pid 4711)`. Returns `a process` if the process is
     /// unknown.
     #[must_use]
-    pub fn describe_lock_holder(&self) -> String {
+    pub fn describe(&self) -> String {
         match (&self.process_name, self.pid) {
             (Some(process_name), Some(pid)) => format!("{process_name} (pid {pid})"),
             (None, Some(pid)) => format!("process {pid}"),
@@ -44,11 +44,11 @@ impl MemberLockHolder {
 
     /// Converts the lock holder to [`Error::InUse`], for functions that need exclusive access to the data directory.
     #[must_use]
-    pub fn into_in_use_error(self) -> Error {
+    pub fn into_error(self) -> Error {
         let message = format!(
             "{} is locked by {}: stop it and try again; nothing was changed",
             self.path.display(),
-            self.describe_lock_holder()
+            self.describe()
         );
         Error::InUse { path: self.path, message }
     }
@@ -66,18 +66,17 @@ pub fn find_member_lock(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Optio
     let database = member.join("snap").join("db");
     let own_wal_dir = member.join("wal");
     let mut files = vec![database.clone()];
-    files.extend(list_wal_segment_files(wal_dir.unwrap_or(&own_wal_dir)));
+    files.extend(list_segments(wal_dir.unwrap_or(&own_wal_dir)));
     for path in files {
-        let held = match open_regular_file_unless_untrusted_symlink(&path) {
-            Ok(file) => is_locked_by_another_process(&file).map(|held| held.then_some(file)),
+        let held = match open_trusted(&path) {
+            Ok(file) => is_locked(&file).map(|held| held.then_some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         };
         let Some(file) = held.map_err(Error::io("looking for locks of", &path))? else { continue };
         // Linux doesn't report which process holds a lock on a WAL segment. An etcd server also locks its database, so
         // the lock on the database shows the process.
-        let pid = find_exclusive_flock_holder_pid(&file)
-            .or_else(|| find_exclusive_flock_holder_pid(&open_regular_file_unless_untrusted_symlink(&database).ok()?));
+        let pid = flock_holder(&file).or_else(|| flock_holder(&open_trusted(&database).ok()?));
         let process_name = pid.and_then(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
         let process_name = process_name.map(|name| name.trim_end().to_owned());
         return Ok(Some(MemberLockHolder { path, pid, process_name }));
@@ -86,22 +85,22 @@ pub fn find_member_lock(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Optio
 }
 
 /// Returns all files with the extension `.wal`, sorted by name. Returns an empty list if the directory can't be read.
-fn list_wal_segment_files(wal_dir: &Path) -> Vec<PathBuf> {
-    let names = PinnedDir::open(wal_dir).and_then(|wal_dir| wal_dir.list_entry_names()).unwrap_or_default();
+fn list_segments(wal_dir: &Path) -> Vec<PathBuf> {
+    let names = PinnedDir::open(wal_dir).and_then(|wal_dir| wal_dir.names()).unwrap_or_default();
     let paths = names.iter().map(|name| wal_dir.join(name));
     let mut paths: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|end| end == "wal")).collect();
     paths.sort_unstable();
     paths
 }
 
-fn is_locked_by_another_process(file: &File) -> io::Result<bool> {
+fn is_locked(file: &File) -> io::Result<bool> {
     match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => return Ok(true),
         // An error means that the file system doesn't support locks, so no process can hold one.
         Err(TryLockError::Error(_)) => {}
         Ok(()) => file.unlock()?,
     }
-    let mut lock = build_exclusive_lock_request();
+    let mut lock = exclusive_lock();
     match fcntl(file, FcntlArg::F_OFD_GETLK(&mut lock)) {
         Ok(_) => Ok(i32::from(lock.l_type) != libc::F_UNLCK),
         Err(nix::errno::Errno::EINVAL | nix::errno::Errno::EOPNOTSUPP | nix::errno::Errno::ENOLCK) => Ok(false),
@@ -110,7 +109,7 @@ fn is_locked_by_another_process(file: &File) -> io::Result<bool> {
 }
 
 /// Builds the `fcntl` request for an exclusive lock on a whole file. etcd takes such a lock on a WAL segment.
-fn build_exclusive_lock_request() -> libc::flock {
+fn exclusive_lock() -> libc::flock {
     libc::flock {
         l_type: i16::try_from(libc::F_WRLCK).unwrap_or_default(),
         l_whence: i16::try_from(libc::SEEK_SET).unwrap_or_default(),
@@ -155,7 +154,7 @@ mod tests {
         for _ in 0..2 {
             let found = find_member_lock(dir.path(), None).unwrap().unwrap();
             assert_eq!((found.path.as_path(), found.pid), (database.as_path(), Some(std::process::id())));
-            assert!(found.describe_lock_holder().contains(&format!("(pid {})", std::process::id())));
+            assert!(found.describe().contains(&format!("(pid {})", std::process::id())));
         }
         drop(lock);
         assert_eq!(find_member_lock(dir.path(), None).unwrap(), None);
@@ -165,7 +164,7 @@ mod tests {
     fn finds_a_lock_on_a_wal_segment_in_any_wal_dir() {
         let (dir, _, segment) = member();
         let file = OpenOptions::new().write(true).open(&segment).unwrap();
-        fcntl(&file, FcntlArg::F_OFD_SETLK(&build_exclusive_lock_request())).unwrap();
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&exclusive_lock())).unwrap();
 
         let found = find_member_lock(dir.path(), None).unwrap().unwrap();
         assert_eq!((found.path, found.pid), (segment.clone(), None));
@@ -173,7 +172,7 @@ mod tests {
 
         // Closing the file would not be enough: a process that another test is starting may have a copy of the open
         // file.
-        let unlock = libc::flock { l_type: i16::try_from(libc::F_UNLCK).unwrap(), ..build_exclusive_lock_request() };
+        let unlock = libc::flock { l_type: i16::try_from(libc::F_UNLCK).unwrap(), ..exclusive_lock() };
         fcntl(&file, FcntlArg::F_OFD_SETLK(&unlock)).unwrap();
         assert_eq!(find_member_lock(dir.path(), None).unwrap(), None);
     }

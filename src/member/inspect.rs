@@ -12,13 +12,13 @@ use bbolt::{Database, Defect, FileSource, ReadError};
 use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
-use super::verify::open_if_regular_file;
+use super::verify::try_open;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
 use crate::snapshot::raft::wal::{self, WalSummary};
 use crate::snapshot::raft::{ConfChange, snap};
-use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_bucket_and_read_meta};
+use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_space};
 use crate::snapshot::verify::DatabaseSummary;
 
 /// A member of the cluster, as recorded in the data directory.
@@ -121,7 +121,7 @@ pub fn inspect_member_dir(
     };
     let snap_dir = data_dir.join("member").join("snap");
     found.inspect_database(&snap_dir.join("db"), check_pages, progress)?;
-    found.inspect_raft_files(wal_dir, &snap_dir)?;
+    found.inspect_raft(wal_dir, &snap_dir)?;
     found.name = found.member_id.as_ref().and_then(|id| {
         let known = found.members.iter().chain(&found.log_members).filter(|member| member.id == *id);
         known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
@@ -131,7 +131,7 @@ pub fn inspect_member_dir(
 
 impl MemberInspection {
     fn inspect_database(&mut self, path: &Path, check_pages: bool, progress: &dyn Progress) -> Result<()> {
-        let Some((file, len)) = open_if_regular_file(path)? else {
+        let Some((file, len)) = try_open(path)? else {
             if self.exists {
                 self.defects.push(Defect::new("database-missing", format!("{}: no such file", path.display())));
             }
@@ -146,10 +146,10 @@ impl MemberInspection {
             }
         };
         if check_pages {
-            self.check_database_pages(&database, path, progress)?;
+            self.inspect_pages(&database, path, progress)?;
         }
         // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
-        let entries = |name| match buckets::read_entries_if_exists(&database, name) {
+        let entries = |name| match buckets::bucket_entries(&database, name) {
             Err(ReadError::Io(error)) => Err(Error::io("reading", path)(error)),
             entries => Ok(entries.unwrap_or_default().into_iter()),
         };
@@ -157,34 +157,29 @@ impl MemberInspection {
         let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
         self.members = members_by_id.into_values().collect();
         let mut meta = MetaBucketContents::default();
-        entries(buckets::META)?.for_each(|(key, value)| drop(meta.parse_and_set_field(&key, &value)));
+        entries(buckets::META)?.for_each(|(key, value)| drop(meta.set_field(&key, &value)));
         self.applied_index = meta.consistent_index;
-        let key_bucket = match open_key_bucket_and_read_meta(&database) {
+        let key_bucket = match open_key_space(&database) {
             Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
             found => found.ok(),
         };
-        self.revision_with_wal = key_bucket.map(|found| meta.revision_after_server_start(found.last_key_revision));
+        self.revision_with_wal = key_bucket.map(|found| meta.start_revision(found.last_key_revision));
         self.storage_version = meta.storage_version;
         Ok(())
     }
 
-    fn check_database_pages(
-        &mut self,
-        database: &Database<FileSource>,
-        path: &Path,
-        progress: &dyn Progress,
-    ) -> Result<()> {
+    fn inspect_pages(&mut self, database: &Database<FileSource>, path: &Path, progress: &dyn Progress) -> Result<()> {
         let (contents, _, defects) =
-            DatabaseSummary::read_and_check(database, progress).map_err(|error| error.replace_io_error_path(path))?;
+            DatabaseSummary::read(database, progress).map_err(|error| error.with_path(path))?;
         self.revision = Some(contents.current_revision());
         self.total_key = Some(contents.total_key);
-        let (repaired, defects) = defects.into_iter().partition(|defect| is_in_unused_meta_page(database, defect));
+        let (repaired, defects) = defects.into_iter().partition(|defect| in_unused_meta(database, defect));
         self.repaired_at_start = repaired;
         self.defects.extend::<Vec<Defect>>(defects);
         Ok(())
     }
 
-    fn inspect_raft_files(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
+    fn inspect_raft(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
         if !wal_dir.is_dir() {
             if self.exists {
                 self.defects.push(Defect::new("wal-missing", format!("{}: no such directory", wal_dir.display())));
@@ -197,7 +192,7 @@ impl MemberInspection {
         self.term = wal.hard_state.map(|state| state.term);
         self.commit = wal.hard_state.map(|state| state.commit);
         self.last_index = (wal.entries > 0).then_some(wal.last_index);
-        let later_writes = wal.count_writes_after(self.applied_index.unwrap_or_default());
+        let later_writes = wal.writes_after(self.applied_index.unwrap_or_default());
         self.revision_with_wal = self.revision_with_wal.map(|revision| revision.saturating_add_unsigned(later_writes));
         self.defects.append(&mut wal.defects);
         self.repaired_at_start.extend(wal.torn_write.take());
@@ -211,14 +206,14 @@ impl MemberInspection {
             );
             self.defects.push(Defect::new("wal-behind-database", message));
         }
-        let (raft_index, members) = self.read_snap_file_index_and_members(snap_dir, &wal)?;
+        let (raft_index, members) = self.read_snap(snap_dir, &wal)?;
         let mut members: MembersById = members.into_iter().map(|member| (member.id, member.into())).collect();
         // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
         // commit index is at least the last index that was applied to the database, because only committed entries are
         // applied.
         let committed = self.commit.max(self.applied_index).unwrap_or_default();
         for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
-            apply_membership_change(&mut members, &entry.change, entry.index > raft_index);
+            apply_conf_change(&mut members, &entry.change, entry.index > raft_index);
         }
         self.log_members = members.into_values().collect();
         Ok(())
@@ -226,18 +221,14 @@ impl MemberInspection {
 
     /// Returns the raft index and the members of the newest valid `.snap` file, or 0 and no members. A `.snap` file is
     /// valid only if the WAL has a valid snapshot record for it. Adds the defects of all files that are read.
-    fn read_snap_file_index_and_members(
-        &mut self,
-        snap_dir: &Path,
-        wal: &WalSummary,
-    ) -> Result<(u64, Vec<StoredMember>)> {
-        for snapshot in wal.valid_snapshot_records().rev() {
+    fn read_snap(&mut self, snap_dir: &Path, wal: &WalSummary) -> Result<(u64, Vec<StoredMember>)> {
+        for snapshot in wal.valid_snapshots().rev() {
             let name = snap::snap_file_name(snapshot.term, snapshot.index);
             let path = snap_dir.join(&name);
-            let Some((file, _)) = open_if_regular_file(&path)? else { continue };
+            let Some((file, _)) = try_open(&path)? else { continue };
             let mut bytes = Vec::new();
             file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
-            match snap::parse_snap_file(&bytes) {
+            match snap::parse_snap(&bytes) {
                 Ok(contents) => {
                     self.defects.extend(contents.defects);
                     return Ok((snapshot.index, contents.members));
@@ -253,7 +244,7 @@ impl MemberInspection {
 ///
 /// A bbolt file has two meta pages. If one is damaged, bbolt uses the undamaged page, and the next transaction
 /// overwrites the damaged one.
-fn is_in_unused_meta_page(database: &Database<FileSource>, defect: &Defect) -> bool {
+fn in_unused_meta(database: &Database<FileSource>, defect: &Defect) -> bool {
     const META_CODES: [&str; 6] =
         ["meta-magic", "meta-version", "meta-checksum", "meta-page-size", "page-id", "page-type"];
     database
@@ -267,7 +258,7 @@ type MembersById = BTreeMap<u64, RecordedMember>;
 /// the promotion of a learner, the JSON contains no name and no peer URLs.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct ConfChangeMemberJson {
+struct ChangedMember {
     #[serde(rename = "peerURLs")]
     peer_urls: Option<Vec<String>>,
     name: String,
@@ -278,9 +269,9 @@ struct ConfChangeMemberJson {
 ///
 /// `is_newer_than_snap_file` is false for a change that the `.snap` file already contains. Such a change only adds the
 /// name of the member, because the members in a `.snap` file are read without names.
-fn apply_membership_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
+fn apply_conf_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
     let id = change.node_id;
-    let context = serde_json::from_slice::<ConfChangeMemberJson>(&change.context).ok();
+    let context = serde_json::from_slice::<ChangedMember>(&change.context).ok();
     let known = members.get_mut(&id);
     match (change.change_type, context, known) {
         (ConfChange::REMOVE_NODE, _, _) if is_newer_than_snap_file => drop(members.remove(&id)),
@@ -328,8 +319,8 @@ mod tests {
         let member = dir.path().join("member");
         fs::create_dir_all(member.join("wal")).unwrap();
         fs::create_dir_all(member.join("snap")).unwrap();
-        wal::write_restored_wal(&member.join("wal"), &expected).unwrap();
-        snap::write_restored_snap_file(&member.join("snap"), &expected).unwrap();
+        wal::write_wal(&member.join("wal"), &expected).unwrap();
+        snap::write_snap(&member.join("snap"), &expected).unwrap();
 
         let found = inspect_member_dir(dir.path(), None, true, &NoProgress).unwrap();
 
@@ -348,7 +339,7 @@ mod tests {
         let mut members: MembersById = before.iter().map(|known| (7, known.clone())).collect();
         for (change_type, node_id, context) in changes {
             let (change_type, context) = (*change_type, context.as_bytes().to_vec());
-            apply_membership_change(&mut members, &ConfChange { id: 0, change_type, node_id: *node_id, context }, true);
+            apply_conf_change(&mut members, &ConfChange { id: 0, change_type, node_id: *node_id, context }, true);
         }
         members.into_values().collect()
     }

@@ -2,17 +2,17 @@
 //!
 //! - [`find_member_lock`] detects a running etcd.
 //! - [`inspect_member_dir`] reads the state of any member.
-//! - [`verify_raft_files_and_membership`] checks that a directory contains exactly the files that a restore writes.
+//! - [`verify_member_files`] checks that a directory contains exactly the files that a restore writes.
 //!
 //! etcd doesn't find all contradictions between its files when it starts. For example, it silently ignores new writes
 //! if the `consistent_index` in the database is too high. For this reason, a restore verifies the new directory before
-//! it is moved into place. [`verify_raft_files_and_membership`] checks the WAL, the `.snap` file, and the buckets that
-//! contain the cluster membership. [`snapshot::verify`](crate::snapshot::verify) checks the pages of the database and the
-//! other buckets.
+//! it is moved into place. [`verify_member_files`] checks the WAL, the `.snap` file, and the buckets that contain the
+//! cluster membership. [`snapshot::verify`](crate::snapshot::verify) checks the pages of the database and the other
+//! buckets.
 //!
-//! [`inspect_member_dir`] is less strict than [`verify_raft_files_and_membership`]. It reports a defect only if etcd
-//! would not start, or if acknowledged writes are lost. Writes are lost, for example, if the WAL ends before the last
-//! entry that was applied to the database (`wal-behind-database`), or if a record was damaged after it had been synced
+//! [`inspect_member_dir`] is less strict than [`verify_member_files`]. It reports a defect only if etcd would not
+//! start, or if acknowledged writes are lost. Writes are lost, for example, if the WAL ends before the last entry that
+//! was applied to the database (`wal-behind-database`), or if a record was damaged after it had been synced
 //! (`wal-torn-inside`). Problems that etcd repairs itself are listed in [`MemberInspection::repaired_at_start`].
 //!
 //! Damaged files are safe to read: the functions return defects and never panic. The memory use is limited as described
@@ -27,4 +27,4 @@ mod tests;
 
 pub use in_use::{MemberLockHolder, find_member_lock};
 pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir};
-pub use verify::verify_raft_files_and_membership;
+pub use verify::verify_member_files;

@@ -1,4 +1,4 @@
-//! Tests of [`verify_raft_files_and_membership`] with a valid restored directory and with changes in each of its files.
+//! Tests of [`verify_member_files`] with a valid restored directory and with changes in each of its files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use bbolt::{EntryMap, build_database};
 use tempfile::TempDir;
 
-use super::verify_raft_files_and_membership;
+use super::verify_member_files;
 use crate::base::hex::hex_id;
 use crate::snapshot::raft::fixture::{create_test_config, create_three_member_cluster};
 use crate::snapshot::raft::{InitialMembership, derive_membership, snap, wal};
-use crate::snapshot::schema::{buckets, encode_conf_state_json};
+use crate::snapshot::schema::{buckets, conf_state_json};
 
 type BucketMap = BTreeMap<Vec<u8>, EntryMap>;
 
@@ -31,8 +31,8 @@ impl RestoredDirectory {
         fs::create_dir_all(restored.data_dir().join("member/snap")).unwrap();
         fs::create_dir_all(restored.wal_dir()).unwrap();
         restored.write_database(&good_buckets(&restored.membership));
-        snap::write_restored_snap_file(&restored.data_dir().join("member/snap"), &restored.membership).unwrap();
-        wal::write_restored_wal(&restored.wal_dir(), &restored.membership).unwrap();
+        snap::write_snap(&restored.data_dir().join("member/snap"), &restored.membership).unwrap();
+        wal::write_wal(&restored.wal_dir(), &restored.membership).unwrap();
         restored
     }
 
@@ -47,7 +47,7 @@ impl RestoredDirectory {
     fn files(&self) -> [PathBuf; 3] {
         let snap_dir = self.data_dir().join("member/snap");
         let snap = snap_dir.join("0000000000000001-0000000000000003.snap");
-        [snap_dir.join("db"), snap, self.wal_dir().join(wal::restored_wal_segment_name())]
+        [snap_dir.join("db"), snap, self.wal_dir().join(wal::first_segment_name())]
     }
 
     fn write_database(&self, buckets: &BucketMap) {
@@ -55,7 +55,7 @@ impl RestoredDirectory {
     }
 
     fn codes_with_wal_dir(&self, wal_dir: &Path) -> Vec<&'static str> {
-        let defects = verify_raft_files_and_membership(&self.data_dir(), wal_dir, &self.membership).unwrap();
+        let defects = verify_member_files(&self.data_dir(), wal_dir, &self.membership).unwrap();
         defects.iter().map(|defect| defect.code).collect()
     }
 
@@ -66,9 +66,9 @@ impl RestoredDirectory {
 
 fn good_buckets(membership: &InitialMembership) -> BucketMap {
     let meta = [
-        (buckets::META_CONSISTENT_INDEX, membership.last_raft_index().to_be_bytes().to_vec()),
+        (buckets::META_CONSISTENT_INDEX, membership.last_index().to_be_bytes().to_vec()),
         (buckets::META_TERM, 1_u64.to_be_bytes().to_vec()),
-        (buckets::META_CONF_STATE, encode_conf_state_json(&membership.member_ids()).into_bytes()),
+        (buckets::META_CONF_STATE, conf_state_json(&membership.member_ids()).into_bytes()),
     ];
     let members = membership.members.iter().map(|member| (hex_id(member.id).into_bytes(), member.to_json().into()));
     let key = [(b"\0\0\0\0\0\0\0\x02_\0\0\0\0\0\0\0\0".to_vec(), b"\x0a\x01a\x10\x02\x18\x02\x20\x01".to_vec())];
@@ -157,7 +157,7 @@ fn finds_buckets_that_contradict_the_membership() {
         |all| drop(all.get_mut(&b"meta"[..]).unwrap().remove(&b"consistent_index"[..])),
         |all| set_entry(all, b"meta", b"term", &2_u64.to_be_bytes()),
         |all| set_entry(all, b"meta", b"storageVersion", b"3.6.0"),
-        |all| set_entry(all, b"meta", b"confState", encode_conf_state_json(&[7]).as_bytes()),
+        |all| set_entry(all, b"meta", b"confState", conf_state_json(&[7]).as_bytes()),
         |all| drop(all.get_mut(&b"members"[..]).unwrap().pop_last()),
         |all| set_entry(all, b"members", b"1f", b"{}"),
         |all| drop(all.remove(buckets::MEMBERS)),

@@ -9,9 +9,9 @@ use bbolt::{Database, Defect, FileSource, ReadError};
 
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::snapshot::raft::wal::{encode_restored_wal_records, find_nonzero_byte, restored_wal_segment_name};
+use crate::snapshot::raft::wal::{encode_wal, find_nonzero, first_segment_name};
 use crate::snapshot::raft::{InitialMembership, RESTORED_TERM, SEGMENT_SIZE, snap};
-use crate::snapshot::schema::{buckets, encode_conf_state_json, open_key_bucket_and_read_meta};
+use crate::snapshot::schema::{buckets, conf_state_json, open_key_space};
 use crate::storage::disk;
 
 /// Checks that `data_dir` and `wal_dir` contain exactly the files that a restore writes for a member of the cluster
@@ -24,26 +24,26 @@ use crate::storage::disk;
 ///
 /// # Errors
 /// [`Error::Io`] if a file can't be read. Damage is not an error but a defect.
-pub fn verify_raft_files_and_membership(
+pub fn verify_member_files(
     data_dir: &Path,
     wal_dir: &Path,
     expected_membership: &InitialMembership,
 ) -> Result<Vec<Defect>> {
     let snap_dir = data_dir.join("member").join("snap");
-    let (snap_name, snap_bytes) = snap::encode_restored_snap_name_and_contents(expected_membership);
+    let (snap_name, snap_bytes) = snap::encode_snap(expected_membership);
     let (database, snap) = (snap_dir.join("db"), snap_dir.join(snap_name));
-    let segment = wal_dir.join(restored_wal_segment_name());
-    let mut defects = find_unexpected_files(&[data_dir, wal_dir], &[&database, &snap, &segment])?;
-    let wal_records = encode_restored_wal_records(expected_membership);
-    defects.extend(compare_with_zero_padded_bytes(&segment, &wal_records, SEGMENT_SIZE)?);
-    defects.extend(compare_with_zero_padded_bytes(&snap, &snap_bytes, snap_bytes.len() as u64)?);
-    defects.extend(find_membership_defects(&database, expected_membership)?);
+    let segment = wal_dir.join(first_segment_name());
+    let mut defects = stray_files(&[data_dir, wal_dir], &[&database, &snap, &segment])?;
+    let wal_records = encode_wal(expected_membership);
+    defects.extend(compare_file(&segment, &wal_records, SEGMENT_SIZE)?);
+    defects.extend(compare_file(&snap, &snap_bytes, snap_bytes.len() as u64)?);
+    defects.extend(membership_defects(&database, expected_membership)?);
     Ok(defects)
 }
 
 /// Returns a defect for each file in `dirs` that is not in `expected_files`, because etcd could use it when it starts.
 /// Examples are a second WAL segment and the directory `proxy`.
-fn find_unexpected_files(dirs: &[&Path], expected_files: &[&PathBuf; 3]) -> Result<Vec<Defect>> {
+fn stray_files(dirs: &[&Path], expected_files: &[&PathBuf; 3]) -> Result<Vec<Defect>> {
     let mut defects = Vec::new();
     let mut pending: Vec<PathBuf> = dirs.iter().map(|dir| (*dir).to_owned()).collect();
     while let Some(dir) = pending.pop() {
@@ -64,9 +64,9 @@ fn find_unexpected_files(dirs: &[&Path], expected_files: &[&PathBuf; 3]) -> Resu
 
 /// Returns a defect if the file at `path` does not consist of `expected_bytes` and then only zeros, up to a length of
 /// `expected_len` bytes.
-fn compare_with_zero_padded_bytes(path: &Path, expected_bytes: &[u8], expected_len: u64) -> Result<Option<Defect>> {
-    let Some((file, len)) = open_if_regular_file(path)? else {
-        return Ok(Some(build_missing_file_defect(path)));
+fn compare_file(path: &Path, expected_bytes: &[u8], expected_len: u64) -> Result<Option<Defect>> {
+    let Some((file, len)) = try_open(path)? else {
+        return Ok(Some(missing_file(path)));
     };
     let zeros_start = expected_bytes.len() as u64;
     let read = || -> io::Result<Option<u64>> {
@@ -77,7 +77,7 @@ fn compare_with_zero_padded_bytes(path: &Path, expected_bytes: &[u8], expected_l
                 found.iter().zip(expected_bytes).take_while(|(found, wanted)| found == wanted).count() as u64
             ));
         }
-        if len == expected_len { find_nonzero_byte(&file, zeros_start, len) } else { Ok(Some(len)) }
+        if len == expected_len { find_nonzero(&file, zeros_start, len) } else { Ok(Some(len)) }
     };
     let difference = read().map_err(Error::io("reading", path))?;
     Ok(difference.map(|offset| {
@@ -88,9 +88,9 @@ fn compare_with_zero_padded_bytes(path: &Path, expected_bytes: &[u8], expected_l
 
 /// Opens the database at `database_path`, and compares the cluster membership in the database with
 /// `expected_membership`. Returns the first difference, or the defects that prevent reading the database.
-fn find_membership_defects(database_path: &Path, expected_membership: &InitialMembership) -> Result<Vec<Defect>> {
-    let Some((file, len)) = open_if_regular_file(database_path)? else {
-        return Ok(vec![build_missing_file_defect(database_path)]);
+fn membership_defects(database_path: &Path, expected_membership: &InitialMembership) -> Result<Vec<Defect>> {
+    let Some((file, len)) = try_open(database_path)? else {
+        return Ok(vec![missing_file(database_path)]);
     };
     let checked = Database::open(FileSource::new(file, len))
         .and_then(|database| check_membership(&database, expected_membership));
@@ -111,16 +111,16 @@ fn check_membership(
         (buckets::MEMBERS_REMOVED, BTreeMap::new()),
         (buckets::CLUSTER, BTreeMap::new()),
     ] {
-        if !buckets::read_entries_if_exists(database, name)?.into_iter().eq(entries) {
+        if !buckets::bucket_entries(database, name)?.into_iter().eq(entries) {
             let message =
                 format!("the bucket `{}` has other entries than a restore writes", String::from_utf8_lossy(name));
             return Err(Defect::new("restored-membership", message).into());
         }
     }
-    let meta = open_key_bucket_and_read_meta(database)?.meta;
+    let meta = open_key_space(database)?.meta;
     let found = (meta.consistent_index, meta.term, meta.conf_state, meta.storage_version);
-    let conf_state = encode_conf_state_json(&expected_membership.member_ids());
-    let wanted = (Some(expected_membership.last_raft_index()), Some(RESTORED_TERM), Some(conf_state), None);
+    let conf_state = conf_state_json(&expected_membership.member_ids());
+    let wanted = (Some(expected_membership.last_index()), Some(RESTORED_TERM), Some(conf_state), None);
     if found == wanted {
         return Ok(());
     }
@@ -130,10 +130,9 @@ fn check_membership(
 
 /// Opens the file at `path`, and returns it with its size in bytes. Returns `None` if there is no regular file at this
 /// path.
-pub(super) fn open_if_regular_file(path: &Path) -> Result<Option<(File, u64)>> {
+pub(super) fn try_open(path: &Path) -> Result<Option<(File, u64)>> {
     use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
-    let opened =
-        disk::open_regular_file_unless_untrusted_symlink(path).and_then(|file| Ok((file.metadata()?.len(), file)));
+    let opened = disk::open_trusted(path).and_then(|file| Ok((file.metadata()?.len(), file)));
     match opened {
         Ok((len, file)) => Ok(Some((file, len))),
         Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidInput) => Ok(None),
@@ -141,6 +140,6 @@ pub(super) fn open_if_regular_file(path: &Path) -> Result<Option<(File, u64)>> {
     }
 }
 
-fn build_missing_file_defect(path: &Path) -> Defect {
+fn missing_file(path: &Path) -> Defect {
     Defect::new("file-missing", format!("{}: no such file", path.display()))
 }

@@ -11,9 +11,9 @@ use crate::storage::encryption::Identities;
 
 /// Options for connecting to a cluster, from a `ClusterAccess` object in Python.
 #[derive(FromPyObject)]
-pub(super) struct ClusterAccessFromPython {
+pub(super) struct PyAccess {
     endpoints: Vec<String>,
-    tls: Option<TlsOptionsFromPython>,
+    tls: Option<PyTls>,
     user: Option<(String, String)>,
     dial_timeout: f64,
     command_timeout: f64,
@@ -21,16 +21,16 @@ pub(super) struct ClusterAccessFromPython {
 
 /// Paths of the TLS files, from a `Tls` object in Python.
 #[derive(FromPyObject)]
-struct TlsOptionsFromPython {
+struct PyTls {
     cacert: Option<PathBuf>,
     cert: Option<PathBuf>,
     key: Option<PathBuf>,
     server_name: Option<String>,
 }
 
-impl ClusterAccessFromPython {
+impl PyAccess {
     /// Converts the Python options to the type that the `client` module uses.
-    pub(super) fn into_cluster_access(self) -> Result<ClusterAccess> {
+    pub(super) fn into_access(self) -> Result<ClusterAccess> {
         let tls = self.tls.map(|tls| TlsOptions {
             cacert: tls.cacert,
             cert: tls.cert,
@@ -41,8 +41,8 @@ impl ClusterAccessFromPython {
             endpoints: self.endpoints,
             tls,
             user: self.user,
-            dial_timeout: seconds_to_duration("--dial-timeout", self.dial_timeout)?,
-            command_timeout: seconds_to_duration("--command-timeout", self.command_timeout)?,
+            dial_timeout: to_duration("--dial-timeout", self.dial_timeout)?,
+            command_timeout: to_duration("--command-timeout", self.command_timeout)?,
         })
     }
 }
@@ -59,7 +59,7 @@ pub(super) fn read_identities(py: Python<'_>, paths: Vec<PathBuf>) -> Result<PyI
 }
 
 /// Converts seconds to a [`Duration`]. If the number is not valid, the error contains the name of the option.
-pub(super) fn seconds_to_duration(option_name: &str, seconds: f64) -> Result<Duration> {
+pub(super) fn to_duration(option_name: &str, seconds: f64) -> Result<Duration> {
     Duration::try_from_secs_f64(seconds)
         .map_err(|error| Error::invalid_argument(format!("{option_name}: {seconds} s: {error}")))
 }

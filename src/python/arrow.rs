@@ -17,10 +17,10 @@ use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use pyo3::prelude::*;
 use pyo3::types::PyCapsule;
 
-use super::error::thread_start_error;
+use super::error::thread_error;
 use crate::base::error::Result;
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
-use crate::base::threads::start_named_thread;
+use crate::base::threads::spawn_named;
 use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
 use crate::snapshot::schema::KeyBucketEntry;
 
@@ -44,7 +44,7 @@ pub(super) struct PySnapshotTable {
 }
 
 impl PySnapshotTable {
-    fn build_arrow_schema(&self) -> Schema {
+    fn schema(&self) -> Schema {
         let number = |name: &str| Field::new(name, DataType::Int64, false);
         let mut fields = vec![Field::new("key", DataType::Binary, false)];
         if !self.keys_only {
@@ -71,12 +71,12 @@ impl PySnapshotTable {
         drop(requested_schema);
         let (store, range) = (Arc::clone(&self.store), self.range.clone());
         let scan = if self.all_revisions {
-            RevisionScan::create_scan_of_all_revisions(store, range).limit_to_revision(self.revision)
+            RevisionScan::all(store, range).ending_at(self.revision)
         } else {
-            py.detach(|| RevisionScan::create_scan_of_live_keys(store, range, Some(self.revision), &NoProgress))?
+            py.detach(|| RevisionScan::live(store, range, Some(self.revision), &NoProgress))?
         };
-        let batches = ArrowBatchReader::start_reading_thread(scan, Arc::new(self.build_arrow_schema()), self.keys_only)
-            .map_err(|error| thread_start_error(py, &error))?;
+        let batches = ArrowBatchReader::start(scan, Arc::new(self.schema()), self.keys_only)
+            .map_err(|error| thread_error(py, &error))?;
         PyCapsule::new_with_value(py, FFI_ArrowArrayStream::new(Box::new(batches)), c"arrow_array_stream")
     }
 }
@@ -86,7 +86,7 @@ impl PySnapshotTable {
 struct ReadCancelFlag(AtomicBool);
 
 impl Progress for ReadCancelFlag {
-    fn should_continue_after_report(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
+    fn proceed(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
         !self.0.load(Ordering::Relaxed)
     }
 }
@@ -99,16 +99,14 @@ struct ArrowBatchReader {
 }
 
 impl ArrowBatchReader {
-    fn start_reading_thread(mut scan: RevisionScan, schema: SchemaRef, keys_only: bool) -> io::Result<Self> {
+    fn start(mut scan: RevisionScan, schema: SchemaRef, keys_only: bool) -> io::Result<Self> {
         let (sender, ready) = sync_channel(PREFETCHED_BATCHES);
         let stop = Arc::new(ReadCancelFlag::default());
         let thread_stop = Arc::clone(&stop);
         let work = move || {
             while !scan.is_finished() {
                 let mut columns = ArrowBatchBuilder::default();
-                let read = scan.visit_remaining_entries_until_break(&*thread_stop, &mut |stored| {
-                    columns.push_row(&stored, keys_only)
-                });
+                let read = scan.visit(&*thread_stop, &mut |stored| columns.push_row(&stored, keys_only));
                 let failed = read.is_err();
                 // Sending a batch fails if the consumer has closed the stream.
                 if sender.send(read.map(|()| columns)).is_err() || failed {
@@ -116,7 +114,7 @@ impl ArrowBatchReader {
                 }
             }
         };
-        start_named_thread("dcos-etcd-arrow", work)?;
+        spawn_named("dcos-etcd-arrow", work)?;
         Ok(Self { schema, stop, ready })
     }
 }
@@ -126,7 +124,7 @@ impl Iterator for ArrowBatchReader {
 
     fn next(&mut self) -> Option<Self::Item> {
         let columns = match self.ready.recv().ok()? {
-            Ok(columns) => columns.finish_columns(&self.schema),
+            Ok(columns) => columns.finish(&self.schema),
             Err(error) => return Some(Err(ArrowError::ExternalError(Box::new(error)))),
         };
         Some(RecordBatch::try_new(Arc::clone(&self.schema), columns))
@@ -180,7 +178,7 @@ impl ArrowBatchBuilder {
     }
 
     /// Returns the columns that are in `schema`.
-    fn finish_columns(mut self, schema: &Schema) -> Vec<ArrayRef> {
+    fn finish(mut self, schema: &Schema) -> Vec<ArrayRef> {
         let columns: [(&str, ArrayRef); 7] = [
             ("key", Arc::new(self.key.finish())),
             ("value", Arc::new(self.value.finish())),

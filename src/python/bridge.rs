@@ -22,9 +22,9 @@ use pyo3::types::PyTuple;
 use pyo3_async_runtimes::TaskLocals;
 use pyo3_async_runtimes::generic::{ContextExt, JoinError, Runtime, future_into_py_with_locals};
 
-use super::error::thread_start_error;
+use super::error::thread_error;
 use super::work::PyStartableTask;
-use crate::base::threads::start_named_thread;
+use crate::base::threads::spawn_named;
 
 /// Keeps the bridges out of an interpreter that ends. Such an interpreter stops each thread that asks for the GIL, and
 /// this aborts the process if the thread has Rust code on its stack.
@@ -75,8 +75,8 @@ impl PyBridge {
     fn new(py: Python<'_>, gate: &PyGate) -> PyResult<Self> {
         let (queue, jobs) = channel();
         let thread_gate = gate.clone();
-        start_named_thread("dcos-etcd-wake", move || run_jobs(&jobs, &thread_gate))
-            .map_err(|error| thread_start_error(py, &error))?;
+        spawn_named("dcos-etcd-wake", move || run_jobs(&jobs, &thread_gate))
+            .map_err(|error| thread_error(py, &error))?;
         Ok(Self { gate: gate.clone(), queue: Mutex::new(Some(queue)) })
     }
 

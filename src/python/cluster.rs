@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 
-use super::access::{ClusterAccessFromPython, seconds_to_duration};
+use super::access::{PyAccess, to_duration};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::commands::backup::BackupOptions;
@@ -25,21 +25,21 @@ const CLEANUP_TIME: Duration = Duration::MAX;
 #[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
 pub(super) fn back_up_cluster(
     path: PathBuf,
-    access: ClusterAccessFromPython,
+    access: PyAccess,
     stall_timeout: f64,
     max_rate: Option<u64>,
     kind: Option<&str>,
     recipients: Vec<String>,
     allow_other_cluster: bool,
 ) -> Result<PyStartableTask> {
-    let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
-    let access = access.into_cluster_access()?;
+    let stall_timeout = to_duration("--stall-timeout", stall_timeout)?;
+    let access = access.into_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
     let work = |reporter: Arc<TaskReporter>| async move {
         crate::commands::backup::backup(&Location::parse(&path)?, &options, reporter).await
     };
-    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
 }
 
 /// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
@@ -48,9 +48,9 @@ pub(super) fn back_up_cluster(
 #[pyo3(signature = (
     path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval
 ))]
-pub(super) fn record_changes_and_back_up(
+pub(super) fn record_changes(
     path: PathBuf,
-    access: ClusterAccessFromPython,
+    access: PyAccess,
     stall_timeout: f64,
     max_rate: Option<u64>,
     recipients: Vec<String>,
@@ -58,63 +58,56 @@ pub(super) fn record_changes_and_back_up(
     max_delay: f64,
     backup_interval: f64,
 ) -> Result<PyStartableTask> {
-    let stall_timeout = seconds_to_duration("--stall-timeout", stall_timeout)?;
-    let access = access.into_cluster_access()?;
+    let stall_timeout = to_duration("--stall-timeout", stall_timeout)?;
+    let access = access.into_access()?;
     let options = RecordingOptions {
         backup: BackupOptions { access, stall_timeout, max_rate, format: None, recipients, allow_other_cluster },
-        max_delay: seconds_to_duration("--max-delay", max_delay)?,
-        backup_interval: seconds_to_duration("--backup-every", backup_interval)?,
+        max_delay: to_duration("--max-delay", max_delay)?,
+        backup_interval: to_duration("--backup-every", backup_interval)?,
     };
     let work = |reporter: Arc<TaskReporter>| async move {
         let (notice_reporter, start_reporter) = (Arc::clone(&reporter), Arc::clone(&reporter));
         let notify: NoticeFunction =
-            Arc::new(move |_, message: String| notice_reporter.send_event_without_pause("notice", (message,)));
-        let on_start: StartFunction = Box::new(move || start_reporter.send_event_without_pause("started", ()));
-        crate::commands::record::record_changes_and_back_up(
-            &Location::parse(&path)?,
-            &options,
-            reporter,
-            notify,
-            on_start,
-        )
-        .await
+            Arc::new(move |_, message: String| notice_reporter.emit_nowait("notice", (message,)));
+        let on_start: StartFunction = Box::new(move || start_reporter.emit_nowait("started", ()));
+        crate::commands::record::record_changes(&Location::parse(&path)?, &options, reporter, notify, on_start).await
     };
-    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
 }
 
 #[pyfunction]
 #[pyo3(signature = (*, access, expected_members, expect_flag, refuse_unknown_members))]
 pub(super) fn diagnose_cluster(
-    access: ClusterAccessFromPython,
+    access: PyAccess,
     expected_members: Vec<String>,
     expect_flag: String,
     refuse_unknown_members: bool,
 ) -> Result<PyStartableTask> {
     let options = DiagnoseOptions {
-        access: access.into_cluster_access()?,
+        access: access.into_access()?,
         expect: expected_members,
         expect_flag,
         refuse_unknown_members,
     };
     let work = |_| async move { crate::commands::diagnose::diagnose(&options).await };
-    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }
 
 #[pyfunction]
 #[pyo3(signature = (*, access))]
-pub(super) fn request_member_list(access: ClusterAccessFromPython) -> Result<PyStartableTask> {
-    let access = access.into_cluster_access()?;
+pub(super) fn request_member_list(access: PyAccess) -> Result<PyStartableTask> {
+    let access = access.into_access()?;
     let work = |_| async move { crate::client::member_list(&access).await };
-    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }
 
 /// Creates a task that requests the hash of the key space from the first endpoint.
 #[pyfunction]
 #[pyo3(signature = (*, access, revision))]
-pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) -> Result<PyStartableTask> {
-    let access = access.into_cluster_access()?;
+pub(super) fn request_hash_kv(access: PyAccess, revision: i64) -> Result<PyStartableTask> {
+    let access = access.into_access()?;
     let work = move |_| async move { crate::client::hash_kv(&access, revision).await };
-    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }
 
 /// Creates a task that reports a success or a failure. Its result is the reason why the service can't be reached, or
@@ -123,5 +116,5 @@ pub(super) fn request_hash_kv(access: ClusterAccessFromPython, revision: i64) ->
 #[pyo3(signature = (url, *, failure))]
 pub(super) fn report_result(url: String, failure: Option<String>) -> PyStartableTask {
     let work = |_| async move { Ok(crate::commands::ping::report_result(&url, failure).await.err()) };
-    PyStartableTask::from_async_function(Duration::ZERO, work)
+    PyStartableTask::with_runtime(Duration::ZERO, work)
 }

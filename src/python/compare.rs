@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 
-use super::access::ClusterAccessFromPython;
-use super::snapshot::{SnapshotArgument, SnapshotInputFromPython};
+use super::access::PyAccess;
+use super::snapshot::{PySnapshotInput, SnapshotArgument};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::client::ClusterAccess;
@@ -14,22 +14,22 @@ use crate::commands::compare::{CompareOptions, Side, compare};
 
 /// A snapshot or a cluster, as Python passes it to a comparison.
 #[derive(FromPyObject)]
-pub(super) enum SnapshotOrClusterFromPython<'py> {
-    Snapshot(SnapshotInputFromPython<'py>),
-    Cluster(ClusterAccessFromPython),
+pub(super) enum PySide<'py> {
+    Snapshot(PySnapshotInput<'py>),
+    Cluster(PyAccess),
 }
 
-/// A [`SnapshotOrClusterFromPython`] that a task can own.
+/// A [`PySide`] that a task can own.
 enum SideArgument {
     Snapshot(SnapshotArgument),
     Cluster(ClusterAccess),
 }
 
-impl SnapshotOrClusterFromPython<'_> {
+impl PySide<'_> {
     fn into_argument(self, py: Python<'_>) -> PyResult<SideArgument> {
         Ok(match self {
             Self::Snapshot(snapshot) => SideArgument::Snapshot(snapshot.into_argument(py)?),
-            Self::Cluster(access) => SideArgument::Cluster(access.into_cluster_access()?),
+            Self::Cluster(access) => SideArgument::Cluster(access.into_access()?),
         })
     }
 }
@@ -51,8 +51,8 @@ impl SideArgument {
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn compare_key_spaces(
     py: Python<'_>,
-    a: SnapshotOrClusterFromPython<'_>,
-    b: SnapshotOrClusterFromPython<'_>,
+    a: PySide<'_>,
+    b: PySide<'_>,
     prefixes: Vec<Vec<u8>>,
     revision_a: Option<i64>,
     revision_b: Option<i64>,
@@ -72,8 +72,8 @@ pub(super) fn compare_key_spaces(
     };
     let (a, b) = (a.into_argument(py)?, b.into_argument(py)?);
     let work = |reporter: Arc<TaskReporter>| async move {
-        let send = |found| reporter.send_event_with_optional_pause("found", (found,));
+        let send = |found| reporter.emit("found", (found,));
         compare(a.parse()?, b.parse()?, &options, &*reporter, send).await
     };
-    Ok(PyStartableTask::from_async_function(Duration::ZERO, work))
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }

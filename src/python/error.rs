@@ -9,28 +9,28 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use rustix::io::Errno;
 
-use super::results::{dict, serialize_to_dict};
+use super::results::{dict, fill_dict};
 use crate::base::error::Error;
 
 impl From<Error> for PyErr {
     /// Converts an error to the corresponding exception in `dcos_etcd.exceptions`.
     fn from(error: Error) -> Self {
-        Python::attach(|py| build_exception(py, &error).unwrap_or_else(|failure| failure))
+        Python::attach(|py| to_exception(py, &error).unwrap_or_else(|failure| failure))
     }
 }
 
 /// Creates the exception for a call that uses a closed snapshot.
-pub(super) fn snapshot_closed_error(py: Python<'_>, path: &Path) -> PyErr {
+pub(super) fn closed_error(py: Python<'_>, path: &Path) -> PyErr {
     let message = format!("{} is closed", path.display());
-    let made = import_exceptions_module(py).and_then(|module| {
+    let made = exceptions(py).and_then(|module| {
         module.getattr("SnapshotClosedError")?.call((message,), Some(&dict!(py, path: path.as_os_str())))
     });
     made.map_or_else(|failure| failure, PyErr::from_value)
 }
 
-fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
+fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     let (class, attributes) = match error {
-        Error::Io { action, path, source } => return build_os_error(py, action, path, source),
+        Error::Io { action, path, source } => return os_error(py, action, path, source),
         Error::Interrupted => return Ok(PyKeyboardInterrupt::new_err(())),
         Error::ArchiveExists { path } => ("ArchiveExistsError", dict!(py, path: path.as_os_str())),
         Error::DataDirNotEmpty { path, message: _ } => {
@@ -47,7 +47,7 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         }
         Error::MissingHash { path } => ("MissingHashError", dict!(py, path: path.as_os_str())),
         Error::Corrupt { path, defects } => {
-            ("CorruptSnapshotError", dict!(py, path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
+            ("CorruptSnapshotError", dict!(py, path: path.as_os_str(), defects: defect_tuple(py, defects)?))
         }
         Error::StorageVersion { path, found, supported } => {
             ("UnsupportedStorageVersionError", dict!(py, path: path.as_os_str(), found: found, supported: supported))
@@ -59,7 +59,7 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
             ("FutureRevisionError", dict!(py, revision: revision, current_revision: current_revision))
         }
         Error::RevisionNotRestorable { cause, message, reason } => {
-            let exception = build_exception(py, cause)?;
+            let exception = to_exception(py, cause)?;
             exception.value(py).setattr("message", message)?;
             exception.value(py).setattr("_reason", reason)?;
             return Ok(exception);
@@ -86,36 +86,36 @@ fn build_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
             ("StalledError", dict!(py, endpoint: endpoint, after: after, received: received, expected: expected))
         }
         Error::RestoredData { path, defects } => {
-            ("RestoredDataError", dict!(py, path: path.as_os_str(), defects: defects_to_tuple(py, defects)?))
+            ("RestoredDataError", dict!(py, path: path.as_os_str(), defects: defect_tuple(py, defects)?))
         }
     };
-    let class = import_exceptions_module(py)?.getattr(class)?;
+    let class = exceptions(py)?.getattr(class)?;
     let exception = PyErr::from_value(class.call((error.to_string(),), Some(&attributes))?);
     if error.is_damage() {
         exception.value(py).setattr("_is_damage", true)?;
     }
     if let Error::PutBackStopped { cause, .. } = error {
-        exception.set_cause(py, Some(build_exception(py, cause)?));
+        exception.set_cause(py, Some(to_exception(py, cause)?));
     }
     Ok(exception)
 }
 
-fn import_exceptions_module(py: Python<'_>) -> PyResult<Bound<'_, PyModule>> {
+fn exceptions(py: Python<'_>) -> PyResult<Bound<'_, PyModule>> {
     py.import("dcos_etcd.exceptions")
 }
 
-fn defects_to_tuple<'py>(py: Python<'py>, defects: &[Defect]) -> PyResult<Bound<'py, PyTuple>> {
-    let class = import_exceptions_module(py)?.getattr("DataDefect")?;
-    let to_python = |defect: &Defect| class.call((), Some(&serialize_to_dict(defect, dict!(py))?));
+fn defect_tuple<'py>(py: Python<'py>, defects: &[Defect]) -> PyResult<Bound<'py, PyTuple>> {
+    let class = exceptions(py)?.getattr("DataDefect")?;
+    let to_python = |defect: &Defect| class.call((), Some(&fill_dict(defect, dict!(py))?));
     PyTuple::new(py, defects.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }
 
 /// Creates the Python exception `OSError` for a thread that could not be started.
-pub(super) fn thread_start_error(py: Python<'_>, io_error: &io::Error) -> PyErr {
-    extract_errno_and_message(py, io_error).map_or_else(|failure| failure, PyOSError::new_err)
+pub(super) fn thread_error(py: Python<'_>, io_error: &io::Error) -> PyErr {
+    errno_args(py, io_error).map_or_else(|failure| failure, PyOSError::new_err)
 }
 
-fn extract_errno_and_message(py: Python<'_>, io_error: &io::Error) -> PyResult<(i32, String)> {
+fn errno_args(py: Python<'_>, io_error: &io::Error) -> PyResult<(i32, String)> {
     if let Some(errno) = io_error.raw_os_error() {
         return Ok((errno, py.import("os")?.call_method1("strerror", (errno,))?.extract()?));
     }
@@ -131,8 +131,8 @@ fn extract_errno_and_message(py: Python<'_>, io_error: &io::Error) -> PyResult<(
 }
 
 /// Creates an `OSError` with an error number. Python converts it to a subclass, for example `FileNotFoundError`.
-fn build_os_error(py: Python<'_>, failed_action: &str, path: &Path, io_error: &io::Error) -> PyResult<PyErr> {
-    let (errno, strerror) = extract_errno_and_message(py, io_error)?;
+fn os_error(py: Python<'_>, failed_action: &str, path: &Path, io_error: &io::Error) -> PyResult<PyErr> {
+    let (errno, strerror) = errno_args(py, io_error)?;
     if path.as_os_str().is_empty() {
         return Ok(PyOSError::new_err((errno, strerror)));
     }

@@ -17,13 +17,13 @@ pub(super) fn find_lock_holder(
     wal_dir: Option<PathBuf>,
 ) -> PyResult<Option<String>> {
     let found = py.detach(|| crate::member::find_member_lock(&data_dir, wal_dir.as_deref()));
-    Ok(found?.as_ref().map(MemberLockHolder::describe_lock_holder))
+    Ok(found?.as_ref().map(MemberLockHolder::describe))
 }
 
 #[pyfunction]
 #[pyo3(signature = (data_dir, *, wal_dir, check_pages))]
 pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, check_pages: bool) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |reporter| {
+    PyStartableTask::blocking(move |reporter| {
         crate::member::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
     })
 }
@@ -31,24 +31,24 @@ pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, ch
 /// Permissions of a file, for example `0o600`.
 type PermissionBits = u32;
 /// Ids of the user and the group that own a file.
-type UserAndGroupId = (u32, u32);
+type OwnerIds = (u32, u32);
 
 /// Returns the content, the permissions and the owner of a regular file. Fails if the file has more than 64 KiB.
 #[pyfunction]
-pub(super) fn read_small_file(py: Python<'_>, path: PathBuf) -> PyResult<(Vec<u8>, PermissionBits, UserAndGroupId)> {
+pub(super) fn read_small_file(py: Python<'_>, path: PathBuf) -> PyResult<(Vec<u8>, PermissionBits, OwnerIds)> {
     let file = py.detach(|| crate::storage::disk::read_small_file(&path))?;
     Ok((file.content, file.permissions, file.owner_ids))
 }
 
 /// Writes a regular file atomically. If the file exists, it is replaced.
 #[pyfunction]
-#[pyo3(name = "replace_file", signature = (path, content, *, mode, owner))]
-pub(super) fn create_or_replace_file(
+#[pyo3(signature = (path, content, *, mode, owner))]
+pub(super) fn replace_file(
     py: Python<'_>,
     path: PathBuf,
     content: Vec<u8>,
     mode: PermissionBits,
-    owner: Option<UserAndGroupId>,
+    owner: Option<OwnerIds>,
 ) -> PyResult<()> {
-    Ok(py.detach(|| crate::storage::disk::create_or_replace_file(&path, &content, mode, owner))?)
+    Ok(py.detach(|| crate::storage::disk::replace_file(&path, &content, mode, owner))?)
 }

@@ -86,7 +86,7 @@ impl Log for Logger {
         queue.entries.push_back((name, python_level(record.level()), now(), message, file, line));
         let tasks = queue.tasks.clone();
         drop(queue);
-        tasks.iter().filter_map(Weak::upgrade).for_each(|task| task.send_event_without_pause("log", ()));
+        tasks.iter().filter_map(Weak::upgrade).for_each(|task| task.emit_nowait("log", ()));
     }
 
     fn flush(&self) {}

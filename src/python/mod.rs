@@ -37,19 +37,18 @@ mod _core {
     use super::bridge::{PyBridge, PyGate};
     #[pymodule_export]
     use super::cluster::{
-        back_up_cluster, diagnose_cluster, record_changes_and_back_up, report_result, request_hash_kv,
-        request_member_list,
+        back_up_cluster, diagnose_cluster, record_changes, report_result, request_hash_kv, request_member_list,
     };
     #[pymodule_export]
     use super::compare::compare_key_spaces;
     #[pymodule_export]
-    use super::files::{create_or_replace_file, find_lock_holder, inspect_member_dir, read_small_file};
+    use super::files::{find_lock_holder, inspect_member_dir, read_small_file, replace_file};
     #[pymodule_export]
     use super::location::{clean_local_path, clean_repository_path, is_object_url, is_repository, resolve_path};
     #[pymodule_export]
     use super::logging::{next_log_record, set_log_level};
     #[pymodule_export]
-    use super::put_back::{PyPutBackPlan, plan_and_optionally_put_back};
+    use super::put_back::{PyPutBackPlan, plan_put_back};
     #[pymodule_export]
     use super::repository::{
         add_drill_result, check_repository, find_backup, list_repository, plan_drill, prune_backups,
@@ -57,11 +56,10 @@ mod _core {
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
-    use super::rules::{file_name_timestamp, format_age, format_size, kind_of_extension, read_recipients};
+    use super::rules::{format_age, format_size, kind_of_extension, now_stamp, read_recipients};
     #[pymodule_export]
     use super::snapshot::{
-        PyKeyCursor, PySnapshotReader, check_database_and_get_status, make_snapshot_and_get_last_revision,
-        open_snapshot, verify_snapshot,
+        PyKeyCursor, PySnapshotReader, make_snapshot, open_snapshot, snapshot_status, verify_snapshot,
     };
     #[pymodule_export]
     use super::work::PyStartableTask;

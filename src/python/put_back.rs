@@ -1,5 +1,5 @@
-//! The Python function `plan_and_optionally_put_back`, and the class `PutBackPlan`. They write the keys of a snapshot
-//! into a running cluster.
+//! The Python function `plan_put_back`, and the class `PutBackPlan`. They write the keys of a snapshot into a running
+//! cluster.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -7,15 +7,15 @@ use std::time::Duration;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use super::access::ClusterAccessFromPython;
+use super::access::PyAccess;
 use super::results::dict;
-use super::snapshot::SnapshotInputFromPython;
+use super::snapshot::PySnapshotInput;
 use super::work::{PyStartableTask, TaskReporter};
 use crate::commands::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 
 /// Maximum time that a cancelled task waits for the answer to its last transaction.
 const CLEANUP_TIME: Duration = Duration::from_millis(500);
-/// Maximum number of planned changes that one call of [`PyPutBackPlan::get_batch_of_changes`] returns.
+/// Maximum number of planned changes that one call of [`PyPutBackPlan::changes_from`] returns.
 const MAX_CHANGES_PER_CALL: usize = 1024;
 
 /// A Python object with the planned changes to the keys of a cluster. The public Python class `PutBackPlan` uses this
@@ -33,10 +33,10 @@ pub(super) struct PyPutBackPlan {
 #[pyfunction]
 #[pyo3(signature = (snapshot, *, access, prefixes, revision, delete_extra, skip_hash_check, apply_plan))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
-pub(super) fn plan_and_optionally_put_back(
+pub(super) fn plan_put_back(
     py: Python<'_>,
-    snapshot: SnapshotInputFromPython<'_>,
-    access: ClusterAccessFromPython,
+    snapshot: PySnapshotInput<'_>,
+    access: PyAccess,
     prefixes: Vec<Vec<u8>>,
     revision: Option<i64>,
     delete_extra: bool,
@@ -44,23 +44,23 @@ pub(super) fn plan_and_optionally_put_back(
     apply_plan: bool,
 ) -> PyResult<PyStartableTask> {
     let snapshot = snapshot.into_argument(py)?;
-    let access = access.into_cluster_access()?;
+    let access = access.into_access()?;
     let options = PutBackOptions { access, prefixes, revision, delete_extra, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
         let plan = PutBackPlan::new(snapshot.parse()?, &options, &*reporter).await?;
         let report = Arc::default();
         if apply_plan {
-            plan.apply_planned_changes(&report, &*reporter).await?;
+            plan.apply(&report, &*reporter).await?;
         }
         let last_report = Mutex::new(apply_plan.then_some(report));
         Ok(PyPutBackPlan { plan: Arc::new(plan), last_report })
     };
-    Ok(PyStartableTask::from_async_function(CLEANUP_TIME, work))
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
 }
 
 #[pymethods]
 impl PyPutBackPlan {
-    fn plan_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+    fn properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let PutBackPlan { counts, snapshot_revision, cluster_revision, endpoint, warnings, .. } = &*self.plan;
         Ok(dict!(
             py,
@@ -74,25 +74,24 @@ impl PyPutBackPlan {
 
     /// Returns at most 1024 planned changes, with the fields of the Python class `PlannedKeyChange`. `first_index` is
     /// the index of the first returned change. An empty list means that there are no more changes.
-    fn get_batch_of_changes(&self, first_index: usize) -> Vec<PlannedChange> {
+    fn changes_from(&self, first_index: usize) -> Vec<PlannedChange> {
         self.plan.changes.iter().skip(first_index).take(MAX_CHANGES_PER_CALL).cloned().collect()
     }
 
     /// Creates a task that writes the planned changes to the cluster. The task returns a report.
-    #[pyo3(name = "apply")]
-    fn create_apply_task(&self) -> PyStartableTask {
+    fn apply(&self) -> PyStartableTask {
         let (plan, report) = (Arc::clone(&self.plan), Arc::default());
         *self.last_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&report));
         // The task keeps its own reference to its report. If an event handler calls `apply` again, `self.last_report`
         // becomes the report of the new task.
-        PyStartableTask::from_async_function(CLEANUP_TIME, |reporter| async move {
-            plan.apply_planned_changes(&report, &*reporter).await?;
+        PyStartableTask::with_runtime(CLEANUP_TIME, |reporter| async move {
+            plan.apply(&report, &*reporter).await?;
             Ok(clone_content(&report))
         })
     }
 
     /// Returns the current report of the last task that wrote the changes, or `None` if there was no such task.
-    fn last_apply_report(&self) -> Option<PutBackReport> {
+    fn last_report(&self) -> Option<PutBackReport> {
         clone_content(&self.last_report).map(|report| clone_content(&report))
     }
 }

@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 
 use super::access::PyIdentities;
 use super::work::PyStartableTask;
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::Result;
 use crate::commands::check::{MaxAges, check};
 use crate::commands::drill;
@@ -24,9 +24,7 @@ fn open(path: &Path) -> Result<Repository> {
 #[pyo3(signature = (path, *, identities, read_all))]
 pub(super) fn list_repository(path: PathBuf, identities: PyIdentities, read_all: bool) -> PyStartableTask {
     let options = ListOptions { identities: identities.0, read_all };
-    PyStartableTask::from_blocking_function(move |progress| {
-        list(&open(&path)?, &options, current_unix_seconds(), progress)
-    })
+    PyStartableTask::blocking(move |progress| list(&open(&path)?, &options, now_seconds(), progress))
 }
 
 /// Creates a task that checks a repository. The ages are in seconds.
@@ -41,15 +39,13 @@ pub(super) fn check_repository(
 ) -> PyStartableTask {
     let options = ListOptions { identities: identities.0, read_all };
     let max_ages = MaxAges { data: max_age, drill: max_drill_age };
-    PyStartableTask::from_blocking_function(move |progress| {
-        check(&open(&path)?, &options, max_ages, current_unix_seconds(), progress)
-    })
+    PyStartableTask::blocking(move |progress| check(&open(&path)?, &options, max_ages, now_seconds(), progress))
 }
 
 /// Rules of `prune`, from a Python dictionary.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-pub(super) struct KeepRulesFromPython {
+pub(super) struct PyKeepRules {
     last: usize,
     hourly: usize,
     daily: usize,
@@ -63,16 +59,14 @@ pub(super) struct KeepRulesFromPython {
 #[pyo3(signature = (path, rules, *, identities, dry_run))]
 pub(super) fn prune_backups(
     path: PathBuf,
-    rules: KeepRulesFromPython,
+    rules: PyKeepRules,
     identities: PyIdentities,
     dry_run: bool,
 ) -> PyStartableTask {
-    let KeepRulesFromPython { last, hourly, daily, weekly, monthly, within_seconds } = rules;
+    let PyKeepRules { last, hourly, daily, weekly, monthly, within_seconds } = rules;
     let rules = KeepRules { last, hourly, daily, weekly, monthly, within_seconds };
     let options = PruneOptions { rules, identities: identities.0, dry_run };
-    PyStartableTask::from_blocking_function(move |progress| {
-        prune(&open(&path)?, &options, current_unix_seconds(), progress)
-    })
+    PyStartableTask::blocking(move |progress| prune(&open(&path)?, &options, now_seconds(), progress))
 }
 
 /// Creates a task that stores the result of a test restore that has just ended.
@@ -87,9 +81,8 @@ pub(super) fn add_drill_result(
     failure: Option<String>,
     warnings: Vec<String>,
 ) -> PyStartableTask {
-    let result =
-        DrillResult { backup, revision, finished_at: current_unix_seconds(), seconds, members, failure, warnings };
-    PyStartableTask::from_blocking_function(move |_| open(&path)?.add_drill_result(&result).map(|()| result))
+    let result = DrillResult { backup, revision, finished_at: now_seconds(), seconds, members, failure, warnings };
+    PyStartableTask::blocking(move |_| open(&path)?.add_drill_result(&result).map(|()| result))
 }
 
 /// Creates a task that chooses the data for a drill of a repository.
@@ -103,15 +96,13 @@ pub(super) fn plan_drill(
     identities: PyIdentities,
 ) -> PyStartableTask {
     let selection = Selection { at, revision, flag_suffix: "" };
-    PyStartableTask::from_blocking_function(move |progress| {
-        drill::plan(&open(&path)?, selection, is_random, &identities.0, progress)
-    })
+    PyStartableTask::blocking(move |progress| drill::plan(&open(&path)?, selection, is_random, &identities.0, progress))
 }
 
 /// Creates a task that finds the repository that lists an archive, and its backup.
 #[pyfunction]
 pub(super) fn find_backup(archive: PathBuf) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |progress| {
+    PyStartableTask::blocking(move |progress| {
         let found = drill::find_backup(&Location::parse(&archive)?, progress)?;
         Ok(found.map(|(repository, backup)| (repository.to_path().into_os_string(), backup)))
     })

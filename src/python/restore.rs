@@ -8,7 +8,7 @@ use super::access::PyIdentities;
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::{Error, Result};
 use crate::commands::restore::{
-    AuthAndLeaseOptions, MoveHooks, NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions, restore,
+    MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
 };
 use crate::snapshot::raft::BootstrapConfig;
 use crate::storage::Location;
@@ -17,7 +17,7 @@ use crate::storage::Location;
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
-pub(super) struct RestoreOptionsFromPython {
+pub(super) struct PyRestoreOptions {
     at: Option<u64>,
     is_age: bool,
     data_dir: PathBuf,
@@ -43,9 +43,9 @@ pub(super) struct RestoreOptionsFromPython {
     dry_run: bool,
 }
 
-impl RestoreOptionsFromPython {
+impl PyRestoreOptions {
     /// Converts the Python options to the type that the `restore` module uses.
-    fn into_restore_options(self) -> Result<RestoreOptions> {
+    fn into_options(self) -> Result<RestoreOptions> {
         let initial_advertise_peer_urls = match self.initial_advertise_peer_urls {
             Some(urls) => urls,
             None => BootstrapConfig::listed_urls(&self.name, &self.initial_cluster)?,
@@ -54,7 +54,7 @@ impl RestoreOptionsFromPython {
             at: self.at,
             is_age: self.is_age,
             data_dir: self.data_dir,
-            existing: parse_non_empty_data_dir_policy(&self.existing)?,
+            existing: parse_policy(&self.existing)?,
             copy_entries: self.copy_entries,
             owner: self.owner,
             wal_dir: self.wal_dir,
@@ -75,18 +75,18 @@ impl RestoreOptionsFromPython {
                 prefixes: self.prefixes,
                 exclude_prefixes: self.exclude_prefixes,
                 compact: self.compact,
-                removals: AuthAndLeaseOptions { disable_auth: self.disable_auth, drop_leases: self.drop_leases },
+                removals: ResetOptions { disable_auth: self.disable_auth, drop_leases: self.drop_leases },
             },
             dry_run: self.dry_run,
         })
     }
 }
 
-fn parse_non_empty_data_dir_policy(text: &str) -> Result<NonEmptyDataDirPolicy> {
+fn parse_policy(text: &str) -> Result<OldDirPolicy> {
     match text {
-        "refuse" => Ok(NonEmptyDataDirPolicy::Refuse),
-        "keep" => Ok(NonEmptyDataDirPolicy::Keep),
-        "discard" => Ok(NonEmptyDataDirPolicy::Discard),
+        "refuse" => Ok(OldDirPolicy::Refuse),
+        "keep" => Ok(OldDirPolicy::Keep),
+        "discard" => Ok(OldDirPolicy::Discard),
         other => {
             Err(Error::invalid_argument(format!("existing: {other:?} is neither \"refuse\", \"keep\" nor \"discard\"")))
         }
@@ -108,16 +108,12 @@ impl MoveHooks for MoveHooksInPython<'_> {
 }
 
 #[pyfunction]
-#[pyo3(signature = (path, options, *, calls_hooks_around_move))]
-pub(super) fn restore_snapshot(
-    path: PathBuf,
-    options: RestoreOptionsFromPython,
-    calls_hooks_around_move: bool,
-) -> Result<PyStartableTask> {
-    let options = options.into_restore_options()?;
+#[pyo3(signature = (path, options, *, has_hooks))]
+pub(super) fn restore_snapshot(path: PathBuf, options: PyRestoreOptions, has_hooks: bool) -> Result<PyStartableTask> {
+    let options = options.into_options()?;
     let work = move |reporter: &TaskReporter| {
-        let hooks: &dyn MoveHooks = if calls_hooks_around_move { &MoveHooksInPython(reporter) } else { &NoMoveHooks };
+        let hooks: &dyn MoveHooks = if has_hooks { &MoveHooksInPython(reporter) } else { &NoMoveHooks };
         restore(&Location::parse(&path)?, &options, reporter, hooks)
     };
-    Ok(PyStartableTask::from_blocking_function(work))
+    Ok(PyStartableTask::blocking(work))
 }

@@ -25,11 +25,9 @@ use crate::commands::restore::RestoreReport;
 use crate::member::{MemberInspection, MemberLockHolder};
 use crate::repository::timeline::{DamagedFile, Gap, Range, Span};
 use crate::repository::{DrillResult, StoredBackup};
-use crate::snapshot::read::{
-    KeyMetadataAndValueHash, KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey,
-};
+use crate::snapshot::read::{KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey, VersionDigest};
 use crate::snapshot::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
-use crate::snapshot::verify::{StatusAndWarnings, VerifyReport};
+use crate::snapshot::verify::{StatusReport, VerifyReport};
 
 /// Creates a Python `dict`, for example `dict!(py, size: 7, name: "a")`.
 macro_rules! dict {
@@ -41,7 +39,7 @@ macro_rules! dict {
 }
 pub(super) use dict;
 
-/// Implements [`IntoPyObject`] for a type with the given conversion, or for a list of types with [`serialize_to_dict`].
+/// Implements [`IntoPyObject`] for a type with the given conversion, or for a list of types with [`fill_dict`].
 macro_rules! into_python {
     ($type:ty, |$py:ident, $value:ident| $conversion:expr) => {
         impl<'py> IntoPyObject<'py> for $type {
@@ -56,14 +54,14 @@ macro_rules! into_python {
         }
     };
     ($($type:ty),*) => {
-        $(into_python!($type, |py, report| serialize_to_dict(&report, dict!(py))?);)*
+        $(into_python!($type, |py, report| fill_dict(&report, dict!(py))?);)*
     };
 }
 
 /// Adds the serialized fields of `report` to `other_fields`, and returns this `dict`.
 ///
 /// Paths must be in `other_fields`, because serde refuses those that are not valid UTF-8.
-pub(super) fn serialize_to_dict<'py>(
+pub(super) fn fill_dict<'py>(
     report: &impl Serialize,
     other_fields: Bound<'py, PyDict>,
 ) -> PyResult<Bound<'py, PyDict>> {
@@ -74,17 +72,17 @@ pub(super) fn serialize_to_dict<'py>(
 // Results for snapshot files and data directories.
 
 into_python!(RecordingReport);
-into_python!(BackupReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
-into_python!(VerifyReport, |py, report| serialize_to_dict(&report, dict!(py, path: report.path.as_os_str()))?);
-into_python!(StatusAndWarnings, |py, found| serialize_to_dict(&found.status, dict!(py, warnings: found.warnings))?);
+into_python!(BackupReport, |py, report| fill_dict(&report, dict!(py, path: report.path.as_os_str()))?);
+into_python!(VerifyReport, |py, report| fill_dict(&report, dict!(py, path: report.path.as_os_str()))?);
+into_python!(StatusReport, |py, found| fill_dict(&found.status, dict!(py, warnings: found.warnings))?);
 into_python!(RestoreReport, |py, report| {
     let (path, data_dir, wal_dir) = (report.path.as_os_str(), report.data_dir.as_os_str(), report.wal_dir.as_os_str());
-    serialize_to_dict(&report, dict!(py, path: path, data_dir: data_dir, wal_dir: wal_dir, replaced: &report.replaced))?
+    fill_dict(&report, dict!(py, path: path, data_dir: data_dir, wal_dir: wal_dir, replaced: &report.replaced))?
 });
 into_python!(MemberInspection, |py, found| {
     let (data_dir, wal_dir) = (found.data_dir.as_os_str(), found.wal_dir.as_os_str());
-    let in_use = found.in_use.as_ref().map(MemberLockHolder::describe_lock_holder);
-    serialize_to_dict(&found, dict!(py, data_dir: data_dir, wal_dir: wal_dir, in_use: in_use))?
+    let in_use = found.in_use.as_ref().map(MemberLockHolder::describe);
+    fill_dict(&found, dict!(py, data_dir: data_dir, wal_dir: wal_dir, in_use: in_use))?
 });
 
 // Results for repositories.
@@ -122,7 +120,7 @@ into_python!(DrillPlan, |py, plan| {
     let (path, at) = (location.to_path().into_os_string(), at.map(format_rfc3339));
     dict!(py, path: path, backup: backup, at: at, revision: revision, likely_revision: likely_revision, is_recorded: is_recorded)
 });
-into_python!(StoredBackup, |py, backup| serialize_to_dict(
+into_python!(StoredBackup, |py, backup| fill_dict(
     &backup,
     dict!(py, path: backup.location.to_path().into_os_string())
 )?);
@@ -146,7 +144,7 @@ into_python!(StoredRole, |py, role| {
     dict!(py, name: String::from_utf8_lossy(&role.name), permissions: role.permissions)
 });
 into_python!(StoredPermission, |py, permission| {
-    dict!(py, kind: permission.permission_type_name(), key: permission.key, range_end: permission.range_end)
+    dict!(py, kind: permission.type_name(), key: permission.key, range_end: permission.range_end)
 });
 into_python!(ClusterMetadata, |py, metadata| {
     // The keys and the remaining time of a lease are left out, because they differ between a snapshot and a cluster.
@@ -170,7 +168,7 @@ into_python!(KeySpaceHash, RevisionSpanStats);
 into_python!(KeyVersion, |py, row| (row.key, row.value, row.create_revision, row.mod_revision, row.version, row.lease));
 into_python!(TopKey, |py, top| (top.key, top.number));
 into_python!(KeySpaceStats, |py, stats| {
-    let to_dict = |(prefix, group): (Vec<u8>, _)| serialize_to_dict(&group, dict!(py, prefix: prefix));
+    let to_dict = |(prefix, group): (Vec<u8>, _)| fill_dict(&group, dict!(py, prefix: prefix));
     dict!(
         py,
         revision: stats.revision,
@@ -190,14 +188,14 @@ into_python!(Comparison, |py, comparison| {
     dict!(py, revision_a: revision_a, revision_b: revision_b, counts: counts, metadata: metadata, warnings: warnings)
 });
 into_python!(KeyDifference, |py, difference| {
-    let to_entry = |found: KeyMetadataAndValueHash, value: Option<Vec<u8>>| {
-        let KeyMetadataAndValueHash { create_revision, mod_revision, version, lease, .. } = found;
+    let to_entry = |found: VersionDigest, value: Option<Vec<u8>>| {
+        let VersionDigest { create_revision, mod_revision, version, lease, .. } = found;
         (&difference.key, value.unwrap_or_default(), create_revision, mod_revision, version, lease)
     };
     dict!(
         py,
         key: &difference.key,
-        change: difference.change.change_kind_name(),
+        change: difference.change.name(),
         a: difference.a.map(|found| to_entry(found, difference.value_a)),
         b: difference.b.map(|found| to_entry(found, difference.value_b)),
         size_a: difference.a.map(|found| found.size),
@@ -206,10 +204,10 @@ into_python!(KeyDifference, |py, difference| {
 });
 into_python!(PlannedChange, |py, change| {
     let PlannedChange { key, action, size, mod_revision, .. } = change;
-    dict!(py, key: key, action: action.action_name(), size: size, mod_revision: mod_revision)
+    dict!(py, key: key, action: action.name(), size: size, mod_revision: mod_revision)
 });
 into_python!(KeyConflict, |py, conflict| {
     let KeyConflict { key, action, planned, found } = conflict;
-    dict!(py, key: key, action: action.action_name(), planned: planned, found: found)
+    dict!(py, key: key, action: action.name(), planned: planned, found: found)
 });
-into_python!(PutBackReport, |py, report| serialize_to_dict(&report, dict!(py, conflicts: report.conflicts.clone()))?);
+into_python!(PutBackReport, |py, report| fill_dict(&report, dict!(py, conflicts: report.conflicts.clone()))?);

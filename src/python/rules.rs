@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
-use crate::base::clock::{current_unix_seconds, format_file_name_timestamp};
+use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::Result;
 use crate::snapshot::file::SnapshotFileFormat;
 use crate::storage::encryption::Recipients;
@@ -23,14 +23,14 @@ pub(super) fn format_age(seconds: u64) -> String {
 
 /// Returns the current time for the name of a file, for example `20261122T230000Z`.
 #[pyfunction]
-pub(super) fn file_name_timestamp() -> String {
-    format_file_name_timestamp(current_unix_seconds())
+pub(super) fn now_stamp() -> String {
+    format_stamp(now_seconds())
 }
 
 /// Returns the format of a backup whose name ends with this extension, for example `tar.gz` for `tgz`.
 #[pyfunction]
 pub(super) fn kind_of_extension(extension: PathBuf) -> Option<&'static str> {
-    Some(SnapshotFileFormat::from_extension(extension.to_str()?)?.extension_without_dot())
+    Some(SnapshotFileFormat::from_extension(extension.to_str()?)?.extension())
 }
 
 /// Reads the public keys in a file or pipe.

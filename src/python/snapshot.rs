@@ -10,9 +10,9 @@ use pyo3::types::PyDict;
 
 use super::access::PyIdentities;
 use super::arrow::PySnapshotTable;
-use super::error::snapshot_closed_error;
+use super::error::closed_error;
 use super::results::dict;
-use super::work::{PyStartableTask, ValueForPython};
+use super::work::{PyStartableTask, PyValue};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{NoProgress, Progress};
 use crate::base::version::EtcdVersion;
@@ -28,8 +28,8 @@ use crate::storage::Location;
 /// Creates a task that describes the content of a snapshot file.
 #[pyfunction]
 #[pyo3(signature = (path, *, identities))]
-pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |reporter| status(&Location::parse(&path)?, &identities.0, reporter))
+pub(super) fn snapshot_status(path: PathBuf, identities: PyIdentities) -> PyStartableTask {
+    PyStartableTask::blocking(move |reporter| status(&Location::parse(&path)?, &identities.0, reporter))
 }
 
 /// Creates a task that checks whether a snapshot file is damaged.
@@ -37,14 +37,13 @@ pub(super) fn check_database_and_get_status(path: PathBuf, identities: PyIdentit
 #[pyo3(signature = (path, *, identities, skip_hash_check))]
 pub(super) fn verify_snapshot(path: PathBuf, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
-    PyStartableTask::from_blocking_function(move |reporter| verify(&Location::parse(&path)?, &options, reporter))
+    PyStartableTask::blocking(move |reporter| verify(&Location::parse(&path)?, &options, reporter))
 }
 
 /// Creates a snapshot for tests from changes of keys, and returns the revision of the snapshot. Each change is a key
 /// with its new value, or with `None` to delete the key.
 #[pyfunction]
-#[pyo3(name = "make_snapshot")]
-pub(super) fn make_snapshot_and_get_last_revision(
+pub(super) fn make_snapshot(
     py: Python<'_>,
     path: PathBuf,
     changes: Vec<(PyBackedBytes, Option<PyBackedBytes>)>,
@@ -53,20 +52,20 @@ pub(super) fn make_snapshot_and_get_last_revision(
         .iter()
         .map(|(key, value)| KeyChange { key: key.to_vec(), value: value.as_ref().map(|value| value.to_vec()) })
         .collect();
-    Ok(py.detach(|| crate::snapshot::compose::make_snapshot_and_get_last_revision(&path, &changes))?)
+    Ok(py.detach(|| crate::snapshot::compose::make_snapshot(&path, &changes))?)
 }
 
 /// A range of keys, from a Python dictionary.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-struct KeyRangeFromPython {
+struct PyKeyRange {
     prefix: Option<Vec<u8>>,
     start: Option<Vec<u8>>,
     end: Option<Vec<u8>>,
 }
 
-impl KeyRangeFromPython {
-    fn into_key_range(self) -> Result<KeyRange> {
+impl PyKeyRange {
+    fn into_range(self) -> Result<KeyRange> {
         match self {
             Self { prefix: Some(prefix), start: None, end: None } => Ok(KeyRange::with_prefix(&prefix)),
             Self { prefix: None, start, end } => Ok(KeyRange::between(&start.unwrap_or_default(), end.as_deref())),
@@ -78,7 +77,7 @@ impl KeyRangeFromPython {
 /// A Python object for an open snapshot. The public Python class `Snapshot` uses this object.
 ///
 /// Methods that may read the whole snapshot return a task. All other methods are fast. But some of them need the key
-/// index, so `build_index_in_memory` must run before them.
+/// index, so `build_index` must run before them.
 #[pyclass(name = "SnapshotReader", module = "dcos_etcd._core", frozen)]
 pub(super) struct PySnapshotReader {
     path: PathBuf,
@@ -94,21 +93,21 @@ pub(super) struct PyKeyCursor(KeyCursor);
 /// A snapshot argument from Python: either an open snapshot or a tuple `(path, at, identities)`. `path` names a file or
 /// repository, and `at` is an optional Unix time in seconds.
 #[derive(FromPyObject)]
-pub(super) enum SnapshotInputFromPython<'py> {
+pub(super) enum PySnapshotInput<'py> {
     Reader(Bound<'py, PySnapshotReader>),
     Path(PathBuf, Option<u64>, PyIdentities),
 }
 
-/// A [`SnapshotInputFromPython`] that a task can own.
+/// A [`PySnapshotInput`] that a task can own.
 pub(super) enum SnapshotArgument {
     Reader(Arc<SnapshotReader>),
     Path(PathBuf, Option<u64>, PyIdentities),
 }
 
-impl SnapshotInputFromPython<'_> {
+impl PySnapshotInput<'_> {
     pub(super) fn into_argument(self, py: Python<'_>) -> PyResult<SnapshotArgument> {
         match self {
-            Self::Reader(reader) => reader.get().get_open_snapshot(py).map(SnapshotArgument::Reader),
+            Self::Reader(reader) => reader.get().reader(py).map(SnapshotArgument::Reader),
             Self::Path(path, at, identities) => Ok(SnapshotArgument::Path(path, at, identities)),
         }
     }
@@ -127,30 +126,30 @@ impl SnapshotArgument {
 }
 
 impl PySnapshotReader {
-    pub(super) fn get_open_snapshot(&self, py: Python<'_>) -> PyResult<Arc<SnapshotReader>> {
+    pub(super) fn reader(&self, py: Python<'_>) -> PyResult<Arc<SnapshotReader>> {
         let held = self.store.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        held.map_or_else(|| Err(snapshot_closed_error(py, &self.path)), Ok)
+        held.map_or_else(|| Err(closed_error(py, &self.path)), Ok)
     }
 
     /// Calls `read_snapshot` with the open snapshot, without the GIL. `read_snapshot` must be fast, because it can't be
     /// cancelled.
-    fn read_without_gil<T: Send>(
+    fn read_detached<T: Send>(
         &self,
         py: Python<'_>,
         read_snapshot: impl FnOnce(&Arc<SnapshotReader>) -> Result<T> + Send,
     ) -> PyResult<T> {
-        let store = self.get_open_snapshot(py)?;
+        let store = self.reader(py)?;
         Ok(py.detach(|| read_snapshot(&store))?)
     }
 
     /// Creates a task that calls `work` with the open snapshot.
-    fn create_task<T: ValueForPython>(
+    fn create_task<T: PyValue>(
         &self,
         py: Python<'_>,
         work: impl FnOnce(&SnapshotReader, &dyn Progress) -> Result<T> + Send + 'static,
     ) -> PyResult<PyStartableTask> {
-        let store = self.get_open_snapshot(py)?;
-        Ok(PyStartableTask::from_blocking_function(move |reporter| work(&store, reporter)))
+        let store = self.reader(py)?;
+        Ok(PyStartableTask::blocking(move |reporter| work(&store, reporter)))
     }
 }
 
@@ -163,7 +162,7 @@ pub(super) fn open_snapshot(
     keep_history: bool,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    PyStartableTask::from_blocking_function(move |reporter| {
+    PyStartableTask::blocking(move |reporter| {
         let location = Location::parse(&path)?;
         let input = Input::Stored { location, at: at_unix_seconds, keep_history, identities: identities.0 };
         let Opened { reader, revision, .. } = input.open(revision, "", reporter)?;
@@ -183,11 +182,11 @@ impl PySnapshotReader {
         self.store.lock().unwrap_or_else(PoisonError::into_inner).is_none()
     }
 
-    fn snapshot_properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let store = self.get_open_snapshot(py)?;
+    fn properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let store = self.reader(py)?;
         Ok(dict!(
             py,
-            kind: store.format().extension_without_dot(),
+            kind: store.format().extension(),
             warnings: store.warnings(),
             revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
             chosen_revision: self.chosen_revision,
@@ -199,12 +198,12 @@ impl PySnapshotReader {
 
     /// Returns the members, alarms, users, roles and versions in the snapshot. The list of leases is empty, see
     /// `read_leases`.
-    fn cluster_metadata_without_leases(&self, py: Python<'_>) -> PyResult<ClusterMetadata> {
-        self.read_without_gil(py, |store| read_metadata(store))
+    fn metadata(&self, py: Python<'_>) -> PyResult<ClusterMetadata> {
+        self.read_detached(py, |store| read_metadata(store))
     }
 
-    fn compute_size_in_use(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
-        self.create_task(py, SnapshotReader::compute_size_in_use)
+    fn size_in_use(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, SnapshotReader::size_in_use)
     }
 
     fn read_leases(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
@@ -212,110 +211,103 @@ impl PySnapshotReader {
     }
 
     /// Raises an exception if the revision was compacted, does not exist yet or is not positive.
-    fn check_revision_is_readable(&self, py: Python<'_>, revision: i64) -> PyResult<()> {
-        self.get_open_snapshot(py)?.resolve_revision(Some(revision))?;
+    fn check_revision(&self, py: Python<'_>, revision: i64) -> PyResult<()> {
+        self.reader(py)?.resolve_revision(Some(revision))?;
         Ok(())
     }
 
     /// Returns whether the key index was already built.
-    fn is_key_index_built(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(self.get_open_snapshot(py)?.get_index_if_complete().is_some())
+    fn has_index(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.reader(py)?.built_index().is_some())
     }
 
     /// Creates a task that builds the key index. The index exists only in this reader, and is not written to a file.
-    fn build_index_in_memory(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
-        self.create_task(py, |store, progress| store.get_or_build_index(progress).map(|_| None::<()>))
+    fn build_index(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, |store, progress| store.ensure_index(progress).map(|_| None::<()>))
     }
 
     #[pyo3(signature = (key_range, *, revision))]
-    fn count_live_keys(&self, py: Python<'_>, key_range: KeyRangeFromPython, revision: Option<i64>) -> PyResult<u64> {
-        self.read_without_gil(py, |store| store.count_live_keys(&key_range.into_key_range()?, revision, &NoProgress))
+    fn count_keys(&self, py: Python<'_>, key_range: PyKeyRange, revision: Option<i64>) -> PyResult<u64> {
+        self.read_detached(py, |store| store.count_keys(&key_range.into_range()?, revision, &NoProgress))
     }
 
     fn contains_key(&self, py: Python<'_>, key: &[u8], revision: Option<i64>) -> PyResult<bool> {
-        self.read_without_gil(py, |store| store.contains_key(key, revision, &NoProgress))
+        self.read_detached(py, |store| store.contains_key(key, revision, &NoProgress))
     }
 
     fn get_key(&self, py: Python<'_>, key: &[u8], revision: Option<i64>) -> PyResult<Option<KeyVersion>> {
-        self.read_without_gil(py, |store| store.get_key(key, revision, &NoProgress))
+        self.read_detached(py, |store| store.get_key(key, revision, &NoProgress))
     }
 
     /// Creates a task that returns the same as `get_key`. The task builds the index if it needs it.
-    fn get_key_in_task(&self, py: Python<'_>, key: Vec<u8>, revision: Option<i64>) -> PyResult<PyStartableTask> {
+    fn get_key_task(&self, py: Python<'_>, key: Vec<u8>, revision: Option<i64>) -> PyResult<PyStartableTask> {
         self.create_task(py, move |store, progress| store.get_key(&key, revision, progress))
     }
 
-    fn read_key_history(&self, py: Python<'_>, key: Vec<u8>) -> PyResult<PyStartableTask> {
-        self.create_task(py, move |store, progress| store.read_key_history(&key, progress))
+    fn history(&self, py: Python<'_>, key: Vec<u8>) -> PyResult<PyStartableTask> {
+        self.create_task(py, move |store, progress| store.history(&key, progress))
     }
 
     #[pyo3(signature = (key_range, *, revision, limit, keys_only))]
-    fn open_key_cursor(
+    fn cursor(
         &self,
         py: Python<'_>,
-        key_range: KeyRangeFromPython,
+        key_range: PyKeyRange,
         revision: Option<i64>,
         limit: Option<u64>,
         keys_only: bool,
     ) -> PyResult<PyKeyCursor> {
-        let cursor = self.read_without_gil(py, |store| {
-            let range = key_range.into_key_range()?;
+        let cursor = self.read_detached(py, |store| {
+            let range = key_range.into_range()?;
             KeyCursor::new(Arc::clone(store), &range, revision, limit, keys_only, &NoProgress)
         })?;
         Ok(PyKeyCursor(cursor))
     }
 
     #[pyo3(signature = (*, revision, etcd_version))]
-    fn compute_hash_kv(
+    fn hash_kv(
         &self,
         py: Python<'_>,
         revision: Option<i64>,
         etcd_version: Option<String>,
     ) -> PyResult<PyStartableTask> {
-        let parse_version = |text: &str| {
+        let parse = |text: &str| {
             let unknown = || Error::invalid_argument(format!("etcd_version: {text:?} is not a version such as 3.5.30"));
-            EtcdVersion::parse_version(text).map(HashKvVariant::select_hash_kv_variant).ok_or_else(unknown)
+            EtcdVersion::parse(text).map(HashKvVariant::for_version).ok_or_else(unknown)
         };
         self.create_task(py, move |store, progress| {
-            let variant = etcd_version.as_deref().map(parse_version).transpose()?.unwrap_or_default();
-            store.compute_hash_kv(revision, variant, progress)
+            let variant = etcd_version.as_deref().map(parse).transpose()?.unwrap_or_default();
+            store.hash_kv(revision, variant, progress)
         })
     }
 
     #[pyo3(signature = (key_ranges, *, revision, prefix_depth, top_count, max_revision_spans))]
-    fn compute_key_and_version_stats(
+    fn stats(
         &self,
         py: Python<'_>,
-        key_ranges: Vec<KeyRangeFromPython>,
+        key_ranges: Vec<PyKeyRange>,
         revision: Option<i64>,
         prefix_depth: usize,
         top_count: usize,
         max_revision_spans: usize,
     ) -> PyResult<PyStartableTask> {
-        let ranges = key_ranges.into_iter().map(KeyRangeFromPython::into_key_range).collect::<Result<Vec<_>>>()?;
+        let ranges = key_ranges.into_iter().map(PyKeyRange::into_range).collect::<Result<Vec<_>>>()?;
         self.create_task(py, move |store, progress| {
-            store.compute_key_and_version_stats(
-                &ranges,
-                revision,
-                prefix_depth,
-                top_count,
-                max_revision_spans,
-                progress,
-            )
+            store.stats(&ranges, revision, prefix_depth, top_count, max_revision_spans, progress)
         })
     }
 
     #[pyo3(signature = (key_range, *, revision, history, keys_only))]
-    fn to_arrow_table(
+    fn to_arrow(
         &self,
         py: Python<'_>,
-        key_range: KeyRangeFromPython,
+        key_range: PyKeyRange,
         revision: Option<i64>,
         history: bool,
         keys_only: bool,
     ) -> PyResult<PySnapshotTable> {
-        let store = self.get_open_snapshot(py)?;
-        let (range, revision) = (key_range.into_key_range()?, store.resolve_revision(revision)?);
+        let store = self.reader(py)?;
+        let (range, revision) = (key_range.into_range()?, store.resolve_revision(revision)?);
         Ok(PySnapshotTable { store, range, revision, all_revisions: history, keys_only })
     }
 }
@@ -324,7 +316,7 @@ impl PySnapshotReader {
 impl PyKeyCursor {
     /// Returns the next keys with their values and revisions. An empty list means that there are no more keys.
     fn next_entries(&mut self, py: Python<'_>) -> Result<Vec<KeyVersion>> {
-        py.detach(|| self.0.next_key_values(&NoProgress))
+        py.detach(|| self.0.next_versions(&NoProgress))
     }
 
     /// Returns the next keys without their values. The keys come from the index, so no values are read. An empty list

@@ -23,11 +23,11 @@ use tokio::runtime::Builder;
 use tokio::sync::watch;
 use tokio::time::{interval, timeout};
 
-use super::error::thread_start_error;
+use super::error::thread_error;
 use super::logging;
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
-use crate::base::threads::{CancelFlag, check_can_start_thread, start_named_thread, use_cancel_flag_for_this_thread};
+use crate::base::threads::{CancelFlag, check_thread_limit, set_cancel_flag, spawn_named};
 
 /// Time between two progress events of a stage, and between two checks whether a task was cancelled. It is short enough
 /// for a fast reaction to Ctrl-C.
@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Without the pause, the caller's polling loop would use a whole processor core.
 const THREAD_END_PAUSE: Duration = Duration::from_micros(200);
 
-type TaskResult = Result<Box<dyn ValueForPython>>;
+type TaskResult = Result<Box<dyn PyValue>>;
 /// Function that does the work of a task.
 type TaskFunction = Box<dyn FnOnce(Arc<TaskReporter>) -> TaskResult + Send>;
 
@@ -86,25 +86,23 @@ struct TaskEventQueue {
 impl PyStartableTask {
     /// Creates a task that reads and writes files. `work` must report progress regularly, so that the task can be
     /// cancelled.
-    pub(super) fn from_blocking_function<T: ValueForPython>(
-        work: impl FnOnce(&TaskReporter) -> Result<T> + Send + 'static,
-    ) -> Self {
+    pub(super) fn blocking<T: PyValue>(work: impl FnOnce(&TaskReporter) -> Result<T> + Send + 'static) -> Self {
         Self::new(move |reporter| work(&reporter))
     }
 
     /// Creates a task that sends requests to servers. A cancelled task may continue for `cleanup_time`, for example to
     /// delete temporary files.
-    pub(super) fn from_async_function<T: ValueForPython, F: Future<Output = Result<T>>>(
+    pub(super) fn with_runtime<T: PyValue, F: Future<Output = Result<T>>>(
         cleanup_time: Duration,
         work: impl FnOnce(Arc<TaskReporter>) -> F + Send + 'static,
     ) -> Self {
         let work = move |reporter: Arc<TaskReporter>| {
             // Each task has its own Tokio runtime. So a task can pause while an event handler in Python starts and
             // awaits other tasks.
-            let runtime = check_can_start_thread()
+            let runtime = check_thread_limit()
                 .and_then(|()| Builder::new_current_thread().enable_all().build())
                 .map_err(Error::io("connecting to", Path::new("etcd")))?;
-            let work = run_until_done_or_cancelled(&reporter, cleanup_time, work(Arc::clone(&reporter)));
+            let work = run_cancellable(&reporter, cleanup_time, work(Arc::clone(&reporter)));
             let result = runtime.block_on(work);
             // The runtime ends in the background, because it would otherwise wait for DNS requests that get no answer.
             runtime.shutdown_background();
@@ -113,7 +111,7 @@ impl PyStartableTask {
         Self::new(work)
     }
 
-    fn new<T: ValueForPython>(work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static) -> Self {
+    fn new<T: PyValue>(work: impl FnOnce(Arc<TaskReporter>) -> Result<T> + Send + 'static) -> Self {
         let function: TaskFunction = Box::new(move |reporter| {
             logging::subscribe(&reporter);
             Ok(Box::new(work(reporter)?))
@@ -149,7 +147,7 @@ impl PyStartableTask {
     /// Waits until the thread of the task has ended, and returns the result. Returns `None` if there is no thread,
     /// because the task was not started or its result was already returned. After this call, an unstarted task can no
     /// longer be started.
-    fn join_thread_if_any(&self, py: Python<'_>) -> Option<TaskResult> {
+    fn join_thread(&self, py: Python<'_>) -> Option<TaskResult> {
         let TaskState::Running { thread, .. } = mem::replace(&mut *self.lock_state(), TaskState::Ended) else {
             return None;
         };
@@ -161,27 +159,25 @@ impl PyStartableTask {
 
 #[pymethods]
 impl PyStartableTask {
-    /// Starts the task on a new thread. With `pauses_for_event_handlers`, the task waits while Python handles one of
-    /// its events.
-    #[pyo3(signature = (*, pauses_for_event_handlers))]
-    fn start(&self, py: Python<'_>, pauses_for_event_handlers: bool) -> PyResult<()> {
+    /// Starts the task on a new thread. With `pauses`, the task waits while Python handles one of its events.
+    #[pyo3(signature = (*, pauses))]
+    fn start(&self, py: Python<'_>, pauses: bool) -> PyResult<()> {
         let mut state = self.lock_state();
         let TaskState::Unstarted(function) = mem::replace(&mut *state, TaskState::Ended) else {
             return Err(PyRuntimeError::new_err("this task was already started"));
         };
-        let (reporter, events) =
-            TaskReporter::new(Arc::clone(&self.is_cancelled), self.has_ended.clone(), pauses_for_event_handlers);
+        let (reporter, events) = TaskReporter::new(Arc::clone(&self.is_cancelled), self.has_ended.clone(), pauses);
         self.events.lock().unwrap_or_else(PoisonError::into_inner).events = Some(events);
         let cancel_flag = Arc::clone(&self.is_cancelled);
         let end = EndGuard(self.has_ended.clone());
-        let thread = start_named_thread("dcos-etcd-work", move || {
+        let thread = spawn_named("dcos-etcd-work", move || {
             let _end = end;
-            use_cancel_flag_for_this_thread(cancel_flag);
+            set_cancel_flag(cancel_flag);
             function(Arc::new(reporter))
         });
         let started = thread.map(|thread| *state = TaskState::Running { thread, pid: process::id() });
         drop(state);
-        started.map_err(|error| thread_start_error(py, &error))
+        started.map_err(|error| thread_error(py, &error))
     }
 
     fn is_running(&self) -> bool {
@@ -214,7 +210,7 @@ impl PyStartableTask {
         queue.unhandled = Some(event.unhandled);
         // Creating a Python object can start the garbage collector, which runs Python code. So no lock may be held.
         drop(queue);
-        Ok(Some((event.handler_name, event.arguments.into_python_object(py)?)))
+        Ok(Some((event.handler_name, event.arguments.into_object(py)?)))
     }
 
     /// Cancels the task. A cancelled task may continue for a short time, for example to delete temporary files.
@@ -223,22 +219,22 @@ impl PyStartableTask {
     }
 
     /// Cancels the task and waits until it has ended. Returns true if the task succeeded in spite of the cancellation.
-    fn cancel_wait_and_check_success(&self, py: Python<'_>) -> bool {
+    fn shut_down(&self, py: Python<'_>) -> bool {
         self.cancel();
-        drop(self.join_thread_if_any(py));
+        drop(self.join_thread(py));
         self.is_complete.load(Ordering::Relaxed)
     }
 
     /// Waits until the task has ended, and returns its result.
-    fn wait_for_result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let result = self.join_thread_if_any(py).ok_or_else(|| PyRuntimeError::new_err("this task has no result"))?;
-        result?.into_python_object(py)
+    fn wait(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let result = self.join_thread(py).ok_or_else(|| PyRuntimeError::new_err("this task has no result"))?;
+        result?.into_object(py)
     }
 }
 
 /// Runs `work` until it ends or is cancelled. Cancelled work may continue for `cleanup_time`, for example to delete
 /// temporary files.
-async fn run_until_done_or_cancelled<T>(
+async fn run_cancellable<T>(
     reporter: &TaskReporter,
     cleanup_time: Duration,
     work: impl Future<Output = Result<T>>,
@@ -256,12 +252,12 @@ async fn run_until_done_or_cancelled<T>(
 
 /// A value that a task passes to Python: its result, or the tuple of arguments for the handler of an event. The task
 /// does not have the GIL, so the thread that receives the value converts it.
-pub(super) trait ValueForPython: Send + 'static {
-    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
+pub(super) trait PyValue: Send + 'static {
+    fn into_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>>;
 }
 
-impl<T: for<'py> IntoPyObject<'py> + Send + 'static> ValueForPython for T {
-    fn into_python_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
+impl<T: for<'py> IntoPyObject<'py> + Send + 'static> PyValue for T {
+    fn into_object(self: Box<Self>, py: Python<'_>) -> PyResult<Py<PyAny>> {
         (*self).into_py_any(py)
     }
 }
@@ -269,7 +265,7 @@ impl<T: for<'py> IntoPyObject<'py> + Send + 'static> ValueForPython for T {
 /// An event of a running task, for a handler in Python.
 struct TaskEvent {
     handler_name: &'static str,
-    arguments: Box<dyn ValueForPython>,
+    arguments: Box<dyn PyValue>,
     /// Dropping this sender signals to the waiting task that the Python handler has returned. Nothing is ever sent
     /// through the channel.
     unhandled: Sender<()>,
@@ -282,19 +278,15 @@ pub(super) struct TaskReporter {
     changes: watch::Sender<bool>,
     is_cancelled: CancelFlag,
     /// True if the task pauses while the handler of an event runs.
-    pauses_for_event_handlers: bool,
+    pauses: bool,
     last_progress: Mutex<Option<(ProgressStage, Instant)>>,
 }
 
 impl TaskReporter {
     /// Creates a reporter and the queue of its events.
-    fn new(
-        is_cancelled: CancelFlag,
-        changes: watch::Sender<bool>,
-        pauses_for_event_handlers: bool,
-    ) -> (Self, Receiver<TaskEvent>) {
+    fn new(is_cancelled: CancelFlag, changes: watch::Sender<bool>, pauses: bool) -> (Self, Receiver<TaskEvent>) {
         let (events, queue) = channel();
-        (Self { events, changes, is_cancelled, pauses_for_event_handlers, last_progress: Mutex::default() }, queue)
+        (Self { events, changes, is_cancelled, pauses, last_progress: Mutex::default() }, queue)
     }
 
     fn is_cancelled(&self) -> bool {
@@ -310,22 +302,17 @@ impl TaskReporter {
         self.send_event(handler_name, (), true)
     }
 
-    /// Sends an event to its handler in Python. If `pauses_for_event_handlers` is set, waits until the handler has
-    /// returned.
+    /// Sends an event to its handler in Python. If `pauses` is set, waits until the handler has returned.
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the task is cancelled.
-    pub(super) fn send_event_with_optional_pause(
-        &self,
-        handler_name: &'static str,
-        arguments: impl ValueForPython,
-    ) -> Result<()> {
-        self.send_event(handler_name, arguments, self.pauses_for_event_handlers)
+    pub(super) fn emit(&self, handler_name: &'static str, arguments: impl PyValue) -> Result<()> {
+        self.send_event(handler_name, arguments, self.pauses)
     }
 
     /// Sends an event to its handler in Python, and does not wait for the handler. The event is lost if the task was
     /// cancelled.
-    pub(super) fn send_event_without_pause(&self, handler_name: &'static str, arguments: impl ValueForPython) {
+    pub(super) fn emit_nowait(&self, handler_name: &'static str, arguments: impl PyValue) {
         let _ = self.send_event(handler_name, arguments, false);
     }
 
@@ -333,12 +320,7 @@ impl TaskReporter {
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the task is cancelled.
-    fn send_event(
-        &self,
-        handler_name: &'static str,
-        arguments: impl ValueForPython,
-        waits_for_handler: bool,
-    ) -> Result<()> {
+    fn send_event(&self, handler_name: &'static str, arguments: impl PyValue, waits_for_handler: bool) -> Result<()> {
         let (unhandled, handled) = channel();
         let event = TaskEvent { handler_name, arguments: Box::new(arguments), unhandled };
         // Sending fails if Python has deleted the task. The task is then treated as cancelled.
@@ -355,7 +337,7 @@ impl TaskReporter {
 }
 
 impl Progress for TaskReporter {
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
+    fn proceed(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
         // An event is sent for the first and the last report of a stage, and once every `POLL_INTERVAL`.
         let mut last_progress = self.last_progress.lock().unwrap_or_else(PoisonError::into_inner);
         let is_recent =
@@ -365,6 +347,6 @@ impl Progress for TaskReporter {
         }
         *last_progress = Some((stage, Instant::now()));
         drop(last_progress);
-        self.send_event_with_optional_pause("progress", (stage.stage_name(), done_bytes, total_bytes)).is_ok()
+        self.emit("progress", (stage.name(), done_bytes, total_bytes)).is_ok()
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Serialize, Serializer};
 
 use super::timeline::BackupProblem;
-use crate::base::clock::{format_file_name_timestamp, format_rfc3339, parse_file_name_timestamp};
-use crate::base::hex::generate_random_hex;
-use crate::repository::changes::parse_revision_in_file_name;
+use crate::base::clock::{format_rfc3339, format_stamp, parse_stamp};
+use crate::base::hex::random_hex;
+use crate::repository::changes::parse_name_revision;
 use crate::storage::ListedFile;
 use crate::storage::Location;
 
@@ -54,35 +54,35 @@ pub(super) fn serialize_rfc3339<S: Serializer>(unix_seconds: &u64, serializer: S
 }
 
 /// Returns a new, unique name for a backup that starts at `created_at` (Unix time in seconds).
-pub(crate) fn generate_backup_name(created_at: u64, revision: i64) -> String {
-    format!("{}-r{revision}-{}", format_file_name_timestamp(created_at), generate_random_hex(RANDOM_LEN))
+pub(crate) fn new_backup_name(created_at: u64, revision: i64) -> String {
+    format!("{}-r{revision}-{}", format_stamp(created_at), random_hex(RANDOM_LEN))
 }
 
 /// Returns a new, unique name for the result of a test restore that ended at `finished_at` (Unix time in seconds).
-pub(super) fn generate_drill_name(finished_at: u64) -> String {
-    format!("{}-{}", format_file_name_timestamp(finished_at), generate_random_hex(RANDOM_LEN))
+pub(super) fn new_drill_name(finished_at: u64) -> String {
+    format!("{}-{}", format_stamp(finished_at), random_hex(RANDOM_LEN))
 }
 
 /// Returns the end of the test restore with this name. Returns `None` for other names.
-pub(super) fn parse_end_time_of_drill(name: &str) -> Option<u64> {
-    parse_file_name_timestamp(strip_random_part(name)?)
+pub(super) fn parse_drill_name(name: &str) -> Option<u64> {
+    parse_stamp(strip_random(name)?)
 }
 
 /// Returns the part of a name before its random part. Returns `None` if the name has no random part.
-fn strip_random_part(name: &str) -> Option<&str> {
+fn strip_random(name: &str) -> Option<&str> {
     let (start, random) = name.rsplit_once('-')?;
     (random.len() == RANDOM_LEN && random.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(start)
 }
 
 /// Returns the file name of the manifest of a backup.
-pub(super) fn manifest_file_name(backup_name: &str) -> String {
+pub(super) fn manifest_name(backup_name: &str) -> String {
     format!("{backup_name}.{MANIFEST_EXTENSION}")
 }
 
 /// Returns the start time and the revision in the name of a backup. Returns `None` for other names.
 fn parse_backup_name(name: &str) -> Option<(u64, i64)> {
-    let (time, revision) = strip_random_part(name)?.split_once("-r")?;
-    Some((parse_file_name_timestamp(time)?, parse_revision_in_file_name(revision)?))
+    let (time, revision) = strip_random(name)?.split_once("-r")?;
+    Some((parse_stamp(time)?, parse_name_revision(revision)?))
 }
 
 /// The backups in a repository, and the manifests that have no archive.
@@ -195,9 +195,9 @@ mod tests {
 
     #[test]
     fn names_of_the_same_second_are_different_and_can_be_parsed() {
-        let names = [(); 2].map(|()| generate_backup_name(1_797_206_400, 7));
+        let names = [(); 2].map(|()| new_backup_name(1_797_206_400, 7));
         assert_ne!(names[0], names[1]);
         assert_eq!(names.map(|name| parse_backup_name(&name)), [Some((1_797_206_400, 7)); 2]);
-        assert_eq!(parse_end_time_of_drill(&generate_drill_name(1_797_206_400)), Some(1_797_206_400));
+        assert_eq!(parse_drill_name(&new_drill_name(1_797_206_400)), Some(1_797_206_400));
     }
 }

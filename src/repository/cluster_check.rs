@@ -11,10 +11,10 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 
-use super::catalog::manifest_file_name;
+use super::catalog::manifest_name;
 use super::timeline::is_future;
 use super::{Repository, StoredBackup};
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
 use crate::snapshot::file::Manifest;
@@ -30,43 +30,43 @@ const DEFAULT_MEMBER_NAME: &str = "default";
 
 /// Id and members of a cluster, from the manifest of a backup or from a running server.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct ClusterIdAndMembers {
+pub struct ClusterIdentity {
     /// Id of the cluster in hex.
     pub cluster_id: String,
     /// Members of the cluster. Empty if they are unknown.
     pub members: Vec<Member>,
 }
 
-impl From<&Manifest> for ClusterIdAndMembers {
+impl From<&Manifest> for ClusterIdentity {
     fn from(manifest: &Manifest) -> Self {
         Self { cluster_id: manifest.cluster_id.clone(), members: manifest.members.clone() }
     }
 }
 
-impl ClusterIdAndMembers {
+impl ClusterIdentity {
     /// Returns the id and the names of the members, for example `cdf818194e3a8c32 (members m1, m2)`.
-    fn id_and_member_names(&self) -> String {
+    fn label(&self) -> String {
         let names: Vec<_> = self.members.iter().map(|member| member.name.as_str()).collect();
         format!("{} (members {})", self.cluster_id, names.join(", "))
     }
 
     /// Returns whether the two clusters share a member name or a peer URL. Also returns true if the members of one
     /// cluster are unknown.
-    fn can_have_common_member(&self, other: &Self) -> bool {
+    fn may_overlap(&self, other: &Self) -> bool {
         self.members.is_empty()
             || other.members.is_empty()
-            || self.members.iter().any(|a| other.members.iter().any(|b| has_same_unique_name_or_url(a, b)))
+            || self.members.iter().any(|a| other.members.iter().any(|b| is_same_member(a, b)))
     }
 }
 
 /// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
 /// members of different clusters can have them.
-fn has_same_unique_name_or_url(a: &Member, b: &Member) -> bool {
+fn is_same_member(a: &Member, b: &Member) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
-    has_same_name || a.peer_urls.iter().any(|url| !is_loopback_url(url) && b.peer_urls.contains(url))
+    has_same_name || a.peer_urls.iter().any(|url| !is_loopback(url) && b.peer_urls.contains(url))
 }
 
-fn is_loopback_url(url: &str) -> bool {
+fn is_loopback(url: &str) -> bool {
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
@@ -77,14 +77,14 @@ fn is_loopback_url(url: &str) -> bool {
 /// `stored` are the clusters of the newest backups, newest first. A cluster gets the id of an older backup again if the
 /// administrator goes back to the old data directories, or restores the same snapshot again. So a single return to an
 /// old id is accepted.
-fn has_alternating_clusters(new: &ClusterIdAndMembers, stored: &[ClusterIdAndMembers]) -> bool {
+fn clusters_alternate(new: &ClusterIdentity, stored: &[ClusterIdentity]) -> bool {
     let mut ids: Vec<&str> = stored.iter().map(|cluster| cluster.cluster_id.as_str()).collect();
     ids.dedup();
     matches!(ids.as_slice(), [newest, second, third, ..] if *second == new.cluster_id && third == newest)
 }
 
 /// Returns the warning for a list or a manifest that can't be read.
-fn format_skipped_check_warning(error: &Error) -> String {
+fn skipped_warning(error: &Error) -> String {
     format!("can't check whether this repository contains backups of another cluster: {error}")
 }
 
@@ -95,7 +95,7 @@ impl Repository {
     /// # Errors
     /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If
     /// the stored backups can't be read, there is only a warning, because this check must not prevent a backup.
-    pub fn check_new_backup(&self, new: &ClusterIdAndMembers, allow_other_cluster: bool) -> Result<Vec<String>> {
+    pub fn check_new_backup(&self, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Vec<String>> {
         let backups = match self.catalog().map(|catalog| catalog.backups) {
             Ok(backups) => backups,
             Err(_) if allow_other_cluster => return Ok(Vec::new()),
@@ -105,24 +105,23 @@ impl Repository {
             {
                 return Ok(Vec::new());
             }
-            Err(error) => return Ok(vec![format_skipped_check_warning(&error)]),
+            Err(error) => return Ok(vec![skipped_warning(&error)]),
         };
         let Some(newest) = backups.last() else { return Ok(Vec::new()) };
-        let clock_warning = is_future(newest.created_at, current_unix_seconds()).then(|| {
+        let clock_warning = is_future(newest.created_at, now_seconds()).then(|| {
             format!(
                 "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
                  correct the clock of this machine, or delete the other backup if its time is wrong",
                 newest.name
             )
         });
-        let cluster_warning =
-            if allow_other_cluster { None } else { self.check_backups_are_of_same_cluster(new, &backups)? };
+        let cluster_warning = if allow_other_cluster { None } else { self.check_same_cluster(new, &backups)? };
         Ok(clock_warning.into_iter().chain(cluster_warning).collect())
     }
 
     /// Returns `None` if `prune` has just deleted the backup.
-    fn read_cluster_in_manifest(&self, backup: &StoredBackup) -> Result<Option<ClusterIdAndMembers>> {
-        let name = manifest_file_name(&backup.name);
+    fn cluster_of(&self, backup: &StoredBackup) -> Result<Option<ClusterIdentity>> {
+        let name = manifest_name(&backup.name);
         self.snapshots
             .read_json(&name)?
             .transpose()
@@ -131,20 +130,16 @@ impl Repository {
 
     /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
     /// restored, or if the newest manifest can't be read.
-    fn check_backups_are_of_same_cluster(
-        &self,
-        new: &ClusterIdAndMembers,
-        backups: &[StoredBackup],
-    ) -> Result<Option<String>> {
+    fn check_same_cluster(&self, new: &ClusterIdentity, backups: &[StoredBackup]) -> Result<Option<String>> {
         if new.cluster_id == UNKNOWN_CLUSTER_ID {
             return Ok(None);
         }
         // Backups from the future are skipped. They would stay the newest ones, even after the cluster was replaced.
-        let backups = backups.iter().rev().filter(|backup| !is_future(backup.created_at, current_unix_seconds()));
+        let backups = backups.iter().rev().filter(|backup| !is_future(backup.created_at, now_seconds()));
         let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
         for backup in backups.take(MAX_COMPARED_BACKUPS) {
-            match self.read_cluster_in_manifest(backup) {
-                Err(error) => drop(warning_about_manifest.get_or_insert(format_skipped_check_warning(&error))),
+            match self.cluster_of(backup) {
+                Err(error) => drop(warning_about_manifest.get_or_insert(skipped_warning(&error))),
                 Ok(None) => {}
                 Ok(Some(cluster)) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
                 // Older manifests are needed only if the newest one is of another cluster.
@@ -154,20 +149,20 @@ impl Repository {
         }
         let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };
         let (old_id, new_id) = (&newest.cluster_id, &new.cluster_id);
-        if newest.can_have_common_member(new) && !has_alternating_clusters(new, &stored) {
+        if newest.may_overlap(new) && !clusters_alternate(new, &stored) {
             return Ok(Some(format!(
                 "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal \
                  after a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' \
                  don't distinguish them"
             )));
         }
-        let (repository, old_cluster) = (&self.location, newest.id_and_member_names());
+        let (repository, old_cluster) = (&self.location, newest.label());
         Err(Error::invalid_argument(format!(
             "{repository} contains backups of another cluster: {old_cluster}, and not {}. Give each cluster its own \
              repository, because 'prune' and 'restore' don't distinguish them. If {new_id} has replaced {old_id}, run \
              'dcos-etcdctl backup {repository} --allow-other-cluster' once, with the other flags and variables of your \
              backup job (in Python: allow_other_cluster=True)",
-            new.id_and_member_names()
+            new.label()
         )))
     }
 }
@@ -181,15 +176,15 @@ mod tests {
     use crate::storage::Location;
 
     /// Creates a cluster. Each member is written as `NAME=URL`.
-    fn cluster(cluster_id: &str, members: &[&str]) -> ClusterIdAndMembers {
+    fn cluster(cluster_id: &str, members: &[&str]) -> ClusterIdentity {
         let make = |member: &&str| {
             let (name, url) = member.split_once('=').unwrap();
             Member { name: name.to_owned(), peer_urls: vec![url.to_owned()], ..Member::default() }
         };
-        ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: members.iter().map(make).collect() }
+        ClusterIdentity { cluster_id: cluster_id.to_owned(), members: members.iter().map(make).collect() }
     }
 
-    fn add_backup(snapshots: &Path, time: &str, ClusterIdAndMembers { cluster_id, members }: &ClusterIdAndMembers) {
+    fn add_backup(snapshots: &Path, time: &str, ClusterIdentity { cluster_id, members }: &ClusterIdentity) {
         let path = snapshots.join(format!("{time}-r10-4f2a9c"));
         fs::write(path.with_extension("tar.zst"), "archive").unwrap();
         let manifest = serde_json::json!({"archive_size": 7, "cluster_id": cluster_id, "members": members});
@@ -197,7 +192,7 @@ mod tests {
     }
 
     /// Adds backups of the given clusters, oldest first, and checks a new backup. Returns its warnings, or the error.
-    fn check(stored: &[&ClusterIdAndMembers], new: &ClusterIdAndMembers) -> std::result::Result<Vec<String>, String> {
+    fn check(stored: &[&ClusterIdentity], new: &ClusterIdentity) -> std::result::Result<Vec<String>, String> {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = dir.path().join("snapshots");
         fs::create_dir(&snapshots).unwrap();
@@ -290,10 +285,10 @@ mod tests {
     #[test]
     fn recognizes_loopback_urls() {
         for url in ["http://localhost:2380", "https://127.0.0.1:1", "http://127.1.2.3:2380", "http://[::1]:2380"] {
-            assert!(is_loopback_url(url), "{url}");
+            assert!(is_loopback(url), "{url}");
         }
         for url in ["http://10.0.0.1:2380", "https://localhost.example.com:2380", "http://[fe80::1]:2380", ""] {
-            assert!(!is_loopback_url(url), "{url}");
+            assert!(!is_loopback(url), "{url}");
         }
     }
 }

@@ -36,16 +36,16 @@ use std::{fs, io};
 use serde::Serialize;
 
 pub use self::catalog::StoredBackup;
-use self::catalog::{Catalog, generate_backup_name, manifest_file_name};
+use self::catalog::{Catalog, manifest_name, new_backup_name};
 use self::changes::ChangeLog;
-pub use self::cluster_check::ClusterIdAndMembers;
+pub use self::cluster_check::ClusterIdentity;
 pub use self::drill::DrillResult;
 pub(crate) use self::rejection::log_rejection;
 pub use self::search::{Search, Selection, newest_archive, open_reader};
 pub use self::source::{Composite, Source};
 pub use self::survey::{Budget, Survey};
 pub use self::timeline::LATEST;
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::snapshot::file::Manifest;
 use crate::storage::{Dir, Location};
@@ -64,7 +64,7 @@ pub struct Repository {
 
 /// Content of the manifest file next to an archive.
 #[derive(Serialize)]
-struct ManifestFileContent<'a> {
+struct ManifestFile<'a> {
     /// Size of the archive in bytes.
     archive_size: u64,
     /// The manifest in the archive.
@@ -128,20 +128,20 @@ impl Repository {
 
     /// Deletes a backup. The manifest is deleted last. If only it is left, it is not listed, and is deleted later.
     pub fn delete_backup(&self, backup: &StoredBackup) -> Result<()> {
-        self.snapshots.delete_if_exists(backup.location.file_name().unwrap_or_default())?;
-        self.snapshots.delete_if_exists(&manifest_file_name(&backup.name))
+        self.snapshots.delete(backup.location.file_name().unwrap_or_default())?;
+        self.snapshots.delete(&manifest_name(&backup.name))
     }
 
     /// Deletes a manifest that has no archive.
     pub fn delete_orphan(&self, file_name: &str) -> Result<()> {
-        self.snapshots.delete_if_exists(file_name)
+        self.snapshots.delete(file_name)
     }
 
     /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is
     /// for example `tar.zst`.
-    pub fn create_dir_and_choose_archive_path(&self, revision: i64, extension: &str) -> Result<Location> {
-        self.snapshots.create_dir_if_missing()?;
-        let name = generate_backup_name(current_unix_seconds(), revision);
+    pub fn prepare_archive(&self, revision: i64, extension: &str) -> Result<Location> {
+        self.snapshots.ensure()?;
+        let name = new_backup_name(now_seconds(), revision);
         Ok(self.snapshots.join(&format!("{name}.{extension}")))
     }
 
@@ -152,15 +152,15 @@ impl Repository {
     pub fn add_manifest(&self, archive_path: &Path, archive_size: u64, manifest: &Manifest) -> Result<()> {
         let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
         let backup_name = file_name.split_once('.').map_or(&*file_name, |(name, _)| name);
-        let text = serde_json::to_vec_pretty(&ManifestFileContent { archive_size, manifest })
+        let text = serde_json::to_vec_pretty(&ManifestFile { archive_size, manifest })
             .map_err(|error| Error::io("describing", archive_path)(error.into()))?;
-        let name = manifest_file_name(backup_name);
+        let name = manifest_name(backup_name);
         self.snapshots.create(&name, &text)?;
         // A manifest that can't be read is accepted, because the store has confirmed the write.
         let differs = |stored: Vec<u8>| stored != text && self.snapshots.confirm_len(&name, stored.len()).is_ok();
         if self.snapshots.read(&name).is_ok_and(differs) {
             // If the deletion fails, `check` reports a manifest that is not valid.
-            let _ = self.snapshots.delete_if_exists(&name);
+            let _ = self.snapshots.delete(&name);
             let message =
                 "the store has other data than was sent; try again, and check the server if this happens again";
             return Err(Error::io("checking", &self.snapshots.join(&name).to_path())(io::Error::other(message)));

@@ -6,7 +6,7 @@
 use super::survey::{Budget, Survey};
 use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
 use super::{Repository, Source};
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result};
 use crate::base::progress::Progress;
 use crate::snapshot::file::SnapshotFile;
@@ -72,18 +72,18 @@ impl<'a> Search<'a> {
             return Err(Error::invalid_argument(format!(
                 "--at needs a repository, but {location} is a single file: omit --at, or pass the repository"
             )));
-        } else if let Some((repository, name)) = search.find_repository_with_later_revision()? {
+        } else if let Some((repository, name)) = search.find_later()? {
             // The user may have the right to read only this file. Then the revision is simply not in it.
             let survey = search.list(&repository).ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
             search.base = survey.as_ref().and_then(|survey| survey.timeline().find_archive(&name));
             search.survey = survey.filter(|_| search.base.is_some());
-            search.survey.iter_mut().for_each(|survey| survey.timeline_mut().name_repository_in_advice());
+            search.survey.iter_mut().for_each(|survey| survey.timeline_mut().name_in_advice());
         }
         Ok(search)
     }
 
     fn list(&self, repository: &Repository) -> Result<Survey<'a>> {
-        let mut survey = Survey::of_backups(repository, self.identities, current_unix_seconds(), self.progress)?;
+        let mut survey = Survey::of_backups(repository, self.identities, now_seconds(), self.progress)?;
         survey.timeline_mut().set_flag_suffix(self.selection.flag_suffix);
         if self.selection.at.is_some() || self.selection.revision.is_some() {
             survey.add_changes()?;
@@ -91,7 +91,7 @@ impl<'a> Search<'a> {
         Ok(survey)
     }
 
-    fn find_repository_with_later_revision(&self) -> Result<Option<(Repository, String)>> {
+    fn find_later(&self) -> Result<Option<(Repository, String)>> {
         let Some((revision, found)) = self.selection.revision.zip(Repository::containing(self.location)) else {
             return Ok(None);
         };
@@ -164,7 +164,7 @@ impl<'a> Search<'a> {
             }
             Error::Compacted { .. } if plan.changes.is_some() => mismatch(error),
             Error::Corrupt { path, .. } | Error::NotASnapshot { path, .. } | Error::NoKey { path, .. } => {
-                match files.iter().find(|file| changes.path_or_url_of(file) == *path) {
+                match files.iter().find(|file| changes.path_of(file) == *path) {
                     Some(file) => Fact::File(*file, FileState::Flawed(error)),
                     None if *path == archive => Fact::Flaw(plan.backup, error),
                     None => return Err(error),
@@ -248,7 +248,7 @@ pub fn open_reader(
 pub fn newest_archive(location: &Location, progress: &dyn Progress) -> Result<Location> {
     let Some(repository) = Repository::detect(location) else { return Ok(location.clone()) };
     let identities = Identities::default();
-    let survey = Survey::of_backups(&repository, &identities, current_unix_seconds(), progress)?;
+    let survey = Survey::of_backups(&repository, &identities, now_seconds(), progress)?;
     let timeline = survey.timeline();
     Ok(timeline.stored(timeline.plan_backup(None)?.backup).location.clone())
 }

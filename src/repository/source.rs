@@ -12,7 +12,7 @@ use crate::base::timing::timed;
 use crate::repository::log_rejection;
 use crate::snapshot::file::SnapshotFile;
 use crate::snapshot::read::SnapshotReader;
-use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file_elsewhere_if_full};
+use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
 use crate::storage::encryption::Identities;
 
 /// Open files with the wanted data. A `revision` of `None` means all data of the file.
@@ -65,8 +65,7 @@ impl Source {
         log::info!("chose the backup {} with revision {}", stored.location, stored.revision);
         if let Some((changes, revision)) = plan.changes.as_ref().zip(plan.revision) {
             let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-            let backup =
-                VerifiedSnapshot::open_and_verify(&stored.location, &options, progress).inspect_err(log_rejection)?;
+            let backup = VerifiedSnapshot::open(&stored.location, &options, progress).inspect_err(log_rejection)?;
             // A backup can be newer than the revision in its name, or older if its server had lost writes.
             let reached = backup.contents().current_revision();
             if reached < revision {
@@ -128,9 +127,9 @@ impl Source {
             Self::BackupWithChanges(composite) => composite,
         };
         let path = composite.backup.path();
-        with_temp_file_elsewhere_if_full(path, |file, _| {
+        with_temp_file(path, |file, _| {
             let facts = composite.write(file, keep_history, progress)?;
-            let warnings = Vec::from_iter(composite.warn_if_unproven(&facts));
+            let warnings = Vec::from_iter(composite.unproven_warning(&facts));
             Ok(SnapshotReader::from_file(file, path, progress)?.with_warnings(warnings))
         })
     }
@@ -154,7 +153,7 @@ impl Composite {
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.
     #[must_use]
-    pub fn warn_if_unproven(&self, facts: &BuiltDatabaseFacts) -> Option<String> {
+    pub fn unproven_warning(&self, facts: &BuiltDatabaseFacts) -> Option<String> {
         (!self.is_timely && facts.hashed_revision.is_none()).then(|| {
             format!(
                 "the time of the backup {} does not fit the recorded changes, although its last changes do. Either a \

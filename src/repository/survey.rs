@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use super::catalog::manifest_file_name;
+use super::catalog::manifest_name;
 use super::changes::ChangeFileName;
 use super::drill::DrillFiles;
 use super::tail::Tail;
@@ -13,7 +13,7 @@ use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
 use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
-use crate::base::threads::{cancel_flag_of_this_thread, is_this_thread_cancelled, use_cancel_flag_for_this_thread};
+use crate::base::threads::{cancel_flag, is_cancelled, set_cancel_flag};
 use crate::storage::ListedFile;
 use crate::storage::encryption::Identities;
 
@@ -218,7 +218,7 @@ impl<'a> Survey<'a> {
                 Holder::Files(files),
                 Err(error @ (Error::Corrupt { path, .. } | Error::NoKey { path, .. } | Error::Io { path, .. })),
             ) => {
-                let file = files.iter().find(|file| self.repository.changes.path_or_url_of(file) == *path);
+                let file = files.iter().find(|file| self.repository.changes.path_of(file) == *path);
                 file.map(|file| Fact::File(*file, FileState::Flawed(error.duplicate())))
             }
             _ => None,
@@ -242,7 +242,7 @@ impl Reader<'_> {
         let (next, results) = (AtomicUsize::new(0), Mutex::new((Vec::new(), Ok(()))));
         let work = || {
             while let Some(want) = wants.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let read = if is_this_thread_cancelled() { Err(Error::Interrupted) } else { self.read(want) };
+                let read = if is_cancelled() { Err(Error::Interrupted) } else { self.read(want) };
                 let (facts, failure) = &mut *results.lock().unwrap_or_else(PoisonError::into_inner);
                 match read {
                     Ok(fact) => facts.extend(fact),
@@ -257,9 +257,9 @@ impl Reader<'_> {
         let helpers = if is_remote { wants.len().div_ceil(4).min(PARALLEL_READS).saturating_sub(1) } else { 0 };
         thread::scope(|scope| {
             for _ in 0..helpers {
-                let cancel_flag = cancel_flag_of_this_thread();
+                let cancel_flag = cancel_flag();
                 let _ = thread::Builder::new().name("dcos-etcd-read".to_owned()).spawn_scoped(scope, || {
-                    use_cancel_flag_for_this_thread(cancel_flag);
+                    set_cancel_flag(cancel_flag);
                     work();
                 });
             }
@@ -273,7 +273,7 @@ impl Reader<'_> {
         Ok(Some(match *want {
             Want::Manifest(position) => {
                 let Some(backup) = self.backups.get(position) else { return Ok(None) };
-                let facts = match snapshots.read_json(&manifest_file_name(&backup.name)) {
+                let facts = match snapshots.read_json(&manifest_name(&backup.name)) {
                     Ok(Some(Ok(manifest))) => ManifestFacts::Read(manifest),
                     Ok(_) => ManifestFacts::Invalid,
                     Err(error) if is_refusal(&error) => ManifestFacts::Refused(error),
@@ -298,7 +298,7 @@ impl Reader<'_> {
         if name.is_encrypted && self.identities.is_empty() && !self.needs_keys {
             return Ok(FileState::Locked);
         }
-        match self.repository.changes.read_file_if_exists(name, self.identities) {
+        match self.repository.changes.try_read_file(name, self.identities) {
             Ok(Some(file)) => Ok(FileState::Good(file.header.into())),
             Ok(None) => Ok(FileState::Gone),
             Err(Error::NoKey { .. }) if !self.needs_keys => Ok(FileState::Locked),

@@ -44,14 +44,11 @@ impl Tail {
         let first = revision + 1 - COMPARED_REVISIONS;
         let complete_from = first.max(reader.compact_revision().map_or(0, |compacted| compacted + 1));
         let mut tail = Self { complete_from, ..Self::default() };
-        let scan = RevisionScan::create_scan_of_all_revisions(Arc::new(reader), KeyRange::with_prefix(b""));
-        scan.starting_at(first).limit_to_revision(revision).visit_remaining_entries_until_break(
-            progress,
-            &mut |entry| {
-                tail.add(entry.at.revision.main, &entry.kv);
-                ControlFlow::Continue(())
-            },
-        )?;
+        let scan = RevisionScan::all(Arc::new(reader), KeyRange::with_prefix(b""));
+        scan.starting_at(first).ending_at(revision).visit(progress, &mut |entry| {
+            tail.add(entry.at.revision.main, &entry.kv);
+            ControlFlow::Continue(())
+        })?;
         Ok(tail)
     }
 

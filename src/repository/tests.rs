@@ -5,17 +5,17 @@ use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
-pub(crate) use super::catalog::generate_backup_name;
+pub(crate) use super::catalog::new_backup_name;
 use super::*;
 use crate::base::progress::NoProgress;
 use crate::commands::list::{ListOptions, Listing};
-use crate::commands::restore::{NoMoveHooks, NonEmptyDataDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
+use crate::commands::restore::{NoMoveHooks, OldDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::repository::changes::ChangeFileName;
 use crate::repository::changes::{
     ChangeFile, ChangeFileId, GapReason, LateRevisions, MemberHash, MergedChangeFile, RecordedChange,
     RecordedCompaction, RecordingStatus, encode_revision,
 };
-use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+use crate::snapshot::compose::{KeyChange, make_snapshot};
 use crate::snapshot::raft::fixture::create_single_member_config;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
@@ -35,8 +35,8 @@ fn make_changes(value: &str, last_revision: i64) -> Vec<KeyChange> {
 fn add_backup(repository: &Path, created_at: u64, revision: i64, changes: &[KeyChange]) {
     let snapshots = repository.join("snapshots");
     fs::create_dir_all(&snapshots).unwrap();
-    let name = generate_backup_name(created_at, revision);
-    make_snapshot_and_get_last_revision(&snapshots.join(format!("{name}.tar.zst")), changes).unwrap();
+    let name = new_backup_name(created_at, revision);
+    make_snapshot(&snapshots.join(format!("{name}.tar.zst")), changes).unwrap();
     fs::write(snapshots.join(format!("{name}.json")), r#"{"archive_size": 0}"#).unwrap();
 }
 
@@ -57,7 +57,7 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
     composite.write(compacted.as_file(), false, &NoProgress).unwrap();
     let snapshots = repository.join("snapshots");
     fs::create_dir_all(&snapshots).unwrap();
-    let backup = snapshots.join(generate_backup_name(created_at, revision));
+    let backup = snapshots.join(new_backup_name(created_at, revision));
     let database = fs::read(compacted.path()).unwrap();
     fs::write(backup.with_extension("tar.zst"), [&database, &Sha256::digest(&database)[..]].concat()).unwrap();
     fs::write(backup.with_extension("json"), r#"{"archive_size": 0}"#).unwrap();
@@ -67,9 +67,8 @@ fn add_compacted_backup(repository: &Path, created_at: u64, changes: &[KeyChange
 fn make_change_file(first_revision: i64, all_changes: &[KeyChange]) -> ChangeFile {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cluster.db");
-    let last_revision = make_snapshot_and_get_last_revision(&path, all_changes).unwrap();
-    let cluster =
-        VerifiedSnapshot::open_and_verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
+    let last_revision = make_snapshot(&path, all_changes).unwrap();
+    let cluster = VerifiedSnapshot::open(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
     let bucket = cluster.database().bucket(buckets::KEY).unwrap().unwrap();
     let mut file = ChangeFile::new("a1".to_owned(), first_revision);
     for main in first_revision..=last_revision {
@@ -79,7 +78,7 @@ fn make_change_file(first_revision: i64, all_changes: &[KeyChange]) -> ChangeFil
         };
         let is_deletion = find_value(false).is_none();
         let change = RecordedChange { is_deletion, stored_value: &find_value(is_deletion).unwrap() };
-        file.append_encoded_revision(&encode_revision([change]));
+        file.append(&encode_revision([change]));
     }
     file
 }
@@ -132,7 +131,7 @@ fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<Fou
 
 fn list(repository: &Path) -> Listing {
     let repository = Repository::open(&Location::local(repository));
-    crate::commands::list::list(&repository, &ListOptions::default(), current_unix_seconds(), &NoProgress).unwrap()
+    crate::commands::list::list(&repository, &ListOptions::default(), now_seconds(), &NoProgress).unwrap()
 }
 
 /// Returns the last revision of a snapshot, and the value that was written with this revision.
@@ -385,7 +384,7 @@ fn restores_changes_with_expired_leases() {
     let mut stored_value = Vec::new();
     kv.encode(&mut stored_value);
     let put = RecordedChange { is_deletion: false, stored_value: &stored_value };
-    file.append_encoded_revision(&encode_revision([put]));
+    file.append(&encode_revision([put]));
     file.header.leases.insert(7, 0);
     add_change_file(dir.path(), START + 60, ChangeFileId::NONE, file);
 
@@ -565,7 +564,7 @@ fn does_not_discard_the_backup_to_which_changes_are_added() {
     fs::rename(repository.path().join("snapshots"), data_dir.join("snapshots")).unwrap();
     std::os::unix::fs::symlink(data_dir.join("snapshots"), repository.path().join("snapshots")).unwrap();
     let options = RestoreOptions {
-        existing: NonEmptyDataDirPolicy::Discard,
+        existing: OldDirPolicy::Discard,
         rewrite: RewriteOptions { revision: Some(25), ..RewriteOptions::default() },
         ..RestoreOptions::new(data_dir, create_single_member_config())
     };
@@ -584,13 +583,13 @@ fn restores_from_a_merged_file() {
     merged.append_file(&small_files[1]).unwrap();
     small_files.into_iter().fold(previous_id, |id, file| add_change_file(dir.path(), START + 60, id, file));
     let change_log = ChangeLog::open(&Location::local(dir.path()));
-    let last_small_file = change_log.list_files().unwrap().find_newest_file().unwrap();
+    let last_small_file = change_log.list_files().unwrap().newest().unwrap();
     let name = ChangeFileName { first_revision: 31, previous_id, ..last_small_file };
     change_log.write_file(&name, &merged.to_bytes().unwrap(), &Recipients::default()).unwrap();
     let files = change_log.list_files().unwrap();
     assert_eq!(files.superseded_files().count(), 2);
     for file in files.superseded_files() {
-        fs::write(change_log.path_or_url_of(file), "damaged").unwrap();
+        fs::write(change_log.path_of(file), "damaged").unwrap();
     }
 
     for revision in [30, 31, 40, 41, 60] {
@@ -610,7 +609,7 @@ fn reads_only_the_needed_change_files() {
     add_backup(dir.path(), START + 30, 80, &changes[..79]);
     let change_log = ChangeLog::open(&Location::local(dir.path()));
     for file in change_log.list_files().unwrap().iter().filter(|file| [21, 91].contains(&file.first_revision)) {
-        fs::write(change_log.path_or_url_of(file), "damaged").unwrap();
+        fs::write(change_log.path_of(file), "damaged").unwrap();
     }
 
     assert_eq!(read_last_value(&find(dir.path(), None, Some(90)).unwrap()).0, 90);
@@ -670,7 +669,7 @@ fn refuses_a_newest_backup_from_the_future() {
     let (dir, changes) = (tempfile::tempdir().unwrap(), make_changes("value", 10));
     add_backup(dir.path(), START, 10, &changes);
     add_backup(dir.path(), 100 * START, 10, &changes);
-    let cluster = ClusterIdAndMembers { cluster_id: "a1".to_owned(), members: Vec::new() };
+    let cluster = ClusterIdentity { cluster_id: "a1".to_owned(), members: Vec::new() };
 
     let error = find(dir.path(), None, None).unwrap_err().to_string();
     let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&cluster, false).unwrap();

@@ -41,8 +41,8 @@ pub struct KeyChange {
 /// # Errors
 /// [`Error::ArchiveExists`] if the file exists; [`Error::InvalidArgument`] for an empty key, an entry that is too large
 /// for a page, and the deletion of a key that does not exist; [`Error::Io`]. An incomplete file is deleted.
-pub fn make_snapshot_and_get_last_revision(path: &Path, changes: &[KeyChange]) -> Result<i64> {
-    let (database, revision) = build_database_from_changes(changes)?;
+pub fn make_snapshot(path: &Path, changes: &[KeyChange]) -> Result<i64> {
+    let (database, revision) = compose(changes)?;
     let mut file = File::create_new(path).map_err(|source| match source.kind() {
         io::ErrorKind::AlreadyExists => Error::ArchiveExists { path: path.to_owned() },
         _ => Error::Io { action: "creating", path: path.to_owned(), source },
@@ -55,14 +55,14 @@ pub fn make_snapshot_and_get_last_revision(path: &Path, changes: &[KeyChange]) -
     Ok(revision)
 }
 
-fn build_database_from_changes(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> {
+fn compose(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> {
     let mut live_keys = BTreeMap::new();
     let mut key_versions = EntryMap::new();
     let mut revision = FIRST_WRITE - 1;
     for change in changes {
         revision += 1;
         let mut message = Vec::new();
-        apply_change_and_build_entry(&mut live_keys, change, revision)?.encode(&mut message);
+        apply_change(&mut live_keys, change, revision)?.encode(&mut message);
         let at = RevisionKey { revision: Revision { main: revision, sub: 0 }, tombstone: change.value.is_none() };
         key_versions.insert(at.to_bytes(), message);
     }
@@ -82,7 +82,7 @@ fn build_database_from_changes(changes: &[KeyChange]) -> Result<(Vec<u8>, i64)> 
 }
 
 /// Updates `live_keys` with a change. Returns the entry that etcd stores in bucket `key` for the change.
-fn apply_change_and_build_entry<'a>(
+fn apply_change<'a>(
     live_keys: &mut BTreeMap<&'a [u8], KeyValue<'a>>,
     change: &'a KeyChange,
     revision: i64,
@@ -127,7 +127,7 @@ mod tests {
         let path = dir.path().join("snapshot.db");
         let changes = [put("/a", "1"), put("/a", "2"), put("/b", ""), deletion("/a"), put("/a", "3")];
 
-        assert_eq!(6, make_snapshot_and_get_last_revision(&path, &changes).unwrap());
+        assert_eq!(6, make_snapshot(&path, &changes).unwrap());
 
         let report = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
         assert_eq!((6, 2, ""), (report.status.revision, report.status.total_key, report.status.version.as_str()));
@@ -141,7 +141,7 @@ mod tests {
 
         let written: Vec<_> = (2..)
             .zip(&changes)
-            .map(|(revision, change)| apply_change_and_build_entry(&mut live_keys, change, revision).unwrap())
+            .map(|(revision, change)| apply_change(&mut live_keys, change, revision).unwrap())
             .map(|kv| (kv.create_revision, kv.mod_revision, kv.version, kv.value))
             .collect();
 
@@ -153,7 +153,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("empty.db");
 
-        assert_eq!(1, make_snapshot_and_get_last_revision(&path, &[]).unwrap());
+        assert_eq!(1, make_snapshot(&path, &[]).unwrap());
 
         assert_eq!(
             0,
@@ -170,7 +170,7 @@ mod tests {
             (vec![put("/a", "1"), deletion("/b")], "revision 3 deletes a key that does not exist"),
             (vec![put("/a", "1"), deletion("/a"), deletion("/a")], "revision 4 deletes"),
         ] {
-            let error = make_snapshot_and_get_last_revision(&path, &changes).unwrap_err();
+            let error = make_snapshot(&path, &changes).unwrap_err();
             assert!(matches!(error, Error::InvalidArgument { .. }) && error.to_string().contains(words), "{error}");
             assert!(!path.exists());
         }
@@ -182,7 +182,7 @@ mod tests {
         let path = dir.path().join("snapshot.db");
         fs::write(&path, b"mine").unwrap();
 
-        assert!(matches!(make_snapshot_and_get_last_revision(&path, &[]).unwrap_err(), Error::ArchiveExists { .. }));
+        assert!(matches!(make_snapshot(&path, &[]).unwrap_err(), Error::ArchiveExists { .. }));
 
         assert_eq!(b"mine", fs::read(&path).unwrap().as_slice());
     }

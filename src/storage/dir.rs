@@ -10,10 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::location::{Location, Place};
 use crate::base::error::{Error, Result};
-use crate::storage::disk::{
-    NewFile, PinnedDir, create_dir_and_missing_parents, create_or_replace_file,
-    open_regular_file_unless_untrusted_symlink, read_at_most, sync_dir,
-};
+use crate::storage::disk::{NewFile, PinnedDir, create_all, open_trusted, read_at_most, replace_file, sync_dir};
 
 /// Maximum size in bytes of a file that is read into memory. The largest valid file is a change file with a revision of
 /// 256 MiB.
@@ -58,9 +55,9 @@ impl Dir {
 
     /// Creates the local directory and its missing parents, so that only this user can read them. Object stores have no
     /// directories.
-    pub fn create_dir_if_missing(&self) -> Result<()> {
+    pub fn ensure(&self) -> Result<()> {
         match self.0.place() {
-            Place::Local(path) => create_dir_and_missing_parents(path),
+            Place::Local(path) => create_all(path),
             #[cfg(feature = "client")]
             Place::Remote(..) => Ok(()),
         }
@@ -71,7 +68,7 @@ impl Dir {
     pub fn list(&self) -> Result<Vec<ListedFile>> {
         let started = Instant::now();
         let mut files = match self.0.place() {
-            Place::Local(path) => list_local_files(path).map_err(Error::io("listing", path))?,
+            Place::Local(path) => list_local(path).map_err(Error::io("listing", path))?,
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.list()?,
         };
@@ -85,7 +82,7 @@ impl Dir {
         match self.0.place() {
             Place::Local(path) => {
                 let path = path.join(name);
-                let file = open_regular_file_unless_untrusted_symlink(&path);
+                let file = open_trusted(&path);
                 file.and_then(|file| read_at_most(&file, MAX_READ_LEN)).map_err(Error::io("reading", &path))
             }
             #[cfg(feature = "client")]
@@ -96,7 +93,7 @@ impl Dir {
     /// Reads a file into memory. Returns `None` if it does not exist.
     ///
     /// A store or a proxy can answer "not found" by mistake. So an object counts as missing only if it is not listed.
-    pub fn read_if_exists(&self, name: &str) -> Result<Option<Vec<u8>>> {
+    pub fn try_read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match self.read(name) {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => match self.0.place() {
                 // The object may have been created since the first read.
@@ -127,7 +124,7 @@ impl Dir {
 
     /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
     pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<serde_json::Result<T>>> {
-        let Some(text) = self.read_if_exists(name)? else { return Ok(None) };
+        let Some(text) = self.try_read(name)? else { return Ok(None) };
         let parsed = serde_json::from_slice(&text);
         if parsed.is_err() {
             self.confirm_len(name, text.len())?;
@@ -140,7 +137,7 @@ impl Dir {
         match self.0.place() {
             Place::Local(path) => {
                 let path = path.join(name);
-                let file = open_regular_file_unless_untrusted_symlink(&path);
+                let file = open_trusted(&path);
                 file.and_then(|mut file| file.read(&mut [0])).map(drop).map_err(Error::io("reading", &path))
             }
             #[cfg(feature = "client")]
@@ -156,11 +153,11 @@ impl Dir {
     pub fn create(&self, unique_name: &str, content: &[u8]) -> Result<()> {
         match self.0.place() {
             Place::Local(path) => {
-                self.create_dir_if_missing()?;
+                self.ensure()?;
                 let path = path.join(unique_name);
-                let file = NewFile::create_uncommitted(&path)?;
+                let file = NewFile::create(&path)?;
                 file.file().write_all(content).map_err(Error::io("writing", &path))?;
-                file.commit_without_overwriting()
+                file.commit()
             }
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(unique_name).write(content),
@@ -169,11 +166,11 @@ impl Dir {
 
     /// Creates or replaces a small file, which never has incomplete content. In Google Cloud Storage, replacing a file
     /// needs the permission to delete.
-    pub fn create_or_replace(&self, name: &str, content: &[u8]) -> Result<()> {
+    pub fn write(&self, name: &str, content: &[u8]) -> Result<()> {
         match self.0.place() {
             Place::Local(path) => {
-                self.create_dir_if_missing()?;
-                create_or_replace_file(&path.join(name), content, 0o600, None)
+                self.ensure()?;
+                replace_file(&path.join(name), content, 0o600, None)
             }
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).write(content),
@@ -181,7 +178,7 @@ impl Dir {
     }
 
     /// Deletes a file. Does nothing if it does not exist.
-    pub fn delete_if_exists(&self, name: &str) -> Result<()> {
+    pub fn delete(&self, name: &str) -> Result<()> {
         match self.0.place() {
             Place::Local(path) => {
                 let delete = |dir: PinnedDir| fs::remove_file(dir.proc_fd_path().join(name)).map(|()| dir);
@@ -198,7 +195,7 @@ impl Dir {
 }
 
 /// Returns all regular files in `path`, or an empty list if the directory does not exist.
-fn list_local_files(path: &Path) -> io::Result<Vec<ListedFile>> {
+fn list_local(path: &Path) -> io::Result<Vec<ListedFile>> {
     let dir = match PinnedDir::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened?,
@@ -237,17 +234,17 @@ mod tests {
 
         assert_eq!(dir.list().unwrap(), []);
         dir.create("b", b"2").unwrap();
-        dir.create_or_replace("x.json", b"old").unwrap();
+        dir.write("x.json", b"old").unwrap();
         assert!(matches!(dir.create("b", b"3"), Err(Error::ArchiveExists { .. })));
-        dir.create_or_replace("x.json", b"123").unwrap();
+        dir.write("x.json", b"123").unwrap();
         let names_and_sizes =
             |files: Vec<ListedFile>| -> Vec<_> { files.into_iter().map(|file| (file.name, file.size)).collect() };
         assert_eq!(names_and_sizes(dir.list().unwrap()), [("b".to_owned(), 1), ("x.json".to_owned(), 3)]);
         assert_eq!(dir.read("x.json").unwrap(), b"123");
         assert_eq!(dir.join("b").to_path(), parent.path().join("new/../repository/snapshots/b"));
 
-        dir.delete_if_exists("b").unwrap();
-        dir.delete_if_exists("b").unwrap();
+        dir.delete("b").unwrap();
+        dir.delete("b").unwrap();
         assert!(matches!(dir.read("b"), Err(Error::Io { .. })));
         assert_eq!(dir.list().unwrap().len(), 1);
     }
@@ -277,9 +274,8 @@ mod tests {
 
         lchown(&link, Some(65534), None).unwrap();
 
-        let errors =
-            [dir.list().map(drop), dir.read("file").map(drop), dir.create("new", b""), dir.delete_if_exists("file")]
-                .map(Result::unwrap_err);
+        let errors = [dir.list().map(drop), dir.read("file").map(drop), dir.create("new", b""), dir.delete("file")]
+            .map(Result::unwrap_err);
         for error in errors {
             assert!(error.to_string().contains("is a symbolic link of user 65534"), "{error}");
         }

@@ -62,7 +62,7 @@ def test_a_record_has_the_time_at_which_the_core_made_it(snapshot, caplog):
     caplog.clear()
     before = time.time()
     task = _core.verify_snapshot(str(snapshot), identities=_core.read_identities([]), skip_hash_check=False)
-    task.start(pauses_for_event_handlers=False)
+    task.start(pauses=False)
     wait_until(lambda: not task.is_running())
     after = time.time()
 
@@ -118,8 +118,8 @@ def test_waiting_records_stay_in_the_parent_until_it_ends(snapshot):
         logging.basicConfig(level=logging.INFO, stream=sys.stdout, format="%(message)s")
         dcos_etcd.status(sys.argv[1])
         task = _core.verify_snapshot(sys.argv[1], identities=_core.read_identities([]), skip_hash_check=False)
-        task.start(pauses_for_event_handlers=False)
-        task.wait_for_result()
+        task.start(pauses=False)
+        task.wait()
         if os.fork():
             os.wait()
         else:

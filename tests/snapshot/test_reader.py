@@ -72,7 +72,7 @@ def test_single_keys_are_read_without_the_index(sample: SampleSnapshot) -> None:
     for start in range(0, len(keys), 100):
         with dcos_etcd.open(sample.archive) as snapshot:
             assert all(snapshot[key] == expected[key] for key in keys[start : start + 100])
-            assert not snapshot._core.is_key_index_built()
+            assert not snapshot._core.has_index()
             assert snapshot.get(b"deleted") is None
 
 
@@ -325,7 +325,7 @@ def test_ctrl_c_interrupts_reading(
                 read(snapshot)
         [task] = interrupted
         assert not task.is_running()
-        assert not task.cancel_wait_and_check_success(), "the task has read all keys"
+        assert not task.shut_down(), "the task has read all keys"
         assert len(snapshot) == 5000
 
 

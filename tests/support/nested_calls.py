@@ -306,7 +306,7 @@ def interrupt_waits_for_tasks() -> None:
     Python handles a signal that arrives during a wait at the same point, because the wait is in the Rust core. But a
     signal from a timer can arrive after a fast outer call.
     """
-    next_event, wait_for_result = _core.StartableTask.next_event, _core.StartableTask.wait_for_result
+    next_event, wait = _core.StartableTask.next_event, _core.StartableTask.wait
 
     def interrupt() -> None:
         if next_interruption:
@@ -319,10 +319,10 @@ def interrupt_waits_for_tasks() -> None:
 
     def interrupt_and_wait_for_result(task: _core.StartableTask) -> Any:
         interrupt()  # a task that ends at once is not asked for events
-        return wait_for_result(task)
+        return wait(task)
 
     patch.object(_core.StartableTask, "next_event", wait_for_event_and_interrupt).start()
-    patch.object(_core.StartableTask, "wait_for_result", interrupt_and_wait_for_result).start()
+    patch.object(_core.StartableTask, "wait", interrupt_and_wait_for_result).start()
 
 
 def list_outer_calls(caller: str, targets: CallTargets, snapshot: dcos_etcd.Snapshot, inner: InnerCall) -> Calls:

@@ -10,9 +10,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
-use bbolt::{
-    BatchRejectedError, Bucket, Database, DatabaseVisitor, Defect, EntryRef, FileSource, visit_entries_and_defects,
-};
+use bbolt::{BatchRejectedError, Bucket, Database, DatabaseVisitor, Defect, EntryRef, FileSource, check_file};
 
 /// Collects the defects of a database.
 #[derive(Default)]
@@ -21,7 +19,7 @@ struct DefectCollector(Vec<Defect>);
 impl DatabaseVisitor for DefectCollector {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, _name: &[u8]) {}
+    fn enter_bucket(&mut self, _name: &[u8]) {}
 
     fn visit_entry(&mut self, _element: EntryRef<'_>) {}
 
@@ -30,12 +28,12 @@ impl DatabaseVisitor for DefectCollector {
     }
 
     /// Threads may read every bucket, because no entries are collected.
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<Self::Accumulator> {
+    fn accumulator(&self) -> Option<Self::Accumulator> {
         Some(())
     }
 
     /// Ignores the entries, because only defects are collected.
-    fn add_accumulated_entries(&mut self, _no_entries: ()) -> Result<(), BatchRejectedError> {
+    fn merge(&mut self, _no_entries: ()) -> Result<(), BatchRejectedError> {
         Ok(())
     }
 }
@@ -46,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let len = file.metadata()?.len();
     let database = Database::open(FileSource::new(file, len)).map_err(|error| error.to_string())?;
     let mut defects = DefectCollector::default();
-    let pages = visit_entries_and_defects(&database, &mut defects, &|_, _| true)?;
+    let pages = check_file(&database, &mut defects, &|_, _| true)?;
     if !defects.0.is_empty() {
         return Err(join_defects_as_lines(&defects.0).into());
     }

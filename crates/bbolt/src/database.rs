@@ -7,8 +7,8 @@ use crate::ReadAt;
 use crate::encode::encode_bucket_header;
 use crate::layout::{BUCKET_HEADER_SIZE, MAX_COLLECTED, PAGE_HEADER_SIZE};
 use crate::meta::{self, Meta};
-use crate::page::{LeafElement, Page, PageKind, inline_page_bytes, parse_root_page_and_sequence};
-use crate::tree_traversal::{ElementCallback, ElementsToVisit, TreeTraversal, visit_leaf_elements};
+use crate::page::{LeafElement, Page, PageKind, inline_page_bytes, parse_bucket_header};
+use crate::tree_traversal::{ElementCallback, ElementsToVisit, TreeTraversal, visit_leaf};
 use crate::{Defect, ReadError};
 
 /// An opened bbolt database. At least one of its meta pages is valid, and the file is long enough for all pages. A page
@@ -68,13 +68,13 @@ impl Bucket {
 
     /// Returns the sequence number of the bucket. etcd does not use sequence numbers.
     #[must_use]
-    pub fn bucket_sequence(&self) -> u64 {
+    pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
     /// Returns the id of the root page of the bucket's tree, or `None` if the bucket is stored inline and has no tree.
     #[must_use]
-    pub fn root_page_id_unless_inline(&self) -> Option<u64> {
+    pub fn root_page(&self) -> Option<u64> {
         match self.content {
             BucketContent::Tree(root) => Some(root),
             BucketContent::Inline { .. } => None,
@@ -86,17 +86,17 @@ impl Bucket {
     }
 
     /// Creates a small bucket from its encoded leaf page.
-    pub(crate) fn new_inline_bucket(name: &[u8], sequence: u64, page_bytes: Vec<u8>) -> Self {
+    pub(crate) fn inline(name: &[u8], sequence: u64, page_bytes: Vec<u8>) -> Self {
         Self { name: name.to_vec(), sequence, content: BucketContent::Inline { page: 0, offset: 0, page_bytes } }
     }
 
     /// Returns a copy of this bucket whose tree starts at `root_page`.
-    pub(crate) fn with_root_page(&self, root_page: u64) -> Self {
+    pub(crate) fn with_root(&self, root_page: u64) -> Self {
         Self { content: BucketContent::Tree(root_page), ..self.clone() }
     }
 
     /// Encodes the value that the parent bucket stores for this bucket.
-    pub(crate) fn encode_bucket_value(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         match &self.content {
             BucketContent::Tree(root_page) => encode_bucket_header(*root_page, self.sequence),
             BucketContent::Inline { page_bytes, .. } => {
@@ -106,8 +106,8 @@ impl Bucket {
     }
 
     /// Parses the bucket that is stored in `element` of the leaf page `page`.
-    pub(crate) fn parse_bucket_element(page: &Page<'_>, element: &LeafElement<'_>) -> Result<Self, Defect> {
-        let offset = page.key_offset_in_file(element).saturating_add(element.key.len() as u64);
+    pub(crate) fn parse(page: &Page<'_>, element: &LeafElement<'_>) -> Result<Self, Defect> {
+        let offset = page.key_offset(element).saturating_add(element.key.len() as u64);
         let short = |least: usize| {
             let message = format!(
                 "page {}: the value of a bucket has {} bytes, but needs at least {least}",
@@ -116,7 +116,7 @@ impl Bucket {
             );
             Defect::new("bucket-header", message).on_page(page.id).at_offset(offset)
         };
-        let (root, sequence) = parse_root_page_and_sequence(element.value).ok_or_else(|| short(BUCKET_HEADER_SIZE))?;
+        let (root, sequence) = parse_bucket_header(element.value).ok_or_else(|| short(BUCKET_HEADER_SIZE))?;
         let page_bytes = inline_page_bytes(element.value);
         let content = match root {
             0 if page_bytes.len() < PAGE_HEADER_SIZE => return Err(short(BUCKET_HEADER_SIZE + PAGE_HEADER_SIZE)),
@@ -132,7 +132,7 @@ impl Bucket {
 
 /// Checks the page header of an inline bucket. The page must be a leaf with id 0 and no overflow pages, as bbolt writes
 /// it.
-pub(crate) fn find_inline_page_header_defect(inline_page: &Page<'_>) -> Option<Defect> {
+pub(crate) fn inline_header_defect(inline_page: &Page<'_>) -> Option<Defect> {
     let header = inline_page.header;
     (header.page_kind() != PageKind::Leaf || header.id != 0 || header.overflow != 0).then(|| {
         let message = format!(
@@ -146,13 +146,13 @@ pub(crate) fn find_inline_page_header_defect(inline_page: &Page<'_>) -> Option<D
 impl<R: ReadAt> Database<R> {
     /// Opens a database: selects the newest valid meta page and checks that the file is long enough.
     ///
-    /// As in bbolt, one valid meta page is enough to open a database.
-    /// [`visit_entries_and_defects`](crate::visit_entries_and_defects) reports the defect of an invalid meta page.
+    /// As in bbolt, one valid meta page is enough to open a database. [`check_file`](crate::check_file) reports the
+    /// defect of an invalid meta page.
     ///
     /// # Errors
     /// A failed read, or all defects: no valid meta, or a file shorter than `high water mark * page size`.
     pub fn open(source: R) -> Result<Self, ReadError> {
-        let meta::NewestAndOtherMeta { meta, other } = meta::read_newest_and_other_meta(&source)?;
+        let meta::Metas { meta, other } = meta::read_metas(&source)?;
         let (length, page_size) = (source.len(), u64::from(meta.page_size));
         let needed = meta.high_water_mark.max(2).checked_mul(page_size);
         if needed.is_none_or(|needed| needed > length) {
@@ -171,8 +171,8 @@ impl<R: ReadAt> Database<R> {
     ///
     /// # Errors
     /// A failed read, or the defects of both metas.
-    pub fn read_newest_txid(&self) -> Result<u64, ReadError> {
-        meta::read_newest_valid_meta(&self.source).map(|meta| meta.txid)
+    pub fn read_txid(&self) -> Result<u64, ReadError> {
+        meta::newest_meta(&self.source).map(|meta| meta.txid)
     }
 
     /// Returns the newest valid meta of the database.
@@ -187,8 +187,8 @@ impl<R: ReadAt> Database<R> {
 
     /// Returns whether both meta pages are valid and differ in more than the transaction id. In a snapshot, they differ
     /// only in the transaction id.
-    pub fn has_metas_that_differ_beyond_txid(&self) -> bool {
-        self.other_meta.as_ref().is_ok_and(|other| !self.meta.is_same_except_txid(other))
+    pub fn metas_differ(&self) -> bool {
+        self.other_meta.as_ref().is_ok_and(|other| !self.meta.eq_except_txid(other))
     }
 
     /// Returns the page size of the database in bytes.
@@ -198,7 +198,7 @@ impl<R: ReadAt> Database<R> {
 
     /// Returns the size of the database in bytes (`high water mark * page size`), like bbolt's `Tx.Size`. The file may
     /// be longer than the database.
-    pub fn size_up_to_high_water_mark(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         // The size can't overflow, because `Database::open` has compared it with the length of the file.
         self.meta.high_water_mark.saturating_mul(self.page_size())
     }
@@ -225,13 +225,12 @@ impl<R: ReadAt> Database<R> {
     }
 
     /// Returns the buckets inside `parent`, in key order. In a damaged database, a bucket may contain itself. Check the
-    /// database with [`visit_entries_and_defects`](crate::visit_entries_and_defects) before you read nested buckets
-    /// recursively.
+    /// database with [`check_file`](crate::check_file) before you read nested buckets recursively.
     ///
     /// # Errors
     /// The errors of [`Database::buckets`].
     pub fn nested_buckets(&self, parent: &Bucket) -> Result<Vec<Bucket>, ReadError> {
-        self.collect_elements(parent, true, Bucket::parse_bucket_element)
+        self.collect_elements(parent, true, Bucket::parse)
     }
 
     /// Returns the bucket `name` inside `parent`, or `None` if the bucket does not exist.
@@ -241,7 +240,7 @@ impl<R: ReadAt> Database<R> {
     pub fn nested_bucket(&self, parent: &Bucket, name: &[u8]) -> Result<Option<Bucket>, ReadError> {
         let mut found = None;
         self.visit_elements(parent, ElementsToVisit::FromKey(name), &mut |page, element| {
-            found = (element.key == name && element.is_bucket()).then(|| Bucket::parse_bucket_element(page, element));
+            found = (element.key == name && element.is_bucket()).then(|| Bucket::parse(page, element));
             ControlFlow::Break(())
         })?;
         Ok(found.transpose()?)
@@ -264,8 +263,8 @@ impl<R: ReadAt> Database<R> {
     /// skipped.
     ///
     /// # Errors
-    /// A failed read, or the first defect. The order of the keys is not checked;
-    /// [`visit_entries_and_defects`](crate::visit_entries_and_defects) checks it.
+    /// A failed read, or the first defect. The order of the keys is not checked; [`check_file`](crate::check_file)
+    /// checks it.
     pub fn for_each_entry(
         &self,
         bucket: &Bucket,
@@ -322,7 +321,7 @@ impl<R: ReadAt> Database<R> {
     }
 
     /// Creates a traversal for one tree of this database.
-    pub(crate) fn new_tree_traversal(&self) -> TreeTraversal<'_, R> {
+    pub(crate) fn traversal(&self) -> TreeTraversal<'_, R> {
         TreeTraversal::new(&self.source, self.page_size(), self.meta.high_water_mark)
     }
 
@@ -337,7 +336,7 @@ impl<R: ReadAt> Database<R> {
         let (mut collected, mut failed, mut remaining) = (Vec::new(), None, MAX_COLLECTED);
         self.visit_elements(bucket, ElementsToVisit::FromKey(&[]), &mut |page, element| {
             if element.is_bucket() == collects_buckets {
-                match subtract_from_memory_limit(&mut remaining, element).and_then(|()| convert(page, element)) {
+                match charge_memory(&mut remaining, element).and_then(|()| convert(page, element)) {
                     Ok(converted) => collected.push(converted),
                     Err(defect) => failed = Some(defect),
                 }
@@ -354,10 +353,9 @@ impl<R: ReadAt> Database<R> {
         visit: &mut ElementCallback<'_>,
     ) -> Result<(), ReadError> {
         let visited = match bucket.content() {
-            BucketContent::Tree(root) => self.new_tree_traversal().visit_tree(*root, to_visit, visit),
+            BucketContent::Tree(root) => self.traversal().visit_tree(*root, to_visit, visit),
             BucketContent::Inline { page, offset, page_bytes } => {
-                visit_leaf_elements(&parse_and_check_inline_page(*page, *offset, page_bytes)?, to_visit, visit)
-                    .map(drop)
+                visit_leaf(&parse_inline(*page, *offset, page_bytes)?, to_visit, visit).map(drop)
             }
         };
         Ok(visited?)
@@ -366,13 +364,13 @@ impl<R: ReadAt> Database<R> {
 
 impl<'a> EntryRef<'a> {
     pub(crate) fn new(page: &Page<'_>, element: &LeafElement<'a>) -> Self {
-        Self { key: element.key, value: element.value, page: page.id, offset: page.key_offset_in_file(element) }
+        Self { key: element.key, value: element.value, page: page.id, offset: page.key_offset(element) }
     }
 }
 
 /// Subtracts the size of `element` from `remaining_bytes`, the part of the memory limit [`MAX_COLLECTED`] that is not
 /// yet used. Returns a defect if the element is larger.
-fn subtract_from_memory_limit(remaining_bytes: &mut usize, element: &LeafElement<'_>) -> Result<(), Defect> {
+fn charge_memory(remaining_bytes: &mut usize, element: &LeafElement<'_>) -> Result<(), Defect> {
     let size = element.key.len().saturating_add(element.value.len());
     *remaining_bytes = remaining_bytes.checked_sub(size).ok_or_else(|| {
         Defect::new("bucket-size", format!("a bucket that is normally small has more than {MAX_COLLECTED} bytes"))
@@ -380,7 +378,7 @@ fn subtract_from_memory_limit(remaining_bytes: &mut usize, element: &LeafElement
     Ok(())
 }
 
-fn parse_and_check_inline_page(page_id: u64, page_offset: u64, page_bytes: &[u8]) -> Result<Page<'_>, Defect> {
-    let page = Page::new_unchecked_inline_page(page_id, page_offset, page_bytes)?;
-    find_inline_page_header_defect(&page).map_or(Ok(page), Err)
+fn parse_inline(page_id: u64, page_offset: u64, page_bytes: &[u8]) -> Result<Page<'_>, Defect> {
+    let page = Page::inline_unchecked(page_id, page_offset, page_bytes)?;
+    inline_header_defect(&page).map_or(Ok(page), Err)
 }

@@ -37,8 +37,8 @@ impl Defect {
 
     /// Sets the byte offset of the defect, see [`Defect::offset`].
     #[must_use]
-    pub fn at_offset(mut self, offset_in_file: u64) -> Self {
-        self.offset = Some(offset_in_file);
+    pub fn at_offset(mut self, file_offset: u64) -> Self {
+        self.offset = Some(file_offset);
         self
     }
 }

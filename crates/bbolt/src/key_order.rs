@@ -39,20 +39,20 @@ pub(crate) struct LastReadKey {
 
 impl LastReadKey {
     /// Stores the last key of a leaf page that was read.
-    pub(crate) fn remember_last_key(&mut self, key: &[u8]) {
+    pub(crate) fn set(&mut self, key: &[u8]) {
         self.last.clear();
         self.last.extend_from_slice(key);
         self.known = true;
     }
 
     /// Forgets the last key, so that the next key is not compared with it. This is necessary after an unreadable page.
-    pub(crate) fn forget_last_key(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.known = false;
     }
 
     /// Returns a defect if the key that `branch` has for `child` is damaged, or is not greater than the last key that
     /// was read. Call this only after the subtrees of all previous children were read.
-    pub(crate) fn find_child_key_defect(&self, branch: &Page<'_>, child: &CheckedBranchChild<'_>) -> Option<Defect> {
+    pub(crate) fn child_defect(&self, branch: &Page<'_>, child: &CheckedBranchChild<'_>) -> Option<Defect> {
         if child.defect.is_some()
             || !self.known
             || child.allowed_keys.first_key.is_none_or(|key| self.last.as_slice() < key)
@@ -67,18 +67,18 @@ impl LastReadKey {
 
 /// Checks a leaf page. Passes each readable element and each defect to `handle_element`. Returns the last readable key
 /// of the page, or `None` if there is none.
-pub(crate) fn check_leaf_and_get_last_key<'p>(
+pub(crate) fn check_leaf<'p>(
     leaf: &Page<'p>,
     allowed_keys: AllowedKeyRange<'_>,
     mut handle_element: impl FnMut(Result<LeafElement<'p>, Defect>),
 ) -> Option<&'p [u8]> {
-    if let Err(defect) = leaf.check_element_table() {
+    if let Err(defect) = leaf.check_table() {
         handle_element(Err(defect));
     }
     let mut previous = None;
     for (index, element) in leaf.leaf_elements().enumerate() {
         if let Ok(LeafElement { key, .. }) = element {
-            if let Some(defect) = allowed_keys.find_misplaced_key_defect(leaf, index, key, previous) {
+            if let Some(defect) = allowed_keys.key_defect(leaf, index, key, previous) {
                 handle_element(Err(defect));
             }
             previous = Some(key);
@@ -90,10 +90,7 @@ pub(crate) fn check_leaf_and_get_last_key<'p>(
 
 impl<'b> AllowedKeyRange<'b> {
     /// Iterates over the children of a branch page, and checks that their keys ascend and are in the allowed range.
-    pub(crate) fn iterate_children_and_check_keys(
-        self,
-        branch: Page<'b>,
-    ) -> impl Iterator<Item = CheckedBranchChild<'b>> {
+    pub(crate) fn children(self, branch: Page<'b>) -> impl Iterator<Item = CheckedBranchChild<'b>> {
         let mut elements = branch.branch_elements().enumerate().peekable();
         let mut previous_key = None;
         std::iter::from_fn(move || {
@@ -102,7 +99,7 @@ impl<'b> AllowedKeyRange<'b> {
             let max = elements.peek().and_then(|(_, next)| next.as_ref().ok()).map_or(self.max, |next| Some(next.key));
             let (first_key, defect) = match element {
                 Ok(BranchElement { key, .. }) => {
-                    (Some(key), self.find_misplaced_key_defect(&branch, index, key, previous_key.replace(key)))
+                    (Some(key), self.key_defect(&branch, index, key, previous_key.replace(key)))
                 }
                 Err(defect) => (None, Some(defect)),
             };
@@ -111,7 +108,7 @@ impl<'b> AllowedKeyRange<'b> {
     }
 
     /// Returns a defect if key `key_index` of `page` is not greater than `previous_key`, or not in the range `self`.
-    pub(crate) fn find_misplaced_key_defect(
+    pub(crate) fn key_defect(
         self,
         page: &Page<'_>,
         key_index: usize,

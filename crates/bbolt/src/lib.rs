@@ -70,7 +70,7 @@
 //! - The code never panics. Recursion is limited to [`layout::MAX_DEPTH`] levels.
 //! - A failed read is never reported as a defect: see [`ReadError`].
 //! - The work is limited by the length of the file. [`Database::for_each_entry`] reads every page at most once.
-//!   [`visit_entries_and_defects`] reads every page at most twice, and only once if the file is valid.
+//!   [`check_file`] reads every page at most twice, and only once if the file is valid.
 //! - The memory is limited. It holds one page, the branch pages above this page, and up to three bits for each page of
 //!   the file. The page takes at most [`layout::MAX_SPAN`] bytes, and so do all branch pages together. A normal file
 //!   needs a few hundred KiB for each thread.
@@ -81,8 +81,8 @@
 //! # Overview
 //!
 //! - [`Database`] opens a file and reads buckets and entries. Only the pages that are read are checked.
-//! - [`visit_entries_and_defects`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
-//! - [`StreamedEntryFinder`] finds entries while a database file is received.
+//! - [`check_file`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
+//! - [`EntryFinder`] finds entries while a database file is received.
 //! - [`DatabasePatch`] changes a database by appending pages.
 //! - [`NewDatabaseWriter`] writes a database of any size in one pass.
 
@@ -111,12 +111,12 @@ mod visitor;
 mod tests;
 
 pub use bulk::{EntryMap, NewDatabaseWriter, build_database};
-pub use check::{CheckAbortedError, CheckProgress, PageCounts, visit_entries_and_defects};
+pub use check::{CheckAbortedError, CheckProgress, PageCounts, check_file};
 pub use database::{Bucket, BucketEntry, Database, EntryRef};
 pub use defect::Defect;
-pub use meta::{Meta, PGID_NO_FREELIST, read_newest_valid_meta};
+pub use meta::{Meta, PGID_NO_FREELIST, newest_meta};
 pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
 pub use read_error::ReadError;
-pub use streamed_entries::StreamedEntryFinder;
+pub use streamed_entries::EntryFinder;
 pub use visitor::{BatchRejectedError, DatabaseVisitor, EntryAccumulator};

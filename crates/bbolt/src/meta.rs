@@ -38,7 +38,7 @@ impl Meta {
     ///
     /// # Errors
     /// bbolt's `invalid database`, `version mismatch` or `checksum error`, or an invalid page size.
-    pub fn decode_meta(page_bytes: &[u8], page_id: u64) -> Result<Self, Defect> {
+    pub fn decode(page_bytes: &[u8], page_id: u64) -> Result<Self, Defect> {
         let short = || {
             Defect::new("database-too-small", format!("page {page_id}: the page is too small for a meta"))
                 .on_page(page_id)
@@ -56,7 +56,7 @@ impl Meta {
         if version != VERSION {
             return Err(defect("meta-version", format!("version mismatch: {version}, not {VERSION}")));
         }
-        let (stored, computed) = (field64(META_CHECKSUM)?, compute_meta_checksum(meta));
+        let (stored, computed) = (field64(META_CHECKSUM)?, checksum_of(meta));
         if stored != computed {
             let message = format!("checksum error: stored {stored:016x}, computed {computed:016x}");
             return Err(defect("meta-checksum", message));
@@ -79,12 +79,12 @@ impl Meta {
 
     /// Returns whether two metas are equal except for the transaction id. This is true for a snapshot, because bbolt's
     /// `Tx.WriteTo` writes the same meta twice and changes only the transaction id.
-    pub(crate) fn is_same_except_txid(&self, other: &Self) -> bool {
+    pub(crate) fn eq_except_txid(&self, other: &Self) -> bool {
         Self { txid: other.txid, ..self.clone() } == *other
     }
 
     /// Returns a defect if the transaction id is too large.
-    pub(crate) fn find_too_large_txid_defect(&self) -> Option<Defect> {
+    pub(crate) fn txid_defect(&self) -> Option<Defect> {
         (self.txid > MAX_TXID).then(|| {
             let message = format!("transaction id {} is too great, the limit is {MAX_TXID}", self.txid);
             Defect::new("meta-txid", message)
@@ -93,7 +93,7 @@ impl Meta {
 
     /// Encodes the complete meta page `page_id` (0 or 1).
     #[must_use]
-    pub fn encode_meta_page(&self, page_id: u64) -> Vec<u8> {
+    pub fn encode(&self, page_id: u64) -> Vec<u8> {
         let mut meta = [0; META_SIZE];
         write_field(&mut meta, META_MAGIC, &MAGIC.to_le_bytes());
         write_field(&mut meta, META_VERSION, &VERSION.to_le_bytes());
@@ -103,7 +103,7 @@ impl Meta {
         write_field(&mut meta, META_FREELIST, &self.freelist.to_le_bytes());
         write_field(&mut meta, META_PGID, &self.high_water_mark.to_le_bytes());
         write_field(&mut meta, META_TXID, &self.txid.to_le_bytes());
-        let checksum = compute_meta_checksum(&meta);
+        let checksum = checksum_of(&meta);
         write_field(&mut meta, META_CHECKSUM, &checksum.to_le_bytes());
 
         let mut bytes = vec![0; self.page_size as usize];
@@ -115,7 +115,7 @@ impl Meta {
 }
 
 /// Computes the checksum of a meta: the FNV-1a 64 hash of all fields before the checksum, like Go's `hash/fnv`.
-fn compute_meta_checksum(meta_bytes: &[u8]) -> u64 {
+fn checksum_of(meta_bytes: &[u8]) -> u64 {
     const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     meta_bytes.iter().take(META_CHECKSUM).fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(PRIME))
@@ -123,7 +123,7 @@ fn compute_meta_checksum(meta_bytes: &[u8]) -> u64 {
 
 /// The newest valid meta of a database, and the other meta or its defect.
 #[derive(Debug)]
-pub(crate) struct NewestAndOtherMeta {
+pub(crate) struct Metas {
     pub(crate) meta: Meta,
     pub(crate) other: Result<Meta, Defect>,
 }
@@ -132,37 +132,37 @@ pub(crate) struct NewestAndOtherMeta {
 ///
 /// # Errors
 /// A failed read, or the defects of both metas.
-pub fn read_newest_valid_meta<R: ReadAt>(source: &R) -> Result<Meta, ReadError> {
-    read_newest_and_other_meta(source).map(|chosen| chosen.meta)
+pub fn newest_meta<R: ReadAt>(source: &R) -> Result<Meta, ReadError> {
+    read_metas(source).map(|chosen| chosen.meta)
 }
 
 /// Reads both meta pages and selects the valid one with the higher transaction id, like bbolt's `DB.meta`.
 ///
 /// Meta page 1 begins at the offset `page size`. If meta page 0 is damaged, the page size is unknown, and meta page 1
 /// is searched at every allowed page size, as in bbolt's `DB.getPageSizeFromSecondMeta`.
-pub(crate) fn read_newest_and_other_meta<R: ReadAt>(source: &R) -> Result<NewestAndOtherMeta, ReadError> {
+pub(crate) fn read_metas<R: ReadAt>(source: &R) -> Result<Metas, ReadError> {
     let defect = match read_meta(source, 0, 0)? {
         Ok(first) => {
             return Ok(match read_second_meta(source, first.page_size)? {
-                Ok(second) if second.txid > first.txid => NewestAndOtherMeta { meta: second, other: Ok(first) },
-                other => NewestAndOtherMeta { meta: first, other },
+                Ok(second) if second.txid > first.txid => Metas { meta: second, other: Ok(first) },
+                other => Metas { meta: first, other },
             });
         }
         Err(defect) => defect,
     };
-    for page_size in valid_page_sizes() {
+    for page_size in page_sizes() {
         if let Ok(second) = read_second_meta(source, page_size)? {
-            return Ok(NewestAndOtherMeta { meta: second, other: Err(defect) });
+            return Ok(Metas { meta: second, other: Err(defect) });
         }
     }
-    Err(ReadError::Damaged(vec![defect, second_meta_missing_defect()]))
+    Err(ReadError::Damaged(vec![defect, no_second_meta()]))
 }
 
-fn valid_page_sizes() -> impl Iterator<Item = u32> {
+fn page_sizes() -> impl Iterator<Item = u32> {
     std::iter::successors(Some(MIN_PAGE_SIZE), |size| size.checked_mul(2)).take_while(|size| *size <= MAX_PAGE_SIZE)
 }
 
-fn second_meta_missing_defect() -> Defect {
+fn no_second_meta() -> Defect {
     let message = format!("page 1: found no valid meta at any page size from {MIN_PAGE_SIZE} to {MAX_PAGE_SIZE}");
     Defect::new("meta-missing", message).on_page(1)
 }
@@ -188,7 +188,7 @@ fn read_meta<R: ReadAt>(source: &R, page_offset: u64, page_id: u64) -> io::Resul
     }
     let mut bytes = [0; META_END];
     let meta = match source.read_exact_at(&mut bytes, page_offset) {
-        Ok(()) => Meta::decode_meta(&bytes, page_id),
+        Ok(()) => Meta::decode(&bytes, page_id),
         Err(error) => Err(error.downcast::<Defect>()?.on_page(page_id)),
     };
     Ok(meta.map_err(|defect| defect.at_offset(page_offset)))
@@ -209,25 +209,25 @@ mod tests {
 
     #[test]
     fn computes_the_same_meta_checksum_as_bbolt() {
-        assert_eq!(stored_checksum(&example(14).encode_meta_page(0)), 0x9d37_ee3d_f4e8_ef0c);
-        assert_eq!(stored_checksum(&example(13).encode_meta_page(1)), 0xfa28_4359_15b6_cd6f);
+        assert_eq!(stored_checksum(&example(14).encode(0)), 0x9d37_ee3d_f4e8_ef0c);
+        assert_eq!(stored_checksum(&example(13).encode(1)), 0xfa28_4359_15b6_cd6f);
     }
 
     #[test]
     fn decodes_an_encoded_meta() {
         let meta = Meta { page_size: 16384, root: 7, sequence: 9, freelist: 3, high_water_mark: 100, txid: 1 << 40 };
-        let page = meta.encode_meta_page(1);
+        let page = meta.encode(1);
         assert_eq!(page.len(), 16384);
-        assert_eq!(Meta::decode_meta(&page, 1), Ok(meta));
+        assert_eq!(Meta::decode(&page, 1), Ok(meta));
     }
 
     #[test]
     fn detects_every_flipped_bit_in_a_meta() {
-        let page = example(14).encode_meta_page(0);
+        let page = example(14).encode(0);
         for bit in 0..META_SIZE * 8 {
             let mut damaged = page.clone();
             damaged[META + bit / 8] ^= 1 << (bit % 8);
-            let code = Meta::decode_meta(&damaged, 0).unwrap_err().code;
+            let code = Meta::decode(&damaged, 0).unwrap_err().code;
             assert!(["meta-magic", "meta-version", "meta-checksum"].contains(&code), "{bit}: {code}");
         }
     }
@@ -235,17 +235,17 @@ mod tests {
     #[test]
     fn selects_the_valid_meta_with_the_higher_transaction_id() {
         for (first, second, winner) in [(14, 13, 14), (14, 15, 15), (14, 14, 14)] {
-            let file = [example(first).encode_meta_page(0), example(second).encode_meta_page(1)].concat();
-            assert_eq!(read_newest_and_other_meta(&file).unwrap().meta.txid, winner);
+            let file = [example(first).encode(0), example(second).encode(1)].concat();
+            assert_eq!(read_metas(&file).unwrap().meta.txid, winner);
         }
     }
 
     #[test]
     fn finds_meta_1_at_every_page_size_if_meta_0_is_damaged() {
-        for page_size in valid_page_sizes() {
+        for page_size in page_sizes() {
             let meta = Meta { page_size, ..example(13) };
-            let file = [vec![0; page_size as usize], meta.encode_meta_page(1)].concat();
-            let chosen = read_newest_and_other_meta(&file).unwrap();
+            let file = [vec![0; page_size as usize], meta.encode(1)].concat();
+            let chosen = read_metas(&file).unwrap();
             assert_eq!(chosen.meta, meta);
             assert_eq!(chosen.other.unwrap_err().code, "meta-magic");
         }
@@ -254,25 +254,25 @@ mod tests {
     #[test]
     fn rejects_a_meta_1_with_another_page_size() {
         let other = Meta { page_size: 8192, ..example(15) };
-        let file = [example(14).encode_meta_page(0), other.encode_meta_page(1)].concat();
-        let chosen = read_newest_and_other_meta(&file).unwrap();
+        let file = [example(14).encode(0), other.encode(1)].concat();
+        let chosen = read_metas(&file).unwrap();
         assert_eq!((chosen.meta.txid, chosen.other.unwrap_err().code), (14, "meta-page-size"));
     }
 
     #[test]
     fn rejects_invalid_page_sizes() {
         for page_size in [0, 1, 256, 513, 4097, 32 << 20, u32::MAX] {
-            let mut page = example(1).encode_meta_page(0);
+            let mut page = example(1).encode(0);
             write_field(&mut page, META + META_PAGE_SIZE, &page_size.to_le_bytes());
-            let sum = compute_meta_checksum(&page[META..META_END]);
+            let sum = checksum_of(&page[META..META_END]);
             write_field(&mut page, META + META_CHECKSUM, &sum.to_le_bytes());
-            assert_eq!(Meta::decode_meta(&page, 0).unwrap_err().code, "meta-page-size");
+            assert_eq!(Meta::decode(&page, 0).unwrap_err().code, "meta-page-size");
         }
     }
 
     #[test]
     fn reports_the_defects_of_both_metas() {
-        let codes = |len| error_codes(read_newest_and_other_meta(&vec![0; len]).unwrap_err());
+        let codes = |len| error_codes(read_metas(&vec![0; len]).unwrap_err());
         assert_eq!(codes(8192), ["meta-magic", "meta-missing"]);
         assert_eq!(codes(79), ["database-too-small", "meta-missing"]);
     }

@@ -30,7 +30,7 @@ pub(crate) struct PageHeader {
 }
 
 impl PageHeader {
-    pub(crate) fn decode_page_header(page_bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(page_bytes: &[u8]) -> Option<Self> {
         Some(Self {
             id: read_u64_at(page_bytes, PAGE_ID)?,
             flags: read_u16_at(page_bytes, PAGE_FLAGS)?,
@@ -39,7 +39,7 @@ impl PageHeader {
         })
     }
 
-    pub(crate) fn write_page_header(self, page_bytes: &mut [u8]) {
+    pub(crate) fn write_to(self, page_bytes: &mut [u8]) {
         write_field(page_bytes, PAGE_ID, &self.id.to_le_bytes());
         write_field(page_bytes, PAGE_FLAGS, &self.flags.to_le_bytes());
         write_field(page_bytes, PAGE_COUNT, &self.count.to_le_bytes());
@@ -59,12 +59,12 @@ impl PageHeader {
     }
 
     /// Returns the number of pages that the page takes: 1 plus the number of its overflow pages.
-    pub(crate) fn page_count_with_overflow(self) -> u64 {
+    pub(crate) fn page_count(self) -> u64 {
         u64::from(self.overflow) + 1
     }
 
     /// Returns a defect if the page header does not contain the id `expected_id`.
-    pub(crate) fn find_page_id_defect(self, expected_id: u64) -> Option<Defect> {
+    pub(crate) fn id_defect(self, expected_id: u64) -> Option<Defect> {
         (self.id != expected_id).then(|| {
             let message =
                 format!("page {expected_id}: page expected to be {expected_id}, but self identifies as {}", self.id);
@@ -74,7 +74,7 @@ impl PageHeader {
 
     /// Creates the defect `page-type` for a page of the wrong type, for example a meta page inside a tree. The message
     /// is bbolt's `invalid type`.
-    pub(crate) fn wrong_page_type_defect(self, page_id: u64) -> Defect {
+    pub(crate) fn type_defect(self, page_id: u64) -> Defect {
         let found = match self.page_kind() {
             PageKind::Branch => "branch".to_owned(),
             PageKind::Leaf => "leaf".to_owned(),
@@ -123,7 +123,7 @@ impl LeafElement<'_> {
     }
 
     /// Returns the byte range of the element's key and value in the page. The value follows the key.
-    pub(crate) fn key_and_value_range_in_page(&self) -> Range<usize> {
+    pub(crate) fn data_range(&self) -> Range<usize> {
         self.start..self.start + self.key.len() + self.value.len()
     }
 }
@@ -131,18 +131,14 @@ impl LeafElement<'_> {
 impl<'a> Page<'a> {
     /// Creates a page from its bytes. Returns a defect if the bytes are shorter than a page header.
     pub(crate) fn new(page_id: u64, offset: u64, bytes: &'a [u8]) -> Result<Self, Defect> {
-        let header = PageHeader::decode_page_header(bytes)
+        let header = PageHeader::decode(bytes)
             .ok_or_else(|| Defect::new("database-unreadable", "a page has no header").on_page(page_id))?;
         Ok(Self { id: page_id, offset, inline: false, header, bytes })
     }
 
     /// Creates the leaf page of an inline bucket. The leaf page begins at byte `page_offset` of the database file.
     /// Returns a defect if the bytes are shorter than a page header. The content of the header is not checked.
-    pub(crate) fn new_unchecked_inline_page(
-        page_id: u64,
-        page_offset: u64,
-        page_bytes: &'a [u8],
-    ) -> Result<Self, Defect> {
+    pub(crate) fn inline_unchecked(page_id: u64, page_offset: u64, page_bytes: &'a [u8]) -> Result<Self, Defect> {
         Ok(Self { inline: true, ..Self::new(page_id, page_offset, page_bytes)? })
     }
 
@@ -164,8 +160,8 @@ impl<'a> Page<'a> {
     }
 
     /// Returns a defect if the page has too many elements, or if the element table is longer than the page.
-    pub(crate) fn check_element_table(&self) -> Result<(), Defect> {
-        let (count, end, page_size) = (self.header.count, self.element_table_end_offset(), self.bytes.len());
+    pub(crate) fn check_table(&self) -> Result<(), Defect> {
+        let (count, end, page_size) = (self.header.count, self.table_end(), self.bytes.len());
         let message = if end > page_size {
             format!("{count} elements end at byte {end}, but the page has only {page_size} bytes")
         } else if count > MAX_ELEMENTS {
@@ -178,12 +174,12 @@ impl<'a> Page<'a> {
 
     /// Decodes element `element_index` of a leaf page. Returns `None` if the page has no such element, and a defect if
     /// the element is damaged.
-    pub(crate) fn decode_leaf_element(&self, element_index: usize) -> Option<Result<LeafElement<'a>, Defect>> {
-        let (at, element) = self.element_header_offset_and_bytes(element_index)?;
+    pub(crate) fn leaf_element(&self, element_index: usize) -> Option<Result<LeafElement<'a>, Defect>> {
+        let (at, element) = self.element_header(element_index)?;
         let flags = read_u32_at(element, LEAF_FLAGS)?;
         let (pos, ksize) = (read_u32_at(element, LEAF_POS)?, read_u32_at(element, LEAF_KSIZE)?);
         let start = at.saturating_add(pos as usize);
-        let key_and_value = self.read_key_and_value(element_index, start, ksize, read_u32_at(element, LEAF_VSIZE)?);
+        let key_and_value = self.element_data(element_index, start, ksize, read_u32_at(element, LEAF_VSIZE)?);
         Some(key_and_value.and_then(|(key, value)| {
             if flags & !BUCKET_LEAF_FLAG == 0 {
                 return Ok(LeafElement { flags, key, value, start });
@@ -194,17 +190,17 @@ impl<'a> Page<'a> {
 
     /// Decodes element `element_index` of a branch page. Returns `None` if the page has no such element, and a defect
     /// if the element is damaged.
-    pub(crate) fn decode_branch_element(&self, element_index: usize) -> Option<Result<BranchElement<'a>, Defect>> {
-        let (at, element) = self.element_header_offset_and_bytes(element_index)?;
+    pub(crate) fn branch_element(&self, element_index: usize) -> Option<Result<BranchElement<'a>, Defect>> {
+        let (at, element) = self.element_header(element_index)?;
         let (pos, ksize) = (read_u32_at(element, BRANCH_POS)?, read_u32_at(element, BRANCH_KSIZE)?);
         let (start, pgid) = (at.saturating_add(pos as usize), read_u64_at(element, BRANCH_PGID)?);
-        let key_and_value = self.read_key_and_value(element_index, start, ksize, 0);
+        let key_and_value = self.element_data(element_index, start, ksize, 0);
         Some(key_and_value.map(|(key, _)| BranchElement { key, pgid, start }))
     }
 
     /// Returns the page id of a child of a branch page, even if the key of the child is damaged.
     pub(crate) fn child_page_id(&self, child_index: usize) -> Option<u64> {
-        read_u64_at(self.element_header_offset_and_bytes(child_index)?.1, BRANCH_PGID)
+        read_u64_at(self.element_header(child_index)?.1, BRANCH_PGID)
     }
 
     /// Iterates over the elements of a leaf page. Returns a defect for an element that overlaps the previous element.
@@ -217,10 +213,10 @@ impl<'a> Page<'a> {
         &self,
         first_index: usize,
     ) -> impl Iterator<Item = Result<LeafElement<'a>, Defect>> + use<'a> {
-        let (page, mut floor) = (*self, self.element_table_end_offset());
+        let (page, mut floor) = (*self, self.table_end());
         (first_index..self.element_count()).map_while(move |index| {
-            Some(page.decode_leaf_element(index)?.and_then(|element| {
-                page.check_no_overlap(index, element.start, floor)?;
+            Some(page.leaf_element(index)?.and_then(|element| {
+                page.check_overlap(index, element.start, floor)?;
                 floor = element.start + element.key.len() + element.value.len();
                 Ok(element)
             }))
@@ -229,10 +225,10 @@ impl<'a> Page<'a> {
 
     /// Iterates over the elements of a branch page. Returns a defect for an element that overlaps the previous element.
     pub(crate) fn branch_elements(&self) -> impl Iterator<Item = Result<BranchElement<'a>, Defect>> + use<'a> {
-        let (page, mut floor) = (*self, self.element_table_end_offset());
+        let (page, mut floor) = (*self, self.table_end());
         (0..self.element_count()).map_while(move |index| {
-            Some(page.decode_branch_element(index)?.and_then(|element| {
-                page.check_no_overlap(index, element.start, floor)?;
+            Some(page.branch_element(index)?.and_then(|element| {
+                page.check_overlap(index, element.start, floor)?;
                 floor = element.start + element.key.len();
                 Ok(element)
             }))
@@ -240,13 +236,13 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the byte offset of the element's key in the database file.
-    pub(crate) fn key_offset_in_file(&self, element: &LeafElement<'_>) -> u64 {
+    pub(crate) fn key_offset(&self, element: &LeafElement<'_>) -> u64 {
         self.offset.saturating_add(element.start as u64)
     }
 
     /// Returns the ids of the free pages in a freelist page. Also returns a defect if the page claims to contain more
     /// ids than it has room for.
-    pub(crate) fn read_free_page_ids_and_defect(&self) -> (impl Iterator<Item = u64> + use<'a>, Option<Defect>) {
+    pub(crate) fn free_pages(&self) -> (impl Iterator<Item = u64> + use<'a>, Option<Defect>) {
         let entries = self.bytes.get(PAGE_HEADER_SIZE..).unwrap_or_default();
         let (claimed, entries) = if self.header.count == FREELIST_COUNT_OVERFLOW {
             (read_u64_at(entries, 0).unwrap_or_default(), entries.get(PGID_SIZE..).unwrap_or_default())
@@ -264,7 +260,7 @@ impl<'a> Page<'a> {
 
     /// Returns the offset and the bytes of one entry of the element table. Returns `None` if the page has no such
     /// entry.
-    fn element_header_offset_and_bytes(&self, element_index: usize) -> Option<(usize, &'a [u8])> {
+    fn element_header(&self, element_index: usize) -> Option<(usize, &'a [u8])> {
         if element_index >= self.element_count() {
             return None;
         }
@@ -273,13 +269,13 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the offset in the page of the first byte after the element table.
-    fn element_table_end_offset(&self) -> usize {
+    fn table_end(&self) -> usize {
         PAGE_HEADER_SIZE + self.element_count() * ELEMENT_SIZE
     }
 
     /// Returns the key and the value of an element. The key begins at byte `key_offset` of the page, and the value
     /// follows the key.
-    fn read_key_and_value(
+    fn element_data(
         &self,
         element_index: usize,
         key_offset: usize,
@@ -309,7 +305,7 @@ impl<'a> Page<'a> {
 
     /// Checks that the key of an element begins after the data of the previous element. bbolt stores keys and values in
     /// element order. If they could overlap, a small damaged file could produce an unlimited amount of output.
-    fn check_no_overlap(&self, element_index: usize, data_start: usize, previous_end: usize) -> Result<(), Defect> {
+    fn check_overlap(&self, element_index: usize, data_start: usize, previous_end: usize) -> Result<(), Defect> {
         if data_start >= previous_end {
             return Ok(());
         }
@@ -322,7 +318,7 @@ impl<'a> Page<'a> {
 }
 
 /// Parses a bucket header and returns two numbers: the id of the root page and the sequence number of the bucket.
-pub(crate) fn parse_root_page_and_sequence(bucket_value: &[u8]) -> Option<(u64, u64)> {
+pub(crate) fn parse_bucket_header(bucket_value: &[u8]) -> Option<(u64, u64)> {
     Some((read_u64_at(bucket_value, BUCKET_ROOT)?, read_u64_at(bucket_value, BUCKET_SEQUENCE)?))
 }
 
@@ -334,10 +330,10 @@ pub(crate) fn inline_page_bytes(bucket_value: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encode::{NewLeafElement, encode_leaf_page};
+    use crate::encode::{NewLeafElement, encode_leaf};
 
     fn image(items: &[NewLeafElement<'_>]) -> Vec<u8> {
-        encode_leaf_page(items).unwrap()
+        encode_leaf(items).unwrap()
     }
 
     fn first_code(bytes: &[u8]) -> &'static str {
@@ -353,13 +349,13 @@ mod tests {
         ];
         let bytes = image(&items);
         let page = Page::new(5, 100, &bytes).unwrap();
-        assert_eq!(page.check_element_table(), Ok(()));
+        assert_eq!(page.check_table(), Ok(()));
         let read: Vec<_> = page.leaf_elements().map(Result::unwrap).collect();
         assert_eq!(read.len(), 3);
         for (read, item) in read.iter().zip(&items) {
             assert_eq!((read.key, read.value, read.is_bucket()), (item.key, item.value, false));
         }
-        assert_eq!(page.key_offset_in_file(&read[1]), 100 + 16 + 3 * 16 + 2);
+        assert_eq!(page.key_offset(&read[1]), 100 + 16 + 3 * 16 + 2);
     }
 
     #[test]
@@ -367,7 +363,7 @@ mod tests {
         for flags in [0, 3, 6, 0x12, 0x8002, 0x08] {
             let header = PageHeader { id: 5, flags, count: 0, overflow: 0 };
             assert_eq!(header.page_kind(), PageKind::Unknown);
-            assert!(header.wrong_page_type_defect(5).message.starts_with("page 5: invalid type: unknown<"));
+            assert!(header.type_defect(5).message.starts_with("page 5: invalid type: unknown<"));
         }
     }
 
@@ -401,7 +397,7 @@ mod tests {
         let mut bytes = image(&[NewLeafElement::from_entry(b"a", b"1")]);
         write_field(&mut bytes, PAGE_COUNT, &u16::MAX.to_le_bytes());
         let page = Page::new(5, 0, &bytes).unwrap();
-        assert_eq!(page.check_element_table().unwrap_err().code, "page-element-table");
+        assert_eq!(page.check_table().unwrap_err().code, "page-element-table");
         assert!(page.leaf_elements().count() <= 2);
     }
 
@@ -411,14 +407,14 @@ mod tests {
         for (index, id) in [3_u64, 10, 11, 12].iter().enumerate() {
             write_field(&mut bytes, 16 + 8 * index, &id.to_le_bytes());
         }
-        PageHeader { id: 2, flags: FREELIST_PAGE_FLAG, count: 4, overflow: 0 }.write_page_header(&mut bytes);
-        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().read_free_page_ids_and_defect();
+        PageHeader { id: 2, flags: FREELIST_PAGE_FLAG, count: 4, overflow: 0 }.write_to(&mut bytes);
+        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().free_pages();
         assert_eq!((ids.collect::<Vec<_>>(), defect), (vec![3, 10, 11, 12], None));
         write_field(&mut bytes, PAGE_COUNT, &FREELIST_COUNT_OVERFLOW.to_le_bytes());
-        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().read_free_page_ids_and_defect();
+        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().free_pages();
         assert_eq!((ids.collect::<Vec<_>>(), defect), (vec![10, 11, 12], None));
         write_field(&mut bytes, 16, &4_u64.to_le_bytes());
-        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().read_free_page_ids_and_defect();
+        let (ids, defect) = Page::new(2, 0, &bytes).unwrap().free_pages();
         assert_eq!((ids.count(), defect.unwrap().code), (3, "freelist-count"));
     }
 }

@@ -26,8 +26,7 @@ impl PageSet {
 
     /// Adds `page_count` pages to the set, beginning with page `first_page`.
     pub(crate) fn insert_range(&mut self, first_page: u64, page_count: u64) {
-        for WordPositionAndMask { chunk_index, word_index, mask } in split_range_by_bitmap_word(first_page, page_count)
-        {
+        for WordMask { chunk_index, word_index, mask } in words_of(first_page, page_count) {
             let words = self.chunks.entry(chunk_index).or_insert_with(|| vec![0; CHUNK_WORDS].into_boxed_slice());
             if let Some(word) = words.get_mut(word_index) {
                 self.len += u64::from((mask & !*word).count_ones());
@@ -37,13 +36,12 @@ impl PageSet {
     }
 
     /// Returns whether the set contains at least one of the `page_count` pages that begin with page `first_page`.
-    pub(crate) fn has_any_in_range(&self, first_page: u64, page_count: u64) -> bool {
-        split_range_by_bitmap_word(first_page, page_count)
-            .any(|pages| self.read_bitmap_word(pages.chunk_index, pages.word_index) & pages.mask != 0)
+    pub(crate) fn overlaps(&self, first_page: u64, page_count: u64) -> bool {
+        words_of(first_page, page_count).any(|pages| self.word(pages.chunk_index, pages.word_index) & pages.mask != 0)
     }
 
     pub(crate) fn contains(&self, page: u64) -> bool {
-        self.has_any_in_range(page, 1)
+        self.overlaps(page, 1)
     }
 
     /// Returns the number of pages in the set.
@@ -51,18 +49,13 @@ impl PageSet {
         self.len
     }
 
-    /// Calls `handle_first_and_count` with the first page and the number of pages for each range of pages that is
-    /// neither in `self` nor in `other`. Only pages below `end_page` are searched.
-    pub(crate) fn for_each_range_missing_in_both(
-        &self,
-        other: &Self,
-        end_page: u64,
-        handle_first_and_count: &mut dyn FnMut(u64, u64),
-    ) {
+    /// Calls `visit` with the first page and the number of pages for each range of pages that is neither in `self` nor
+    /// in `other`. Only pages below `end_page` are searched.
+    pub(crate) fn for_each_gap(&self, other: &Self, end_page: u64, visit: &mut dyn FnMut(u64, u64)) {
         let mut start = None;
         let mut page = 0;
         while page < end_page {
-            let WordPositionAndMask { chunk_index, word_index, .. } = find_word_of_page(page);
+            let WordMask { chunk_index, word_index, .. } = word_of(page);
             if page % CHUNK_BITS == 0
                 && !self.chunks.contains_key(&chunk_index)
                 && !other.chunks.contains_key(&chunk_index)
@@ -71,29 +64,28 @@ impl PageSet {
                 page = page.saturating_add(CHUNK_BITS);
                 continue;
             }
-            let taken =
-                self.read_bitmap_word(chunk_index, word_index) | other.read_bitmap_word(chunk_index, word_index);
+            let taken = self.word(chunk_index, word_index) | other.word(chunk_index, word_index);
             for bit in 0..WORD_BITS.min(end_page - page) {
                 if taken & (1 << bit) == 0 {
                     start = start.or(Some(page + bit));
                 } else if let Some(first) = start.take() {
-                    handle_first_and_count(first, page + bit - first);
+                    visit(first, page + bit - first);
                 }
             }
             page += WORD_BITS;
         }
         if let Some(first) = start {
-            handle_first_and_count(first, end_page - first);
+            visit(first, end_page - first);
         }
     }
 
-    fn read_bitmap_word(&self, chunk_index: u64, word_index: usize) -> u64 {
+    fn word(&self, chunk_index: u64, word_index: usize) -> u64 {
         self.chunks.get(&chunk_index).and_then(|words| words.get(word_index)).copied().unwrap_or_default()
     }
 }
 
 /// The position of a 64-bit word in the bitmap, and a mask for one or more pages in this word.
-struct WordPositionAndMask {
+struct WordMask {
     chunk_index: u64,
     /// The index of the word in the chunk.
     word_index: usize,
@@ -101,27 +93,27 @@ struct WordPositionAndMask {
     mask: u64,
 }
 
-fn find_word_of_page(page: u64) -> WordPositionAndMask {
+fn word_of(page: u64) -> WordMask {
     let within = page % CHUNK_BITS;
     // The word index is less than `CHUNK_WORDS`, so it fits into `usize` on every machine.
     let word_index = usize::try_from(within / WORD_BITS).unwrap_or_default();
-    WordPositionAndMask { chunk_index: page / CHUNK_BITS, word_index, mask: 1 << (within % WORD_BITS) }
+    WordMask { chunk_index: page / CHUNK_BITS, word_index, mask: 1 << (within % WORD_BITS) }
 }
 
 /// Splits the `page_count` pages from page `first_page` into groups whose bits are in the same word of a bitmap. Reads
 /// no bitmap.
-fn split_range_by_bitmap_word(first_page: u64, page_count: u64) -> impl Iterator<Item = WordPositionAndMask> {
+fn words_of(first_page: u64, page_count: u64) -> impl Iterator<Item = WordMask> {
     let end = first_page.saturating_add(page_count);
     let mut page = first_page;
     std::iter::from_fn(move || {
         if page >= end {
             return None;
         }
-        let first = find_word_of_page(page);
+        let first = word_of(page);
         let bits = (WORD_BITS - page % WORD_BITS).min(end - page);
         page += bits;
         let ones = if bits == WORD_BITS { u64::MAX } else { (1 << bits) - 1 };
-        Some(WordPositionAndMask { mask: ones * first.mask, ..first })
+        Some(WordMask { mask: ones * first.mask, ..first })
     })
 }
 
@@ -153,10 +145,10 @@ mod tests {
                 single.insert(page);
             }
             assert_eq!((whole.len(), &whole.chunks), (single.len(), &single.chunks), "{first} {count}");
-            assert_eq!(whole.has_any_in_range(first, count), count > 0);
+            assert_eq!(whole.overlaps(first, count), count > 0);
             let end = (first + count).max(first + 2);
-            assert!(!whole.has_any_in_range(end, 10_000), "{first} {count}");
-            assert!(whole.has_any_in_range(first, end + 1));
+            assert!(!whole.overlaps(end, 10_000), "{first} {count}");
+            assert!(whole.overlaps(first, end + 1));
         }
     }
 
@@ -170,7 +162,7 @@ mod tests {
             other.insert(page);
         }
         let mut runs = Vec::new();
-        one.for_each_range_missing_in_both(&other, 100_010, &mut |first, count| runs.push((first, count)));
+        one.for_each_gap(&other, 100_010, &mut |first, count| runs.push((first, count)));
         assert_eq!(runs, [(3, 2), (7, 57), (65, 99_935), (100_001, 9)]);
     }
 
@@ -179,7 +171,7 @@ mod tests {
         let mut runs = Vec::new();
         let mut set = PageSet::default();
         set.insert(0);
-        set.for_each_range_missing_in_both(&PageSet::default(), 1 << 35, &mut |first, count| runs.push((first, count)));
+        set.for_each_gap(&PageSet::default(), 1 << 35, &mut |first, count| runs.push((first, count)));
         assert_eq!(runs, [(1, (1 << 35) - 1)]);
     }
 }

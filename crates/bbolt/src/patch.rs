@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::database::{Bucket, BucketContent, Database};
-use crate::encode::{NewLeafElement, encode_branch_page, encode_leaf_page, set_page_id_and_pad, too_large_defect};
+use crate::encode::{NewLeafElement, encode_branch, encode_leaf, finish_page, too_large};
 use crate::layout::MAX_TXID;
 use crate::meta::{Meta, PGID_NO_FREELIST};
 use crate::page::{LeafElement, Page};
-use crate::tree_shape::empty_branch_defect;
+use crate::tree_shape::empty_branch;
 use crate::{Defect, EntryMap, ReadAt, ReadError};
 
 /// Changes that are applied to a database together: the complete new content of some buckets, and at most one entry
@@ -44,7 +44,7 @@ pub struct AppendedEntry {
 /// the end of the database and sync the file. Write `metas` after that.
 #[derive(Clone)]
 pub struct PagesToWrite {
-    /// The new tree pages. Write them at offset [`Database::size_up_to_high_water_mark`].
+    /// The new tree pages. Write them at offset [`Database::size`].
     pub tail: Vec<u8>,
     /// The new meta pages 0 and 1.
     pub metas: [Vec<u8>; 2],
@@ -68,43 +68,42 @@ impl fmt::Debug for PagesToWrite {
 
 impl DatabasePatch {
     /// Creates the pages that apply the changes to `db`. The caller must have checked `db` with
-    /// [`visit_entries_and_defects`](crate::visit_entries_and_defects).
+    /// [`check_file`](crate::check_file).
     ///
     /// # Errors
     /// A failed read or a defect of `db`; `append-order` if the appended key is not the greatest; `too-large` if the
     /// elements do not fit into a page.
-    pub fn create_pages_to_write<R: ReadAt>(&self, db: &Database<R>) -> Result<PagesToWrite, ReadError> {
+    pub fn to_pages<R: ReadAt>(&self, db: &Database<R>) -> Result<PagesToWrite, ReadError> {
         let buckets = db.buckets()?.into_iter().map(|bucket| (bucket.name().to_vec(), bucket));
         let mut root: BTreeMap<Vec<u8>, Bucket> = buckets.collect();
         let mut tail = AppendedPages { pages: Vec::new(), next: db.meta().high_water_mark, page_size: db.page_size() };
         for (name, entries) in &self.replace {
             let items: Vec<_> = entries.iter().map(|(key, value)| NewLeafElement::from_entry(key, value)).collect();
-            let sequence = root.get(name).map_or(0, Bucket::bucket_sequence);
-            root.insert(name.clone(), Bucket::new_inline_bucket(name, sequence, encode_leaf_page(&items)?));
+            let sequence = root.get(name).map_or(0, Bucket::sequence);
+            root.insert(name.clone(), Bucket::inline(name, sequence, encode_leaf(&items)?));
         }
         if let Some(append) = &self.append {
-            let bucket = append.create_bucket_with_appended_entry(db, root.get(&append.bucket), &mut tail)?;
+            let bucket = append.add_to_bucket(db, root.get(&append.bucket), &mut tail)?;
             root.insert(append.bucket.clone(), bucket);
         }
-        let values: Vec<_> = root.into_iter().map(|(name, bucket)| (name, bucket.encode_bucket_value())).collect();
+        let values: Vec<_> = root.into_iter().map(|(name, bucket)| (name, bucket.encode())).collect();
         let items: Vec<_> = values.iter().map(|(name, value)| NewLeafElement::from_bucket(name, value)).collect();
-        let page = tail.append_page_and_get_id(encode_leaf_page(&items)?)?;
-        Ok(tail.into_pages_to_write(db.meta(), page))
+        let page = tail.append(encode_leaf(&items)?)?;
+        Ok(tail.finish(db.meta(), page))
     }
 }
 
 impl AppendedEntry {
     /// Returns a copy of `old_bucket` with the appended entry. If `old_bucket` is `None`, returns a new bucket that
     /// contains only this entry. Adds the new tree pages to `out`.
-    fn create_bucket_with_appended_entry<R: ReadAt>(
+    fn add_to_bucket<R: ReadAt>(
         &self,
         db: &Database<R>,
         old_bucket: Option<&Bucket>,
         out: &mut AppendedPages,
     ) -> Result<Bucket, ReadError> {
-        let new_inline = |sequence, items: &[NewLeafElement<'_>]| {
-            Ok(Bucket::new_inline_bucket(&self.bucket, sequence, encode_leaf_page(items)?))
-        };
+        let new_inline =
+            |sequence, items: &[NewLeafElement<'_>]| Ok(Bucket::inline(&self.bucket, sequence, encode_leaf(items)?));
         let Some(bucket) = old_bucket else {
             return new_inline(0, &[NewLeafElement::from_entry(&self.key, &self.value)]);
         };
@@ -113,10 +112,10 @@ impl AppendedEntry {
         }
         match bucket.content() {
             BucketContent::Inline { page, offset, page_bytes } => {
-                let page = Page::new_unchecked_inline_page(*page, *offset, page_bytes)?;
-                new_inline(bucket.bucket_sequence(), &self.leaf_elements_with_appended_entry(&page)?)
+                let page = Page::inline_unchecked(*page, *offset, page_bytes)?;
+                new_inline(bucket.sequence(), &self.add_to_leaf(&page)?)
             }
-            BucketContent::Tree(root) => Ok(bucket.with_root_page(self.append_entry_and_get_new_root(db, *root, out)?)),
+            BucketContent::Tree(root) => Ok(bucket.with_root(self.add_to_tree(db, *root, out)?)),
         }
     }
 
@@ -125,27 +124,27 @@ impl AppendedEntry {
     ///
     /// The leaf page is never split. A large leaf page gets overflow pages. bbolt accepts leaf pages of any size, and
     /// splits a large leaf page when it writes the page again.
-    fn append_entry_and_get_new_root<R: ReadAt>(
+    fn add_to_tree<R: ReadAt>(
         &self,
         db: &Database<R>,
         root_page: u64,
         out: &mut AppendedPages,
     ) -> Result<u64, ReadError> {
         let mut child = None;
-        for bytes in db.new_tree_traversal().copy_last_leaf_and_ancestors(root_page)?.into_iter().rev() {
+        for bytes in db.traversal().rightmost_path(root_page)?.into_iter().rev() {
             let page = Page::new(root_page, 0, &bytes)?;
             let page_bytes = match child {
-                None => encode_leaf_page(&self.leaf_elements_with_appended_entry(&page)?)?,
-                Some(child) => self.encode_branch_with_replaced_last_child(&page, child)?,
+                None => encode_leaf(&self.add_to_leaf(&page)?)?,
+                Some(child) => self.relink_branch(&page, child)?,
             };
-            child = Some(out.append_page_and_get_id(page_bytes)?);
+            child = Some(out.append(page_bytes)?);
         }
         child.ok_or_else(|| Defect::new("database-unreadable", "a tree has no pages").on_page(root_page).into())
     }
 
     /// Returns all elements of a leaf page, followed by the appended entry.
-    fn leaf_elements_with_appended_entry<'a>(&'a self, leaf: &Page<'a>) -> Result<Vec<NewLeafElement<'a>>, Defect> {
-        leaf.check_element_table()?;
+    fn add_to_leaf<'a>(&'a self, leaf: &Page<'a>) -> Result<Vec<NewLeafElement<'a>>, Defect> {
+        leaf.check_table()?;
         let item =
             |element: LeafElement<'a>| NewLeafElement { flags: element.flags, key: element.key, value: element.value };
         let mut items = leaf.leaf_elements().map(|element| element.map(item)).collect::<Result<Vec<_>, _>>()?;
@@ -154,23 +153,19 @@ impl AppendedEntry {
     }
 
     /// Encodes a copy of a branch page in which the last child is replaced by page `last_child_page`.
-    fn encode_branch_with_replaced_last_child(
-        &self,
-        branch: &Page<'_>,
-        last_child_page: u64,
-    ) -> Result<Vec<u8>, Defect> {
-        branch.check_element_table()?;
+    fn relink_branch(&self, branch: &Page<'_>, last_child_page: u64) -> Result<Vec<u8>, Defect> {
+        branch.check_table()?;
         let mut children = branch
             .branch_elements()
             .map(|element| element.map(|it| (it.key, it.pgid)))
             .collect::<Result<Vec<_>, _>>()?;
-        let last = children.last_mut().ok_or_else(|| empty_branch_defect(branch))?;
+        let last = children.last_mut().ok_or_else(|| empty_branch(branch))?;
         if last.0 > self.key.as_slice() {
             // The tree is damaged: its last entry is less than the appended key, but a branch page has a greater key.
             return Err(Defect::new("append-order", "the appended key is less than the last key of a branch"));
         }
         last.1 = last_child_page;
-        encode_branch_page(&children)
+        encode_branch(&children)
     }
 }
 
@@ -183,13 +178,13 @@ struct AppendedPages {
 
 impl AppendedPages {
     /// Appends a page with the next page id, and returns this id.
-    fn append_page_and_get_id(&mut self, page_bytes: Vec<u8>) -> Result<u64, Defect> {
+    fn append(&mut self, page_bytes: Vec<u8>) -> Result<u64, Defect> {
         let page_id = self.next;
         let page_size =
-            usize::try_from(self.page_size).map_err(|_| too_large_defect("a page is larger than the address space"))?;
-        let page = set_page_id_and_pad(page_bytes, page_id, page_size)?;
+            usize::try_from(self.page_size).map_err(|_| too_large("a page is larger than the address space"))?;
+        let page = finish_page(page_bytes, page_id, page_size)?;
         let span = page.len() as u64 / self.page_size.max(1);
-        self.next = page_id.checked_add(span).ok_or_else(|| too_large_defect("the page numbers exceed 2^64"))?;
+        self.next = page_id.checked_add(span).ok_or_else(|| too_large("the page numbers exceed 2^64"))?;
         self.pages.extend_from_slice(&page);
         Ok(page_id)
     }
@@ -199,12 +194,12 @@ impl AppendedPages {
     ///
     /// If the database already has the greatest accepted transaction id, this id is used again. This is safe because
     /// both meta pages are replaced.
-    fn into_pages_to_write(self, old_meta: &Meta, root_page: u64) -> PagesToWrite {
+    fn finish(self, old_meta: &Meta, root_page: u64) -> PagesToWrite {
         let last = old_meta.txid.saturating_add(1).min(MAX_TXID);
         let meta = |page| {
             let txid = if last % 2 == page { last } else { last - 1 };
             Meta { root: root_page, freelist: PGID_NO_FREELIST, high_water_mark: self.next, txid, ..old_meta.clone() }
-                .encode_meta_page(page)
+                .encode(page)
         };
         PagesToWrite { metas: [meta(0), meta(1)], new_high_water_mark: self.next, tail: self.pages }
     }

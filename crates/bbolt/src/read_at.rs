@@ -22,7 +22,7 @@ pub trait ReadAt: Send + Sync {
 
     /// Returns a second reader of the same bytes, for a caller that reads all of them roughly from start to end. A
     /// source with slow requests returns one that reads ahead. Returns `None` if this source is just as fast.
-    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+    fn read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
         None
     }
 
@@ -61,7 +61,7 @@ impl ReadAt for FileSource {
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        check_range_in_source(buf, offset, self.len)?;
+        check_range(buf, offset, self.len)?;
         self.file.read_exact_at(buf, offset).map_err(|error| match self.file.metadata() {
             Ok(now) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 truncated_error(buf.len(), offset, now.len(), self.len)
@@ -77,7 +77,7 @@ impl ReadAt for Vec<u8> {
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        check_range_in_source(buf, offset, ReadAt::len(self))?;
+        check_range(buf, offset, ReadAt::len(self))?;
         let start = usize::try_from(offset).map_err(|_| io::ErrorKind::UnexpectedEof)?;
         let bytes = self.get(start..start + buf.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
         buf.copy_from_slice(bytes);
@@ -104,7 +104,7 @@ fn truncated_error(wanted_bytes: usize, offset: u64, current_size: u64, original
     io::Error::new(io::ErrorKind::UnexpectedEof, Defect::new("truncated", message).at_offset(offset))
 }
 
-fn check_range_in_source(buffer: &[u8], offset: u64, source_size: u64) -> io::Result<()> {
+fn check_range(buffer: &[u8], offset: u64, source_size: u64) -> io::Result<()> {
     match offset.checked_add(buffer.len() as u64) {
         Some(end) if end <= source_size => Ok(()),
         _ => Err(io::ErrorKind::UnexpectedEof.into()),

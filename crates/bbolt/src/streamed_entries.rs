@@ -6,7 +6,7 @@ use std::iter::successors;
 use crate::database::BucketEntry;
 use crate::layout::{MAX_DEPTH, META, META_SIZE};
 use crate::meta::Meta;
-use crate::page::{Page, PageHeader, PageKind, inline_page_bytes, parse_root_page_and_sequence};
+use crate::page::{Page, PageHeader, PageKind, inline_page_bytes, parse_bucket_header};
 use crate::page_set::PageSet;
 
 /// Maximum number of bytes that are kept in memory until the rest of a page is received. If a page is longer, only its
@@ -16,7 +16,7 @@ const MAX_BUFFERED_BYTES: usize = 16 << 20;
 /// Maximum number of leaf pages to remember (4 MiB in total). For each page, the start of its last key is kept.
 const MAX_LAST_KEYS: usize = 1 << 18;
 
-/// Maximum total size of the leaf pages that [`StreamedEntryFinder::keep_leaves`] copies.
+/// Maximum total size of the leaf pages that [`EntryFinder::keep_leaves`] copies.
 const MAX_KEPT_BYTES: usize = 4 << 20;
 
 /// A function that selects a leaf page by the key and the value of its first entry.
@@ -32,10 +32,10 @@ type EntryCallback<'v> = dyn FnMut(&[u8], &[u8]) -> bool + 'v;
 /// all buckets. It skips inline buckets and damaged entries.
 ///
 /// The finder also reports entries on free pages. Such an entry was deleted earlier, or is newer than the snapshot,
-/// because a server reuses free pages while it sends the file. [`Self::last_key_prefix`] and
-/// [`Self::find_inline_entries`] ignore free pages.
+/// because a server reuses free pages while it sends the file. [`Self::last_key_prefix`] and [`Self::inline_entries`]
+/// ignore free pages.
 #[derive(Debug)]
-pub struct StreamedEntryFinder {
+pub struct EntryFinder {
     database_len: u64,
     /// Page size of the database, 0 as long as the first meta page was not received.
     page_size: usize,
@@ -88,9 +88,9 @@ struct StreamedPageIndex {
     children: HashMap<u64, Vec<u64>>,
 }
 
-impl StreamedEntryFinder {
+impl EntryFinder {
     /// Creates a finder for a database file of `database_len` bytes. `bucket_name` is the bucket for
-    /// [`Self::has_valid_tree_of_examined_bucket`] and [`Self::last_key_prefix`].
+    /// [`Self::has_valid_tree`] and [`Self::last_key_prefix`].
     #[must_use]
     pub fn new(database_len: u64, bucket_name: &[u8]) -> Self {
         let pages = StreamedPageIndex {
@@ -103,20 +103,20 @@ impl StreamedEntryFinder {
         Self { database_len, page_size: 0, root_page: 0, buffer_offset: 0, buffer: Vec::new(), pages, kept: None }
     }
 
-    /// Keeps the leaf pages whose first entry passes `filter`, for [`Self::find_kept_entries`].
+    /// Keeps the leaf pages whose first entry passes `filter`, for [`Self::kept_entries`].
     pub fn keep_leaves(&mut self, filter: LeafFilter) {
         self.kept = Some(KeptLeaves { filter, pages: HashMap::new(), total_bytes: 0 });
     }
 
-    /// Adds the next bytes of the file. Calls `visit_entry_on_any_page` with the key and the value of each entry in the
-    /// pages that these bytes complete, also for free pages. The callback returns whether the entry is valid.
-    pub fn add_received_bytes(&mut self, bytes: &[u8], visit_entry_on_any_page: &mut EntryCallback<'_>) {
+    /// Adds the next bytes of the file. Calls `visit` with the key and the value of each entry in the pages that these
+    /// bytes complete, also for free pages. The callback returns whether the entry is valid.
+    pub fn feed(&mut self, bytes: &[u8], visit: &mut EntryCallback<'_>) {
         self.buffer.extend_from_slice(bytes);
         if self.page_size == 0 {
             if self.buffer.len() < META + META_SIZE {
                 return;
             }
-            let Ok(meta) = Meta::decode_meta(&self.buffer, 0) else {
+            let Ok(meta) = Meta::decode(&self.buffer, 0) else {
                 // The start of each page is unknown, because the first meta page is damaged.
                 self.buffer.clear();
                 return;
@@ -128,11 +128,11 @@ impl StreamedEntryFinder {
         while let Some(rest) = self.buffer.get(searched..).filter(|rest| rest.len() >= self.page_size) {
             let page_offset = self.buffer_offset + searched as u64;
             let page_id = page_offset / self.page_size as u64;
-            let header = PageHeader::decode_page_header(rest).filter(|header| {
+            let header = PageHeader::decode(rest).filter(|header| {
                 header.id == page_id && matches!(header.page_kind(), PageKind::Branch | PageKind::Leaf)
             });
             if let Some(header) = header {
-                let len = header.page_count_with_overflow().saturating_mul(self.page_size as u64);
+                let len = header.page_count().saturating_mul(self.page_size as u64);
                 let len = len.min(self.database_len.saturating_sub(page_offset));
                 let len = usize::try_from(len).unwrap_or(usize::MAX).min(MAX_BUFFERED_BYTES);
                 let Some(page_bytes) = rest.get(..len) else { break };
@@ -143,7 +143,7 @@ impl StreamedEntryFinder {
                     if let Some(kept) = &mut self.kept {
                         kept.add(&page, page_bytes);
                     }
-                    self.pages.visit_entries_and_add_page(&page, visit_entry_on_any_page);
+                    self.pages.add_page(&page, visit);
                 }
             }
             // The search does not skip overflow pages. A free page can have an outdated header, so the pages that it
@@ -158,8 +158,8 @@ impl StreamedEntryFinder {
     /// empty. Returns `None` if the bucket was not found.
     #[must_use]
     pub fn last_key_prefix(&self) -> Option<u64> {
-        if let Some(entries) = self.find_inline_entries(&self.pages.bucket_name) {
-            return Some(entries.last().map_or(0, |(key, _)| first_8_bytes_of_key(key)));
+        if let Some(entries) = self.inline_entries(&self.pages.bucket_name) {
+            return Some(entries.last().map_or(0, |(key, _)| key_prefix(key)));
         }
         // The path to the last leaf page of the bucket starts at the root page of the database, and always continues
         // with the last child page.
@@ -171,19 +171,19 @@ impl StreamedEntryFinder {
     /// Returns the entries of a small top-level bucket, which is stored inline. Returns `None` if the bucket is not
     /// inline, if it was not found, or if the top-level buckets do not all fit into the root page of the database.
     #[must_use]
-    pub fn find_inline_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
-        let bucket = self.find_bucket_value(bucket_name)?;
-        parse_root_page_and_sequence(bucket).filter(|(root_page, _)| *root_page == 0)?;
-        copy_entries(&Page::new_unchecked_inline_page(self.root_page, 0, inline_page_bytes(bucket)).ok()?)
+    pub fn inline_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
+        let bucket = self.bucket_value(bucket_name)?;
+        parse_bucket_header(bucket).filter(|(root_page, _)| *root_page == 0)?;
+        copy_entries(&Page::inline_unchecked(self.root_page, 0, inline_page_bytes(bucket)).ok()?)
     }
 
     /// Returns the entries of a top-level bucket that is inline, or whose leaf pages were all kept. Otherwise returns
     /// `None`. Free pages are ignored.
     #[must_use]
-    pub fn find_kept_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
-        let (root_page, _) = parse_root_page_and_sequence(self.find_bucket_value(bucket_name)?)?;
+    pub fn kept_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
+        let (root_page, _) = parse_bucket_header(self.bucket_value(bucket_name)?)?;
         if root_page == 0 {
-            return self.find_inline_entries(bucket_name);
+            return self.inline_entries(bucket_name);
         }
         let (mut pending, mut visited, mut entries) = (vec![root_page], HashSet::new(), Vec::new());
         while let Some(page_id) = pending.pop() {
@@ -200,7 +200,7 @@ impl StreamedEntryFinder {
     }
 
     /// Returns the value that the root page of the database has for a bucket.
-    fn find_bucket_value(&self, bucket_name: &[u8]) -> Option<&[u8]> {
+    fn bucket_value(&self, bucket_name: &[u8]) -> Option<&[u8]> {
         let root = Page::new(self.root_page, 0, &self.pages.root_leaf).ok()?;
         let bucket = root.leaf_elements().flatten().find(|found| found.is_bucket() && found.key == bucket_name)?;
         Some(bucket.value)
@@ -212,7 +212,7 @@ impl StreamedEntryFinder {
     /// This is false if a page of the bucket is damaged. It is also false for a small bucket that is stored inline,
     /// because such a bucket has no tree. It is true if the database has no such bucket.
     #[must_use]
-    pub fn has_valid_tree_of_examined_bucket(mut self) -> bool {
+    pub fn has_valid_tree(mut self) -> bool {
         let mut pending = vec![self.root_page];
         while let Some(page_id) = pending.pop() {
             // A page is removed when it is visited, so the loop ends even if damaged pages refer to each other.
@@ -228,8 +228,8 @@ impl StreamedEntryFinder {
 
 impl StreamedPageIndex {
     /// Adds a page to the index, unless the page is damaged. For a leaf page, first calls `visit_entry` for each entry.
-    fn visit_entries_and_add_page(&mut self, page: &Page<'_>, visit_entry: &mut EntryCallback<'_>) {
-        let mut is_valid = page.check_element_table().is_ok();
+    fn add_page(&mut self, page: &Page<'_>, visit_entry: &mut EntryCallback<'_>) {
+        let mut is_valid = page.check_table().is_ok();
         if page.header.page_kind() == PageKind::Branch {
             if is_valid {
                 let children = (0..page.element_count()).filter_map(|index| page.child_page_id(index));
@@ -245,9 +245,9 @@ impl StreamedPageIndex {
             };
             if !element.is_bucket() {
                 is_valid &= visit_entry(element.key, element.value);
-                last_key_start = Some(first_8_bytes_of_key(element.key));
+                last_key_start = Some(key_prefix(element.key));
             } else if element.key == self.bucket_name {
-                let (root_page, _) = parse_root_page_and_sequence(element.value).unwrap_or_default();
+                let (root_page, _) = parse_bucket_header(element.value).unwrap_or_default();
                 bucket_root_page = Some(root_page);
             }
         }
@@ -272,7 +272,7 @@ fn copy_entries(leaf: &Page<'_>) -> Option<Vec<BucketEntry>> {
 }
 
 /// Returns the first 8 bytes of a key as a big-endian number. A shorter key is filled with zeros.
-fn first_8_bytes_of_key(key: &[u8]) -> u64 {
+fn key_prefix(key: &[u8]) -> u64 {
     key.iter().chain(&[0; 8]).take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
@@ -282,20 +282,20 @@ mod tests {
 
     use super::*;
     use crate::bulk::{EntryMap, build_database};
-    use crate::encode::{NewLeafElement, encode_leaf_page, set_page_id_and_pad};
+    use crate::encode::{NewLeafElement, encode_leaf, finish_page};
 
     /// Returns the found entries, and whether the bucket `large` is complete. `is_valid` is the result of the callback.
     fn find_entries(file: &[u8], chunk_len: usize, is_valid: bool) -> (Vec<BucketEntry>, bool) {
         let mut found = Vec::new();
-        let mut finder = StreamedEntryFinder::new(file.len() as u64, b"large");
+        let mut finder = EntryFinder::new(file.len() as u64, b"large");
         for chunk in file.chunks(chunk_len) {
-            finder.add_received_bytes(chunk, &mut |key, value| {
+            finder.feed(chunk, &mut |key, value| {
                 found.push((key.to_vec(), value.to_vec()));
                 is_valid
             });
         }
         found.sort();
-        (found, finder.has_valid_tree_of_examined_bucket())
+        (found, finder.has_valid_tree())
     }
 
     fn entries(count: u16) -> EntryMap {
@@ -355,14 +355,14 @@ mod tests {
             let mut file = database(&entries(count));
             // A free page with a greater key.
             let free_page = file.len() as u64 / 4096;
-            let leaf = encode_leaf_page(&[NewLeafElement::from_entry(&[0xff; 8], b"")]).unwrap();
-            file.extend(set_page_id_and_pad(leaf, free_page, 4096).unwrap());
-            let mut finder = StreamedEntryFinder::new(file.len() as u64, b"large");
-            finder.add_received_bytes(&file, &mut |_, _| true);
+            let leaf = encode_leaf(&[NewLeafElement::from_entry(&[0xff; 8], b"")]).unwrap();
+            file.extend(finish_page(leaf, free_page, 4096).unwrap());
+            let mut finder = EntryFinder::new(file.len() as u64, b"large");
+            finder.feed(&file, &mut |_, _| true);
 
             assert_eq!(finder.last_key_prefix(), Some(last_key << 48));
-            assert_eq!(finder.find_inline_entries(b"small"), Some(vec![(b"small".to_vec(), b"value".to_vec())]));
-            assert_eq!(finder.find_inline_entries(b"absent"), None);
+            assert_eq!(finder.inline_entries(b"small"), Some(vec![(b"small".to_vec(), b"value".to_vec())]));
+            assert_eq!(finder.inline_entries(b"absent"), None);
         }
     }
 }

@@ -40,10 +40,10 @@ pub(crate) struct SubtreeCheckTask<A> {
 
 /// The result of a subtree check on a worker thread. It is `None` if the main thread must check the subtree itself, for
 /// example because the subtree has a defect, or because one of its pages is too large for a worker thread.
-pub(crate) type SubtreeCheckResult<A> = Option<ValidSubtreeSummary<A>>;
+pub(crate) type SubtreeCheckResult<A> = Option<ValidSubtree<A>>;
 
 /// The page ids, the last key and the collected entries of a subtree in which a worker thread has found no defect.
-pub(crate) struct ValidSubtreeSummary<A> {
+pub(crate) struct ValidSubtree<A> {
     /// The pages of the subtree as ranges. A range consists of the first page id and the number of pages.
     pub(crate) pages: Vec<(u64, u64)>,
     pub(crate) last_key: LastReadKey,
@@ -63,15 +63,15 @@ impl<A> SubtreeTaskQueue<A> {
 }
 
 /// The threads that check subtrees. The threads end when this value is dropped.
-pub(crate) struct SubtreeCheckThreads<A> {
+pub(crate) struct SubtreeThreads<A> {
     tasks: Sender<QueuedTask<A>>,
     threads: usize,
     failed_checks: u32,
 }
 
-impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
+impl<A: EntryAccumulator> SubtreeThreads<A> {
     /// Starts up to `max_threads` threads that call `run_tasks`. Returns `None` if no thread can be started.
-    pub(crate) fn try_start_subtree_check_threads<'s>(
+    pub(crate) fn try_start<'s>(
         scope: &'s thread::Scope<'s, '_>,
         max_threads: usize,
         run_tasks: &'s (impl Fn(&SubtreeTaskQueue<A>) + Sync),
@@ -91,7 +91,7 @@ impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
 
     /// Gives a task to the threads, and returns the channel that will receive the result. If all threads have ended,
     /// receiving from this channel fails.
-    pub(crate) fn submit_check_task(&self, task: SubtreeCheckTask<A>) -> Receiver<SubtreeCheckResult<A>> {
+    pub(crate) fn submit(&self, task: SubtreeCheckTask<A>) -> Receiver<SubtreeCheckResult<A>> {
         let (answer, result) = sync_channel(1);
         let _ = self.tasks.send((task, answer));
         result
@@ -99,12 +99,12 @@ impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
 
     /// Returns how many tasks the main thread can submit before it must fetch a result. Returns 0 after
     /// [`MAX_FAILED_CHECKS`] failed checks.
-    pub(crate) fn max_unfetched_results(&self) -> usize {
+    pub(crate) fn max_pending(&self) -> usize {
         if self.failed_checks < MAX_FAILED_CHECKS { self.threads * TASKS_PER_THREAD } else { 0 }
     }
 
     /// Counts a failed check, see [`MAX_FAILED_CHECKS`].
-    pub(crate) fn increment_failed_checks(&mut self) {
+    pub(crate) fn count_failure(&mut self) {
         self.failed_checks = self.failed_checks.saturating_add(1);
     }
 }
@@ -112,16 +112,16 @@ impl<A: EntryAccumulator> SubtreeCheckThreads<A> {
 /// The pages that worker threads have read.
 pub(crate) struct ClaimedPages<'s> {
     pub(crate) of_all_threads: &'s Mutex<PageSet>,
-    /// The pages of the current task of one thread, see [`ValidSubtreeSummary::pages`].
+    /// The pages of the current task of one thread, see [`ValidSubtree::pages`].
     pub(crate) of_task: Vec<(u64, u64)>,
 }
 
 impl ClaimedPages<'_> {
     /// Marks page `page_id` and its overflow pages as read. Returns `None` and marks nothing if the page is unreadable
     /// or too large, or if a worker thread has already read one of the pages.
-    pub(crate) fn try_claim_page(&mut self, page_id: u64, page_count: u64, page_size: u64) -> Option<()> {
+    pub(crate) fn try_claim(&mut self, page_id: u64, page_count: u64, page_size: u64) -> Option<()> {
         let mut claimed = self.of_all_threads.lock().ok()?;
-        if !(1..=MAX_BYTES / page_size).contains(&page_count) || claimed.has_any_in_range(page_id, page_count) {
+        if !(1..=MAX_BYTES / page_size).contains(&page_count) || claimed.overlaps(page_id, page_count) {
             return None;
         }
         claimed.insert_range(page_id, page_count);
@@ -140,7 +140,7 @@ pub(crate) struct AccumulatingVisitor<A>(pub(crate) Option<A>);
 impl<A: EntryAccumulator> DatabaseVisitor for AccumulatingVisitor<A> {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, _name: &[u8]) {}
+    fn enter_bucket(&mut self, _name: &[u8]) {}
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
         if self.0.as_mut().is_some_and(|accumulator| accumulator.add_entry(element).is_err()) {
@@ -148,13 +148,13 @@ impl<A: EntryAccumulator> DatabaseVisitor for AccumulatingVisitor<A> {
         }
     }
 
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+    fn hash_entries(&mut self, keys_and_values: &[u8]) {
         if let Some(accumulator) = &mut self.0 {
-            accumulator.hash_bytes_of_entries(keys_and_values);
+            accumulator.hash_entries(keys_and_values);
         }
     }
 
-    fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {
+    fn visit_nested(&mut self, _element: EntryRef<'_>) {
         self.0 = None;
     }
 

@@ -25,18 +25,13 @@ impl LeafShapeChecker {
 
     /// Stores the depth of the first leaf page, and returns true. For all other leaf pages, returns whether
     /// `leaf_depth` is equal to the stored depth.
-    pub(crate) fn store_or_match_leaf_depth(&mut self, leaf_depth: u32) -> bool {
+    pub(crate) fn accept_depth(&mut self, leaf_depth: u32) -> bool {
         *self.leaves.get_or_insert(leaf_depth) == leaf_depth
     }
 
     /// Reports a defect if a leaf page below a branch page is empty, and a defect if a leaf page is not at the same
     /// depth as the first leaf page.
-    pub(crate) fn report_leaf_shape_defects(
-        &mut self,
-        leaf: &Page<'_>,
-        leaf_depth: u32,
-        report_defect: &mut dyn FnMut(Defect),
-    ) {
+    pub(crate) fn check(&mut self, leaf: &Page<'_>, leaf_depth: u32, report_defect: &mut dyn FnMut(Defect)) {
         if leaf_depth > self.root && leaf.element_count() == 0 {
             report_defect(leaf.new_defect("page-empty-leaf", 0, "a leaf below a branch has no elements"));
         }
@@ -52,15 +47,15 @@ impl LeafShapeChecker {
 
 /// Returns a defect if the element table of a branch page is damaged, and a defect if the branch page has fewer than
 /// two children.
-pub(crate) fn find_table_and_child_count_defects(branch: &Page<'_>) -> impl Iterator<Item = Defect> {
+pub(crate) fn branch_defects(branch: &Page<'_>) -> impl Iterator<Item = Defect> {
     let child_count_defect = match branch.element_count() {
-        0 => Some(empty_branch_defect(branch)),
+        0 => Some(empty_branch(branch)),
         1 => Some(branch.new_defect("page-single-child", 0, "the branch has one child, but must have at least 2")),
         _ => None,
     };
-    branch.check_element_table().err().into_iter().chain(child_count_defect)
+    branch.check_table().err().into_iter().chain(child_count_defect)
 }
 
-pub(crate) fn empty_branch_defect(page: &Page<'_>) -> Defect {
+pub(crate) fn empty_branch(page: &Page<'_>) -> Defect {
     page.new_defect("page-empty-branch", 0, "the branch has no elements")
 }

@@ -1,28 +1,26 @@
-//! Defines the callbacks that [`visit_entries_and_defects`](crate::visit_entries_and_defects) calls for buckets,
-//! entries and defects.
+//! Defines the callbacks that [`check_file`](crate::check_file) calls for buckets, entries and defects.
 
 use crate::Defect;
 use crate::database::EntryRef;
 
-/// Receives all entries and defects that [`visit_entries_and_defects`](crate::visit_entries_and_defects) finds, in key
-/// order.
+/// Receives all entries and defects that [`check_file`](crate::check_file) finds, in key order.
 pub trait DatabaseVisitor {
     /// The type that collects entries on a worker thread.
     type Accumulator: EntryAccumulator;
 
     /// Called at the start of each top-level bucket. The next entries belong to the bucket `name`.
-    fn enter_top_level_bucket(&mut self, name: &[u8]);
+    fn enter_bucket(&mut self, name: &[u8]);
 
     /// Called for each entry of the current bucket, even if the key of the entry is out of order.
     fn visit_entry(&mut self, element: EntryRef<'_>);
 
-    /// Called with the bytes of one or more entries of the current bucket, like
-    /// [`EntryAccumulator::hash_bytes_of_entries`]. `visit_entry` is called for these entries too.
-    fn hash_bytes_of_entries(&mut self, _keys_and_values: &[u8]) {}
+    /// Called with the bytes of one or more entries of the current bucket, like [`EntryAccumulator::hash_entries`].
+    /// `visit_entry` is called for these entries too.
+    fn hash_entries(&mut self, _keys_and_values: &[u8]) {}
 
     /// Called for each nested bucket, which is a bucket inside the current bucket. etcd creates no nested buckets.
     /// Their pages are checked, but `visit_entry` is not called for their entries.
-    fn visit_nested_bucket(&mut self, _element: EntryRef<'_>) {}
+    fn visit_nested(&mut self, _element: EntryRef<'_>) {}
 
     /// Called for each defect. A damaged database may have any number of defects, so an implementation that stores them
     /// must set a limit.
@@ -31,7 +29,7 @@ pub trait DatabaseVisitor {
     /// Returns an empty accumulator, with which a worker thread collects entries of the current bucket. Returns `None`
     /// if worker threads can't read this bucket. Then [`DatabaseVisitor::visit_entry`] is called for every entry.
     /// This is the default.
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<Self::Accumulator> {
+    fn accumulator(&self) -> Option<Self::Accumulator> {
         None
     }
 
@@ -40,7 +38,7 @@ pub trait DatabaseVisitor {
     ///
     /// # Errors
     /// Return [`BatchRejectedError`] to receive these entries with [`DatabaseVisitor::visit_entry`] instead.
-    fn add_accumulated_entries(&mut self, _accumulator: Self::Accumulator) -> Result<(), BatchRejectedError> {
+    fn merge(&mut self, _accumulator: Self::Accumulator) -> Result<(), BatchRejectedError> {
         Err(BatchRejectedError)
     }
 }
@@ -62,7 +60,7 @@ pub trait EntryAccumulator: Send {
 
     /// Adds the bytes of one or more entries, for example to a hash. Each entry is its key followed by its value.
     /// Together, all calls pass the bytes of all entries in key order.
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]);
+    fn hash_entries(&mut self, keys_and_values: &[u8]);
 }
 
 /// The accumulator type for visitors that process no entries.
@@ -71,5 +69,5 @@ impl EntryAccumulator for () {
         Ok(())
     }
 
-    fn hash_bytes_of_entries(&mut self, _keys_and_values: &[u8]) {}
+    fn hash_entries(&mut self, _keys_and_values: &[u8]) {}
 }

@@ -66,7 +66,7 @@ class StartableTask(Generic[R]):
         """Cancel the task and wait for its end. If it was already complete, add `completion_note` to the error."""
         if self.ends_by_cancellation:
             self._raise_failure_after_cancellation(error)
-        if self.core_task.cancel_wait_and_check_success() and self.completion_note is not None:
+        if self.core_task.shut_down() and self.completion_note is not None:
             add_note(error, self.completion_note)
 
     def _raise_failure_after_cancellation(self, cause: BaseException) -> None:
@@ -77,7 +77,7 @@ class StartableTask(Generic[R]):
                 while self.core_task.is_running():
                     self.core_task.next_event(wait_briefly=True)
         try:
-            self.core_task.wait_for_result()
+            self.core_task.wait()
         except (EtcdError, OSError) as failure:
             raise failure from cause
         except RuntimeError:
@@ -89,12 +89,12 @@ def run_task(task: StartableTask[R]) -> R:
     core_task = task.core_task
     with task.open_core_event_handler() as handle_event:
         try:
-            core_task.start(pauses_for_event_handlers=True)
+            core_task.start(pauses=True)
             while core_task.is_running():
                 # Python runs signal handlers, for example for Ctrl-C, between two calls of `next_event`.
                 if event := core_task.next_event(wait_briefly=True):
                     handle_event(*event)
-            return task.build_result(core_task.wait_for_result())
+            return task.build_result(core_task.wait())
         except BaseException as error:
             task.cancel_after_error(error)
             raise

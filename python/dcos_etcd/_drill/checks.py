@@ -50,7 +50,7 @@ async def check_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) 
         # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
         drill.warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
-    core_task = snapshot._core.compute_hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
+    core_task = snapshot._core.hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
     expected = await drill.run_task(make_model_task(HashKv, core_task))
     for member in cluster.members:
         access = ClusterAccess([member.client_url], None, None, _HASH_TIMEOUT, _HASH_TIMEOUT)

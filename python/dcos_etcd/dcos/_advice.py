@@ -85,7 +85,7 @@ def build_command_to_diagnose_masters(masters: Iterable[str]) -> str:
 
 def build_commands_to_replace_data_dir(master: LocalMaster) -> str:
     """Return commands that give a master the data of the other masters. The old data directory is kept."""
-    old_data_dir = f"{master.data_dir}.old-{_core.file_name_timestamp()}"
+    old_data_dir = f"{master.data_dir}.old-{_core.now_stamp()}"
     return f"  systemctl stop {UNIT} && mv {master.data_dir} {old_data_dir} && {START_COMMAND}"
 
 
@@ -104,7 +104,7 @@ def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> 
 
 def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
     """Return steps that save the keys of each master, and restore the correct ones on all masters."""
-    name = f"/root/etcd-repair-{_core.file_name_timestamp()}"
+    name = f"/root/etcd-repair-{_core.now_stamp()}"
     certificates = _format_certificate_variables(master)
     backups = " && ".join(
         f"{certificates}dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {facts.endpoint}"
@@ -118,7 +118,7 @@ def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[
 
 
 def _build_steps_to_regain_quorum(master: LocalMaster, diagnosis: Diagnosis) -> str:
-    archive = f"/root/etcd-rescue-{_core.file_name_timestamp()}.tar.gz"
+    archive = f"/root/etcd-rescue-{_core.now_stamp()}.tar.gz"
     # The advised command `dcos-etcdctl backup` gets all endpoints that answer. Without a quorum, it uses the one with
     # the newest data.
     endpoints = _join_answering_endpoints(diagnosis)

@@ -20,14 +20,14 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use self::sender::{StartedDownload, start_download_from_best_member};
-use self::writer::{BackupFileWriter, SnapshotChunks, UncommittedBackupFile, WriterThreadChannels};
+use self::sender::{StartedDownload, open_download};
+use self::writer::{BackupFileWriter, PendingFile, SnapshotChunks, WriterChannels};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
-use crate::base::threads::{CancelFlag, run_despite_cancellation};
+use crate::base::threads::{CancelFlag, uncancellable};
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, EndpointConnector, SnapshotStream};
-use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::repository::{ClusterIdentity, Repository};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::NO_KEYS_WARNING;
 use crate::storage::Location;
@@ -128,37 +128,36 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
         return Err(Error::invalid_argument("--max-rate must be greater than 0"));
     }
     let connector = EndpointConnector::new(&options.access)?;
-    let recipients = Recipients::parse_public_keys(&options.recipients)?;
-    let (format, destination) = BackupDestination::open_repository_or_create_file(location, options)?;
+    let recipients = Recipients::parse(&options.recipients)?;
+    let (format, destination) = BackupDestination::open(location, options)?;
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
-    let start = start_download_from_best_member(&connector, options.stall_timeout);
+    let start = open_download(&connector, options.stall_timeout);
     let StartedDownload { stream, connection, manifest, skipped, mut warnings } =
-        timed!("choosing a member", Box::pin(state.run_with_progress_reports(start)).await)?;
+        timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => {
-            warnings.extend(
-                format.warn_about_name(&strip_age_extension(&location.to_path())).filter(|_| options.format.is_none()),
-            );
+            warnings
+                .extend(format.warn_about_name(&strip_age(&location.to_path())).filter(|_| options.format.is_none()));
             (location.to_path(), new_file, None)
         }
         BackupDestination::Repository(repository) => {
-            let cluster = ClusterIdAndMembers::from(&manifest);
+            let cluster = ClusterIdentity::from(&manifest);
             warnings.extend(repository.check_new_backup(&cluster, options.allow_other_cluster)?);
-            let mut extension = format.extension_without_dot().to_owned();
+            let mut extension = format.extension().to_owned();
             if !options.recipients.is_empty() {
                 extension = format!("{extension}.{}", encryption::EXTENSION);
             }
-            let archive = repository.create_dir_and_choose_archive_path(manifest.revision, &extension)?;
-            let new_file = UncommittedBackupFile::create(&archive)?;
+            let archive = repository.prepare_archive(manifest.revision, &extension)?;
+            let new_file = PendingFile::create(&archive)?;
             (archive.to_path(), new_file, Some(Arc::new(repository)))
         }
     };
-    state.total_bytes.store(stream.expected_stream_len(), Ordering::Relaxed);
+    state.total_bytes.store(stream.expected_len(), Ordering::Relaxed);
     let report = BackupReport {
         path: archive_path.clone(),
-        kind: format.extension_without_dot(),
-        compression: format.codec.codec_name(),
+        kind: format.extension(),
+        compression: format.codec.name(),
         archive_size: 0,
         endpoint: manifest.endpoint.clone(),
         skipped,
@@ -169,10 +168,10 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     let unchecked_repository =
         repository.clone().filter(|_| report.manifest.members.is_empty() && !options.allow_other_cluster);
     let writer = BackupFileWriter { format, recipients, report, unchecked_repository, state: Arc::clone(&state) };
-    let WriterThreadChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
+    let WriterChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
     let mut is_cluster_empty = false;
     let work = async {
-        let download = forward_snapshot_to_writer(stream, snapshot_sender.clone(), options.max_rate, &state);
+        let download = forward(stream, snapshot_sender.clone(), options.max_rate, &state);
         timed!("receiving the snapshot", Box::pin(download).await)?;
         // A failed request must not prevent a backup. `verify` counts the keys again.
         let has_keys = connection.has_keys(state.first_key.get().map(Vec::as_slice)).await;
@@ -182,12 +181,12 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
         let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
         timed!("completing the file", result.recv().await.unwrap_or_else(|| Err(no_result())))
     };
-    let mut report = match Box::pin(state.run_with_progress_reports(work)).await {
+    let mut report = match Box::pin(state.with_progress(work)).await {
         Ok(report) => report,
         Err(error) => {
             // The writer thread may have completed the archive just before the cancellation. In this case the backup is
             // successful.
-            match timeout(state.cancel_and_get_max_wait(), result.recv()).await {
+            match timeout(state.cancel(), result.recv()).await {
                 Ok(Some(Ok(report))) => report,
                 _ => return Err(error),
             }
@@ -195,7 +194,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     };
     if let Some(repository) = repository {
         // The archive is complete, but a repository does not list it without its manifest.
-        run_despite_cancellation(|| repository.add_manifest(&report.path, report.archive_size, &report.manifest))?;
+        uncancellable(|| repository.add_manifest(&report.path, report.archive_size, &report.manifest))?;
     }
     report.warnings.extend(is_cluster_empty.then(|| NO_KEYS_WARNING.to_owned()));
     report.duration_seconds = started.elapsed().as_secs_f64();
@@ -205,7 +204,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
 
 /// Destination of a backup: one new file, or a repository.
 enum BackupDestination {
-    File(UncommittedBackupFile),
+    File(PendingFile),
     /// The name of the new file contains the revision. So the file is created when the revision is known.
     Repository(Repository),
 }
@@ -213,19 +212,16 @@ enum BackupDestination {
 impl BackupDestination {
     /// Chooses the format of the backup and creates the new file, so that an unusable path is reported before the
     /// connection to etcd.
-    fn open_repository_or_create_file(
-        location: &Location,
-        options: &BackupOptions,
-    ) -> Result<(SnapshotFileFormat, Self)> {
+    fn open(location: &Location, options: &BackupOptions) -> Result<(SnapshotFileFormat, Self)> {
         // A repository lists only compressed archives.
-        if options.format.is_none_or(SnapshotFileFormat::is_written_with_block_index)
+        if options.format.is_none_or(SnapshotFileFormat::is_indexed)
             && let Some(repository) = Repository::detect(location)
         {
             let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
             return Ok((format, Self::Repository(repository)));
         }
-        let format = choose_file_format(&location.to_path(), options)?;
-        Ok((format, Self::File(UncommittedBackupFile::create(location)?)))
+        let format = choose_format(&location.to_path(), options)?;
+        Ok((format, Self::File(PendingFile::create(location)?)))
     }
 }
 
@@ -234,8 +230,8 @@ impl BackupDestination {
 /// # Errors
 /// [`Error::InvalidArgument`] if the name of an encrypted file does not end with `.age`, or if the name of an
 /// unencrypted file does.
-fn choose_file_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFileFormat> {
-    let plain_path = strip_age_extension(path);
+fn choose_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFileFormat> {
+    let plain_path = strip_age(path);
     let message = match (plain_path != path, options.recipients.is_empty()) {
         (true, true) => {
             "the name ends with .age, but the file would not be encrypted; give a public key: --recipient age1..."
@@ -246,7 +242,7 @@ fn choose_file_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFi
     Err(Error::invalid_argument(format!("{}: {message}", path.display())))
 }
 
-fn strip_age_extension(path: &Path) -> PathBuf {
+fn strip_age(path: &Path) -> PathBuf {
     let is_encrypted = path.extension().is_some_and(|extension| extension == encryption::EXTENSION);
     if is_encrypted { path.with_extension("") } else { path.to_owned() }
 }
@@ -283,7 +279,7 @@ impl SharedBackupState {
     ///
     /// # Errors
     /// [`Error::Interrupted`] if the backup is cancelled.
-    fn mark_commit_started_unless_cancelled(&self) -> Result<()> {
+    fn begin_commit(&self) -> Result<()> {
         // This function sets `is_commit_started` and then reads `is_cancelled`. A cancellation sets and reads them in
         // the reverse order. So if both happen at the same time, at least one of them notices the other.
         self.is_commit_started.store(true, Ordering::SeqCst);
@@ -295,7 +291,7 @@ impl SharedBackupState {
     /// If the thread has begun to give the archive its final name, the wait is unlimited: only the result shows whether
     /// the archive exists, and the disk or object store can be slow. If the thread has not begun, the wait is short,
     /// because no archive can appear any more.
-    fn cancel_and_get_max_wait(&self) -> Duration {
+    fn cancel(&self) -> Duration {
         self.is_cancelled.store(true, Ordering::SeqCst);
         if self.is_commit_started.load(Ordering::SeqCst) { Duration::MAX } else { MAX_CLEANUP_TIME }
     }
@@ -313,7 +309,7 @@ impl SharedBackupState {
 
     /// Runs the future `work`, and calls the progress callback at regular intervals. If the callback cancels the
     /// backup, `work` is dropped.
-    async fn run_with_progress_reports<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn with_progress<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut ticks = interval(PROGRESS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let report_until_cancelled = async {
@@ -341,7 +337,7 @@ impl Drop for CancelBackupOnDrop {
 }
 
 /// Receives the snapshot, and sends its bytes to the writer thread. Stops early if the writer thread has failed.
-async fn forward_snapshot_to_writer(
+async fn forward(
     mut stream: SnapshotStream,
     writer: mpsc::Sender<SnapshotChunks>,
     max_bytes_per_second: Option<u64>,
@@ -349,14 +345,14 @@ async fn forward_snapshot_to_writer(
 ) -> Result<()> {
     let (mut chunks, mut chunk_bytes, mut reported_bytes) = (Vec::new(), 0, 0);
     let mut next_read = Instant::now();
-    while let Some(chunk) = stream.next_snapshot_chunk().await? {
+    while let Some(chunk) = stream.next_chunk().await? {
         if let Some(rate) = max_bytes_per_second {
             next_read = next_read_time(next_read, Instant::now(), chunk.len() as u64, rate);
         }
         chunk_bytes += chunk.len();
         chunks.push(chunk);
         let received_bytes = stream.received_bytes();
-        let is_last = received_bytes == stream.expected_stream_len();
+        let is_last = received_bytes == stream.expected_len();
         if chunk_bytes >= MIN_MESSAGE_BYTES || is_last {
             chunk_bytes = 0;
             if writer.send(mem::take(&mut chunks)).await.is_err() {
@@ -395,12 +391,12 @@ mod tests {
     #[test]
     fn a_cancellation_prevents_the_commit_or_waits_for_its_end() {
         let cancelled = SharedBackupState::new(Arc::new(NoProgress));
-        assert_eq!(cancelled.cancel_and_get_max_wait(), MAX_CLEANUP_TIME);
-        assert!(matches!(cancelled.mark_commit_started_unless_cancelled(), Err(Error::Interrupted)));
+        assert_eq!(cancelled.cancel(), MAX_CLEANUP_TIME);
+        assert!(matches!(cancelled.begin_commit(), Err(Error::Interrupted)));
 
         let committing = SharedBackupState::new(Arc::new(NoProgress));
-        committing.mark_commit_started_unless_cancelled().unwrap();
-        assert_eq!(committing.cancel_and_get_max_wait(), Duration::MAX);
+        committing.begin_commit().unwrap();
+        assert_eq!(committing.cancel(), Duration::MAX);
     }
 
     #[test]

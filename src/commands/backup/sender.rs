@@ -11,14 +11,14 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::SkippedEndpoint;
-use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::base::hex::hex_id;
 use crate::base::version::EtcdVersion;
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
-    SnapshotStream, all_endpoints_failed_error,
+    SnapshotStream, all_failed,
 };
 use crate::snapshot::file::{FORMAT_VERSION, Manifest};
 
@@ -53,7 +53,7 @@ impl SenderCandidate {
         }
         SenderPriority {
             is_healthy: false,
-            is_not_marked_corrupt: !is_member_marked_corrupt(&self.status),
+            is_not_marked_corrupt: !is_corrupt(&self.status),
             raft_applied_index: self.status.raft_applied_index,
             is_voter: !self.status.is_learner,
         }
@@ -78,7 +78,7 @@ struct SenderPriority {
 ///
 /// A corrupt member still answers reads. Its status lists the alarm as an error (`maintenance.go: Status` and
 /// `AlarmMember.String` in etcd).
-fn is_member_marked_corrupt(status: &MemberStatus) -> bool {
+fn is_corrupt(status: &MemberStatus) -> bool {
     let mut alarms = status.errors.iter().filter_map(|error| Alarm::from_status_error(error));
     alarms.any(|alarm| alarm.member_id == status.member_id && alarm.name == "CORRUPT")
 }
@@ -91,12 +91,8 @@ fn is_member_marked_corrupt(status: &MemberStatus) -> bool {
 /// # Errors
 /// `InvalidArgument` if the endpoints belong to different clusters. `Denied`, `Unavailable`, `Stalled` or
 /// `SnapshotTransfer` if no endpoint sends a snapshot.
-pub(super) async fn start_download_from_best_member(
-    connector: &EndpointConnector,
-    stall_timeout: Duration,
-) -> Result<StartedDownload> {
-    let checks =
-        join_all(connector.endpoints().iter().map(|endpoint| probe_endpoint_health(connector, endpoint))).await;
+pub(super) async fn open_download(connector: &EndpointConnector, stall_timeout: Duration) -> Result<StartedDownload> {
+    let checks = join_all(connector.endpoints().iter().map(|endpoint| probe(connector, endpoint))).await;
     let (mut sources, mut skipped) = (Vec::new(), Vec::new());
     for (endpoint, checked) in connector.endpoints().iter().zip(checks) {
         let failure = match checked {
@@ -109,7 +105,7 @@ pub(super) async fn start_download_from_best_member(
         };
         skipped.extend(failure.map(|failure| (endpoint.to_string(), failure)));
     }
-    fail_if_clusters_differ(&sources)?;
+    check_one_cluster(&sources)?;
     sources.sort_by_key(|source| Reverse(source.priority()));
     let mut stream_error = None;
     for source in sources {
@@ -129,7 +125,7 @@ pub(super) async fn start_download_from_best_member(
             // If one member denies access, no other endpoint is tried, because all members have the same users and
             // roles.
             Err(SnapshotOpenError::Failed(failure)) if failure.is_denied() => {
-                return Err(explain_denied_backup(&source.connection, failure));
+                return Err(denied_error(&source.connection, failure));
             }
             Err(SnapshotOpenError::Failed(failure)) => failure,
             Err(SnapshotOpenError::Broken(error)) => {
@@ -143,21 +139,18 @@ pub(super) async fn start_download_from_best_member(
     match stream_error {
         // The error of a single endpoint is returned unchanged, because it is more precise than "no endpoint answered".
         Some(error) if skipped.len() == 1 => Err(error),
-        _ => Err(all_endpoints_failed_error(&skipped)),
+        _ => Err(all_failed(&skipped)),
     }
 }
 
-async fn probe_endpoint_health(
-    connector: &EndpointConnector,
-    endpoint: &EndpointUrl,
-) -> RequestResult<SenderCandidate> {
+async fn probe(connector: &EndpointConnector, endpoint: &EndpointUrl) -> RequestResult<SenderCandidate> {
     let connection = Box::pin(connector.connect(endpoint)).await?;
-    let (status, read) = tokio::join!(connection.status(), connection.check_health_by_reading_key(true));
+    let (status, read) = tokio::join!(connection.status(), connection.check_health(true));
     let mut unhealthy_reason = read.err();
     // Without a leader, etcd issues no auth token, and rejects requests that need a token. An endpoint that issued no
     // token is still used, because a client certificate may be enough for the snapshot.
     if let Some(failure) = &unhealthy_reason
-        && connection.login_unavailable_reason().is_none()
+        && connection.login_failure().is_none()
     {
         if failure.is_denied() {
             return Err(failure.clone());
@@ -165,15 +158,15 @@ async fn probe_endpoint_health(
         status.as_ref().map_err(Clone::clone)?;
     }
     let status = status.unwrap_or_default();
-    if unhealthy_reason.is_none() && is_member_marked_corrupt(&status) {
+    if unhealthy_reason.is_none() && is_corrupt(&status) {
         let message = "it has the alarm CORRUPT: its data differs from the other members".to_owned();
         unhealthy_reason = Some(RequestFailure { kind: FailureKind::ServerError, message });
     }
     Ok(SenderCandidate { connection, status, unhealthy_reason })
 }
 
-fn fail_if_clusters_differ(sources: &[SenderCandidate]) -> Result<()> {
-    if distinct_nonzero_ids(sources.iter().map(|source| source.status.cluster_id)).len() < 2 {
+fn check_one_cluster(sources: &[SenderCandidate]) -> Result<()> {
+    if known_ids(sources.iter().map(|source| source.status.cluster_id)).len() < 2 {
         return Ok(());
     }
     let each: Vec<String> = sources
@@ -187,8 +180,8 @@ fn fail_if_clusters_differ(sources: &[SenderCandidate]) -> Result<()> {
     )))
 }
 
-fn explain_denied_backup(connection: &Connection, mut failure: RequestFailure) -> Error {
-    if let Some(reason) = connection.login_unavailable_reason() {
+fn denied_error(connection: &Connection, mut failure: RequestFailure) -> Error {
+    if let Some(reason) = connection.login_failure() {
         failure.message = format!(
             "{reason}, and etcd rejects the backup without a token. A client certificate (--cert, --key) works \
              without a leader, if its common name is a user with the role root"
@@ -220,25 +213,25 @@ async fn start_download(
             Ok(other) => other.status().await.unwrap_or_default(),
             Err(_) => MemberStatus::default(),
         };
-        let clusters = distinct_nonzero_ids(later.iter().chain([&status, &other]).map(|status| status.cluster_id));
+        let clusters = known_ids(later.iter().chain([&status, &other]).map(|status| status.cluster_id));
         if clusters.len() > 1 {
             let (count, ids) = (clusters.len(), join_hex_ids(&clusters));
             let message = format!("members of {count} clusters answer there ({ids}): pass an endpoint of one cluster");
             return Err(SnapshotOpenError::Failed(RequestFailure { kind: FailureKind::ServerError, message }));
         }
-        let members = distinct_nonzero_ids(later.iter().map(|status| status.member_id));
+        let members = known_ids(later.iter().map(|status| status.member_id));
         if members.len() == 1 && !members.contains(&status.member_id) && attempt < MAX_ATTEMPTS {
             status = later.into_iter().next().unwrap_or_default();
             attempt += 1;
             log::warn!("another member answers at {}; attempt {attempt} of {MAX_ATTEMPTS}", connection.endpoint());
             continue;
         }
-        return Ok(add_manifest_and_warnings(source, status, &later, list, stream));
+        return Ok(into_download(source, status, &later, list, stream));
     }
 }
 
 /// Adds the manifest to an open stream, and warnings about the member that sends the snapshot.
-fn add_manifest_and_warnings(
+fn into_download(
     source: &SenderCandidate,
     status_before_start: MemberStatus,
     statuses_after_start: &[MemberStatus],
@@ -246,13 +239,13 @@ fn add_manifest_and_warnings(
     stream: SnapshotStream,
 ) -> StartedDownload {
     let mut status = status_before_start;
-    let mut warnings = create_sender_warnings(source, &status);
+    let mut warnings = sender_warnings(source, &status);
     // Members that are missing here are read from the snapshot.
     let list = member_list.unwrap_or_default();
     if status.version.is_empty() {
         (status.cluster_id, status.member_id) = (list.header.cluster_id, list.header.member_id);
     }
-    let senders = distinct_nonzero_ids(statuses_after_start.iter().chain([&status]).map(|status| status.member_id));
+    let senders = known_ids(statuses_after_start.iter().chain([&status]).map(|status| status.member_id));
     if senders.len() > 1 {
         warnings.push(format!(
             "{} members answer at this endpoint ({}), which may be a load balancer: the id of the sender is unknown, \
@@ -266,13 +259,12 @@ fn add_manifest_and_warnings(
             status.storage_version.clear();
         }
     }
-    let manifest =
-        create_manifest_without_hash(source.connection.endpoint(), status, list.into_real_members(), &stream);
+    let manifest = draft_manifest(source.connection.endpoint(), status, list.into_members(), &stream);
     StartedDownload { stream, connection: source.connection.clone(), manifest, skipped: Vec::new(), warnings }
 }
 
 /// Returns each id once. The id 0 is left out, because it means an unknown member or cluster.
-fn distinct_nonzero_ids(ids: impl IntoIterator<Item = u64>) -> BTreeSet<u64> {
+fn known_ids(ids: impl IntoIterator<Item = u64>) -> BTreeSet<u64> {
     ids.into_iter().filter(|id| *id != 0).collect()
 }
 
@@ -280,7 +272,7 @@ fn join_hex_ids(ids: &BTreeSet<u64>) -> String {
     ids.iter().copied().map(hex_id).collect::<Vec<_>>().join(", ")
 }
 
-fn create_sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Vec<String> {
+fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(unhealthy_reason) = &source.unhealthy_reason {
         warnings.push(format!(
@@ -295,7 +287,7 @@ fn create_sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Ve
         );
     }
     warnings.extend(status.errors.iter().map(|error| format!("the member reports: {}", error.trim())));
-    if EtcdVersion::parse_version(&status.version).is_some_and(EtcdVersion::has_data_loss_bug) {
+    if EtcdVersion::parse(&status.version).is_some_and(EtcdVersion::has_data_loss_bug) {
         warnings.push(format!(
             "etcd {} can lose data when a server is killed; compare the members (dcos-etcdctl diagnostic), upgrade",
             status.version
@@ -304,7 +296,7 @@ fn create_sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Ve
     warnings
 }
 
-fn create_manifest_without_hash(
+fn draft_manifest(
     endpoint: &EndpointUrl,
     status: MemberStatus,
     members: Vec<Member>,
@@ -313,7 +305,7 @@ fn create_manifest_without_hash(
     let storage_version = stream.storage_version().unwrap_or(&status.storage_version);
     Manifest {
         format_version: FORMAT_VERSION,
-        created_at: format_rfc3339(current_unix_seconds()),
+        created_at: format_rfc3339(now_seconds()),
         tool: concat!("dcos-etcd ", env!("CARGO_PKG_VERSION")).to_owned(),
         endpoint: endpoint.to_string(),
         cluster_id: hex_id(status.cluster_id),

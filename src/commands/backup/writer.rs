@@ -4,23 +4,23 @@ use std::io::{self, Write};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use bbolt::StreamedEntryFinder;
+use bbolt::EntryFinder;
 use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
 
 use super::{BackupReport, SharedBackupState};
-use crate::base::clock::current_unix_seconds;
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
 use crate::base::hex::hex;
-use crate::base::threads::{start_named_thread, use_cancel_flag_for_this_thread};
-use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::base::threads::{set_cancel_flag, spawn_named};
+use crate::repository::{ClusterIdentity, Repository};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, KeyRevisionCollector, Manifest, SnapshotFileFormat};
 use crate::snapshot::schema::{KeyValue, MetaBucketContents, RevisionKey, StoredMember, buckets};
 use crate::storage::Location;
 use crate::storage::cloud::ObjectUpload;
 use crate::storage::disk::{NewFile, WritebackWriter};
-use crate::storage::encryption::{OptionallyEncryptedWriter, Recipients};
+use crate::storage::encryption::{MaybeEncrypted, Recipients};
 
 /// Consecutive parts of a snapshot, which are sent to the writer thread in one message.
 pub(super) type SnapshotChunks = Vec<Vec<u8>>;
@@ -30,12 +30,12 @@ pub(super) type SnapshotChunks = Vec<Vec<u8>>;
 const MAX_QUEUED_MESSAGES: usize = 8;
 
 /// A new backup file, which gets its name only when it is complete.
-pub(super) enum UncommittedBackupFile {
+pub(super) enum PendingFile {
     Local(NewFile),
     InObjectStore(Box<ObjectUpload>),
 }
 
-impl UncommittedBackupFile {
+impl PendingFile {
     /// Creates a local file, or starts to upload an object.
     ///
     /// # Errors
@@ -44,13 +44,13 @@ impl UncommittedBackupFile {
     pub(super) fn create(location: &Location) -> Result<Self> {
         Ok(match location.as_remote() {
             Some(object) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(object)?)),
-            None => Self::Local(NewFile::create_uncommitted(&location.to_path())?),
+            None => Self::Local(NewFile::create(&location.to_path())?),
         })
     }
 }
 
 /// Channels to the thread that writes the archive.
-pub(super) struct WriterThreadChannels {
+pub(super) struct WriterChannels {
     /// Sends the snapshot to the thread. The snapshot ends when this sender is dropped.
     pub(super) snapshot_sender: mpsc::Sender<SnapshotChunks>,
     /// Receives the report of the finished backup, or the error.
@@ -70,40 +70,36 @@ pub(super) struct BackupFileWriter {
 
 impl BackupFileWriter {
     /// Starts the thread that writes `new_file`.
-    pub(super) fn start_thread(self, new_file: UncommittedBackupFile) -> Result<WriterThreadChannels> {
+    pub(super) fn start_thread(self, new_file: PendingFile) -> Result<WriterChannels> {
         let (snapshot_sender, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
         let (result_sender, result) = mpsc::channel(1);
         let start_error = Error::io("writing", &self.report.path);
         // This is an ordinary thread and not a blocking task of tokio, because tokio panics or blocks if it can't start
         // a thread for such a task.
-        start_named_thread("dcos-etcd-write", move || {
+        spawn_named("dcos-etcd-write", move || {
             // If the backup is cancelled, this thread stops waiting for the object store.
-            use_cancel_flag_for_this_thread(Arc::clone(&self.state.is_cancelled));
-            let _ = result_sender.try_send(self.write_and_commit_file(new_file, messages));
+            set_cancel_flag(Arc::clone(&self.state.is_cancelled));
+            let _ = result_sender.try_send(self.run(new_file, messages));
         })
         .map_err(start_error)?;
-        Ok(WriterThreadChannels { snapshot_sender, result })
+        Ok(WriterChannels { snapshot_sender, result })
     }
 
     /// Writes the snapshot to a new file while it is hashed and encrypted, and gives the file its name.
-    fn write_and_commit_file(
-        mut self,
-        new_file: UncommittedBackupFile,
-        messages: mpsc::Receiver<SnapshotChunks>,
-    ) -> Result<BackupReport> {
+    fn run(mut self, new_file: PendingFile, messages: mpsc::Receiver<SnapshotChunks>) -> Result<BackupReport> {
         self.report.archive_size = match new_file {
-            UncommittedBackupFile::Local(file) => {
-                self.write_snapshot_and_check_hash(WritebackWriter::new(file.file()), messages)?;
+            PendingFile::Local(file) => {
+                self.receive(WritebackWriter::new(file.file()), messages)?;
                 let size = file.file().metadata().map_err(Error::io("writing", &self.report.path))?.len();
                 file.file().sync_all().map_err(Error::io("syncing", &self.report.path))?;
                 // Syncing can take long, and the user may have cancelled the backup in the meantime.
-                self.state.mark_commit_started_unless_cancelled()?;
-                file.commit_without_overwriting()?;
+                self.state.begin_commit()?;
+                file.commit()?;
                 size
             }
-            UncommittedBackupFile::InObjectStore(mut upload) => {
-                self.write_snapshot_and_check_hash(&mut upload, messages)?;
-                upload.finish_and_check_upload(|| self.state.mark_commit_started_unless_cancelled())?
+            PendingFile::InObjectStore(mut upload) => {
+                self.receive(&mut upload, messages)?;
+                upload.finish(|| self.state.begin_commit())?
             }
         };
         Ok(self.report)
@@ -111,18 +107,14 @@ impl BackupFileWriter {
 
     /// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Completes the manifest
     /// in the report.
-    fn write_snapshot_and_check_hash(
-        &mut self,
-        out: impl Write,
-        mut messages: mpsc::Receiver<SnapshotChunks>,
-    ) -> Result<()> {
+    fn receive(&mut self, out: impl Write, mut messages: mpsc::Receiver<SnapshotChunks>) -> Result<()> {
         let Self { format, recipients, report, unchecked_repository, state } = self;
         let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
         let database_bytes = report.manifest.size;
-        let out = OptionallyEncryptedWriter::start_output_file(out, recipients).map_err(write_error)?;
+        let out = MaybeEncrypted::new(out, recipients).map_err(write_error)?;
         let mut writer = SnapshotWriter::new(out, *format, database_bytes + HASH_LEN).map_err(write_error)?;
         let (mut hasher, mut received_hash, mut missing_bytes) = (Context::new(&SHA256), Vec::new(), database_bytes);
-        let mut revision_finder = NewestRevisionFinder::new(database_bytes, format.is_written_with_block_index());
+        let mut revision_finder = RevisionFinder::new(database_bytes, format.is_indexed());
         while let Some(chunks) = messages.blocking_recv() {
             if state.is_cancelled.load(Ordering::SeqCst) {
                 return Err(Error::Interrupted);
@@ -132,7 +124,7 @@ impl BackupFileWriter {
                 let (database, hash) =
                     chunk.split_at(chunk.len().min(usize::try_from(missing_bytes).unwrap_or(usize::MAX)));
                 hasher.update(database);
-                revision_finder.add_received_bytes(database, &state.first_key);
+                revision_finder.feed(database, &state.first_key);
                 missing_bytes -= database.len() as u64;
                 received_hash.extend_from_slice(hash);
             }
@@ -147,7 +139,7 @@ impl BackupFileWriter {
             return Err(Error::SnapshotTransfer { endpoint, received: database_bytes + HASH_LEN, reason });
         }
         report.manifest.sha256 = computed;
-        report.warnings.extend(revision_finder.correct_manifest_revision(&mut report.manifest));
+        report.warnings.extend(revision_finder.correct_manifest(&mut report.manifest));
         if report.manifest.members.is_empty() {
             report.manifest.members = revision_finder.find_members().unwrap_or_else(|| {
                 report
@@ -157,10 +149,10 @@ impl BackupFileWriter {
             });
         }
         if let Some(repository) = unchecked_repository {
-            repository.check_new_backup(&ClusterIdAndMembers::from(&report.manifest), false)?;
+            repository.check_new_backup(&ClusterIdentity::from(&report.manifest), false)?;
         }
-        let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions_if_complete());
-        finished.and_then(OptionallyEncryptedWriter::finish_file).map(drop).map_err(write_error)
+        let finished = writer.finish(&report.manifest, revision_finder.into_key_revisions());
+        finished.and_then(MaybeEncrypted::finish).map(drop).map_err(write_error)
     }
 }
 
@@ -175,7 +167,7 @@ impl<W: Write> SnapshotWriter<W> {
         if !format.is_tar {
             return Ok(Self::Database(out));
         }
-        let archive = ArchiveWriter::new(out, format.codec, snapshot_len, current_unix_seconds())?;
+        let archive = ArchiveWriter::new(out, format.codec, snapshot_len, now_seconds())?;
         Ok(Self::Archive(Box::new(archive)))
     }
 
@@ -205,24 +197,24 @@ impl<W: Write> SnapshotWriter<W> {
 ///
 /// The revisions can't always be read from the written file afterwards, because the file may be encrypted, or already
 /// uploaded to an object store.
-struct NewestRevisionFinder {
-    entries: StreamedEntryFinder,
+struct RevisionFinder {
+    entries: EntryFinder,
     /// `None` if the newest revision of each key is not needed.
     key_revisions: Option<KeyRevisionCollector>,
 }
 
-impl NewestRevisionFinder {
+impl RevisionFinder {
     fn new(database_len: u64, collects_key_revisions: bool) -> Self {
-        let mut entries = StreamedEntryFinder::new(database_len, buckets::KEY);
+        let mut entries = EntryFinder::new(database_len, buckets::KEY);
         entries.keep_leaves(|key, value| value.starts_with(b"{") && StoredMember::parse(key, value).is_ok());
         Self { entries, key_revisions: collects_key_revisions.then(KeyRevisionCollector::default) }
     }
 
     /// Adds the next bytes of the database. Sets `first_key` to the key of the first put.
-    fn add_received_bytes(&mut self, bytes: &[u8], first_key: &OnceLock<Vec<u8>>) {
+    fn feed(&mut self, bytes: &[u8], first_key: &OnceLock<Vec<u8>>) {
         let Self { entries, key_revisions } = self;
-        entries.add_received_bytes(bytes, &mut |key, value| {
-            let (Ok(found), Ok(stored)) = (RevisionKey::parse_database_key(key), KeyValue::parse_message(value)) else {
+        entries.feed(bytes, &mut |key, value| {
+            let (Ok(found), Ok(stored)) = (RevisionKey::parse(key), KeyValue::parse_message(value)) else {
                 return false;
             };
             if !found.tombstone && !stored.key.is_empty() {
@@ -239,19 +231,19 @@ impl NewestRevisionFinder {
     ///
     /// Free pages are ignored. They can contain writes that the member applied while it sent the snapshot, and those
     /// writes are not part of the snapshot.
-    fn find_newest_revision_if_readable(&self) -> Option<i64> {
+    fn newest_revision(&self) -> Option<i64> {
         let mut meta = MetaBucketContents::default();
-        for (name, value) in self.entries.find_inline_entries(buckets::META)? {
-            meta.parse_and_set_field(&name, &value).ok()?;
+        for (name, value) in self.entries.inline_entries(buckets::META)? {
+            meta.set_field(&name, &value).ok()?;
         }
         // The first 8 bytes of a key in the bucket `key` are its main revision.
         let last_key_revision = self.entries.last_key_prefix()?.try_into().ok()?;
-        Some(meta.revision_after_server_start(last_key_revision))
+        Some(meta.start_revision(last_key_revision))
     }
 
     /// Returns the members in the received database, for an endpoint that does not list them, such as a proxy.
     fn find_members(&self) -> Option<Vec<Member>> {
-        let entries = self.entries.find_kept_entries(buckets::MEMBERS).filter(|entries| !entries.is_empty())?;
+        let entries = self.entries.kept_entries(buckets::MEMBERS).filter(|entries| !entries.is_empty())?;
         let members = entries.iter().map(|(key, value)| StoredMember::parse(key, value).ok().map(Member::from));
         let mut members: Vec<Member> = members.collect::<Option<_>>()?;
         members.sort_by_key(|member| member.id);
@@ -263,10 +255,9 @@ impl NewestRevisionFinder {
     ///
     /// A lower revision means that a different member sent the snapshot, or that the member has lost writes. If the
     /// database can't be read, the manifest is not changed.
-    fn correct_manifest_revision(&self, manifest: &mut Manifest) -> Option<String> {
+    fn correct_manifest(&self, manifest: &mut Manifest) -> Option<String> {
         let reported_revision = manifest.revision;
-        let received_revision =
-            self.find_newest_revision_if_readable().filter(|received| *received < reported_revision)?;
+        let received_revision = self.newest_revision().filter(|received| *received < reported_revision)?;
         manifest.revision = received_revision;
         manifest.raft_index = 0;
         manifest.member_id.clear();
@@ -279,15 +270,15 @@ impl NewestRevisionFinder {
 
     /// Returns the newest revision of each key. Returns `None` if these revisions were not collected. Also returns
     /// `None` if a part of the database can't be read, because that part may contain newer revisions.
-    fn into_key_revisions_if_complete(self) -> Option<KeyRevisionCollector> {
-        self.key_revisions.filter(|_| self.entries.has_valid_tree_of_examined_bucket())
+    fn into_key_revisions(self) -> Option<KeyRevisionCollector> {
+        self.key_revisions.filter(|_| self.entries.has_valid_tree())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::snapshot::compose::{KeyChange, make_snapshot};
 
     #[test]
     fn ignores_newer_revisions_on_free_pages() {
@@ -297,7 +288,7 @@ mod tests {
             let path = dir.path().join("snapshot.db");
             let change = |number: u16| KeyChange { key: number.to_be_bytes().to_vec(), value: Some(b"value".to_vec()) };
             let changes: Vec<KeyChange> = (1..last_revision).map(change).collect();
-            make_snapshot_and_get_last_revision(&path, &changes).unwrap();
+            make_snapshot(&path, &changes).unwrap();
             let mut received = std::fs::read(&path).unwrap();
             received.truncate(received.len() / PAGE_SIZE * PAGE_SIZE);
             // A leaf page with one entry: the page header, the position and length of the key, and the key.
@@ -308,10 +299,10 @@ mod tests {
             let page = [&header[..], &element, &key].concat();
             received.extend(page.iter().chain(&[0; PAGE_SIZE]).take(PAGE_SIZE));
 
-            let mut finder = NewestRevisionFinder::new(received.len() as u64, false);
-            received.chunks(32 << 10).for_each(|bytes| finder.add_received_bytes(bytes, &OnceLock::new()));
+            let mut finder = RevisionFinder::new(received.len() as u64, false);
+            received.chunks(32 << 10).for_each(|bytes| finder.feed(bytes, &OnceLock::new()));
 
-            assert_eq!(finder.find_newest_revision_if_readable(), Some(last_revision.into()));
+            assert_eq!(finder.newest_revision(), Some(last_revision.into()));
         }
     }
 }

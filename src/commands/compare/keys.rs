@@ -1,8 +1,8 @@
 //! Compares the keys of two snapshots or live clusters, and returns the differences in batches.
 //!
-//! `KeyDifferenceFinder` finds the differences between two sorted streams of key digests. [`KeySpaceComparer`]
-//! reads these streams from two [`KeySource`]s. Memory holds one batch of keys for each source, and the index of each
-//! snapshot. A digest has the hash of a value and not the value, so the values can be larger than the memory.
+//! `Differ` finds the differences between two sorted streams of key digests. [`KeySpaceComparer`] reads these streams
+//! from two [`KeySource`]s. Memory holds one batch of keys for each source, and the index of each snapshot. A digest
+//! has the hash of a value and not the value, so the values can be larger than the memory.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use std::vec::IntoIter;
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::client::ClusterKeyReader;
-use crate::snapshot::read::{KeyCursor, KeyMetadataAndValueHash, KeyRange, SnapshotReader};
+use crate::snapshot::read::{KeyCursor, KeyRange, SnapshotReader, VersionDigest};
 use crate::snapshot::schema::KeyVersion;
 
 /// Maximum number of differences that one call of [`KeySpaceComparer::next_differences`] returns. A larger list would
@@ -32,7 +32,7 @@ pub struct KeySpaceComparer {
     a: KeySource,
     b: KeySource,
     with_values: bool,
-    finder: KeyDifferenceFinder,
+    finder: Differ,
     /// Differences that were found but not returned yet.
     unreturned: VecDeque<KeyDifference>,
     /// Ranges that are compared after the current one.
@@ -47,7 +47,7 @@ impl KeySpaceComparer {
             a,
             b,
             with_values,
-            finder: KeyDifferenceFinder::default(),
+            finder: Differ::default(),
             unreturned: VecDeque::new(),
             later_ranges: VecDeque::new(),
         }
@@ -61,19 +61,18 @@ impl KeySpaceComparer {
 
     /// Returns the two revisions at which the key spaces A and B are compared.
     #[must_use]
-    pub fn revisions_of_a_and_b(&self) -> (i64, i64) {
-        (self.a.revision_of_read_keys(), self.b.revision_of_read_keys())
+    pub fn revisions(&self) -> (i64, i64) {
+        (self.a.revision(), self.b.revision())
     }
 
     /// Returns the next differences in key order, or `None` after the last difference.
     ///
     /// # Errors
-    /// The errors of [`KeyCursor::next_digests`] and
-    /// [`ClusterKeyReader::read_next_page`].
+    /// The errors of [`KeyCursor::next_digests`] and [`ClusterKeyReader::next_page`].
     pub async fn next_differences(&mut self, progress: &dyn Progress) -> Result<Option<Vec<KeyDifference>>> {
         while self.unreturned.is_empty() {
-            self.queue_differences_in_loaded_keys(progress)?;
-            if self.unreturned.is_empty() && !self.try_read_more_keys(progress).await? {
+            self.compare_loaded(progress)?;
+            if self.unreturned.is_empty() && !self.refill(progress).await? {
                 return Ok(None);
             }
         }
@@ -81,7 +80,7 @@ impl KeySpaceComparer {
         let mut bytes = 0;
         while returned.len() < MAX_RETURNED_DIFFERENCES && bytes < MAX_RETURNED_VALUE_BYTES {
             let Some(found) = self.unreturned.pop_front() else { break };
-            bytes += self.size_of_returned_values(&found);
+            bytes += self.values_size(&found);
             returned.push(found);
         }
         Ok(Some(returned))
@@ -96,15 +95,15 @@ impl KeySpaceComparer {
 
     /// Reads the next keys of a key space whose loaded keys were all compared. Returns false at the end of both key
     /// spaces.
-    async fn try_read_more_keys(&mut self, progress: &dyn Progress) -> Result<bool> {
-        let KeyDifferenceFinder { a, b, .. } = &mut self.finder;
+    async fn refill(&mut self, progress: &dyn Progress) -> Result<bool> {
+        let Differ { a, b, .. } = &mut self.finder;
         // If a cluster is compared with a snapshot and both need new keys, the snapshot is read first. Then the next
         // request to the cluster can end at the last key that was read from the snapshot.
-        let should_read_b_first = b.needs_more_keys() && matches!(self.a, KeySource::Cluster { .. });
-        if a.needs_more_keys() && !should_read_b_first {
-            a.store_next_batch(self.a.next_key_digests(b, self.with_values, progress).await?);
-        } else if b.needs_more_keys() {
-            b.store_next_batch(self.b.next_key_digests(a, self.with_values, progress).await?);
+        let should_read_b_first = b.needs_batch() && matches!(self.a, KeySource::Cluster { .. });
+        if a.needs_batch() && !should_read_b_first {
+            a.refill(self.a.next_digests(b, self.with_values, progress).await?);
+        } else if b.needs_batch() {
+            b.refill(self.b.next_digests(a, self.with_values, progress).await?);
         } else if let Some(range) = self.later_ranges.pop_front() {
             self.a.switch_range(&range, progress)?;
             self.b.switch_range(&range, progress)?;
@@ -117,19 +116,19 @@ impl KeySpaceComparer {
 
     /// Compares the loaded keys, and reads the values of the keys that differ if `with_values` is set. Adds the
     /// differences to `unreturned`.
-    fn queue_differences_in_loaded_keys(&mut self, progress: &dyn Progress) -> Result<()> {
+    fn compare_loaded(&mut self, progress: &dyn Progress) -> Result<()> {
         let mut found = Vec::new();
         let mut bytes = 0;
         while found.len() < MAX_READ_DIFFERENCES && bytes < MAX_READ_VALUE_BYTES {
-            let Some(difference) = self.finder.find_next_difference_in_loaded_keys() else { break };
-            bytes += self.size_of_returned_values(&difference);
+            let Some(difference) = self.finder.next_difference() else { break };
+            bytes += self.values_size(&difference);
             found.push(difference);
         }
         if self.with_values {
             let keys_in_a = found.iter().filter(|one| one.a.is_some()).map(|one| one.key.as_slice());
-            let mut values_a = self.a.read_values_of_last_batch(keys_in_a, progress)?.into_iter();
+            let mut values_a = self.a.read_values(keys_in_a, progress)?.into_iter();
             let keys_in_b = found.iter().filter(|one| one.b.is_some()).map(|one| one.key.as_slice());
-            let mut values_b = self.b.read_values_of_last_batch(keys_in_b, progress)?.into_iter();
+            let mut values_b = self.b.read_values(keys_in_b, progress)?.into_iter();
             for difference in &mut found {
                 difference.value_a = difference.a.and_then(|_| values_a.next());
                 difference.value_b = difference.b.and_then(|_| values_b.next());
@@ -140,7 +139,7 @@ impl KeySpaceComparer {
     }
 
     /// Returns the total size in bytes of both values of a key that differs, or 0 if the comparison returns no values.
-    fn size_of_returned_values(&self, difference: &KeyDifference) -> u64 {
+    fn values_size(&self, difference: &KeyDifference) -> u64 {
         let digests = [difference.a, difference.b].into_iter().flatten().filter(|_| self.with_values);
         digests.map(|digest| digest.size).sum()
     }
@@ -203,35 +202,34 @@ impl KeySource {
 
     /// Returns the revision at which the keys are read.
     #[must_use]
-    pub fn revision_of_read_keys(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         match self {
             Self::Snapshot { revision, .. } => *revision,
-            Self::Cluster { keys, .. } => keys.revision_of_read_keys(),
+            Self::Cluster { keys, .. } => keys.revision(),
         }
     }
 
     /// Returns the next keys in key order with their digests. The batch is empty after the last key.
     ///
-    /// With `keep_values`, [`KeySource::read_values_of_last_batch`] can return the values of this batch until the next
-    /// batch is read. A request to a cluster ends near the last waiting key of the other key space, because later keys
-    /// can't be compared yet.
+    /// With `keep_values`, [`KeySource::read_values`] can return the values of this batch until the next batch is read.
+    /// A request to a cluster ends near the last waiting key of the other key space, because later keys can't be
+    /// compared yet.
     ///
     /// # Errors
-    /// The errors of [`KeyCursor::next_digests`] and [`ClusterKeyReader::read_next_page`].
-    async fn next_key_digests(
+    /// The errors of [`KeyCursor::next_digests`] and [`ClusterKeyReader::next_page`].
+    async fn next_digests(
         &mut self,
-        other_keys: &KeysWaitingForComparison,
+        other_keys: &PendingKeys,
         keep_values: bool,
         progress: &dyn Progress,
-    ) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
+    ) -> Result<Vec<(Vec<u8>, VersionDigest)>> {
         match self {
             Self::Snapshot { cursor, .. } => cursor.next_digests(progress),
             Self::Cluster { keys, page, received } => {
                 // The keys of the last response are freed before the next request, so that memory contains only one
                 // response.
                 page.clear();
-                let found =
-                    keys.read_next_page(other_keys.nth_or_last_waiting_key(keys.max_keys_in_next_page())).await?;
+                let found = keys.next_page(other_keys.look_ahead(keys.page_limit())).await?;
                 *received += found.iter().map(|one| (one.key.len() + one.value.len()) as u64).sum::<u64>();
                 let digests = found.iter().map(|one| (one.key.clone(), one.into())).collect();
                 progress.report_progress(ProgressStage::Read, *received, None)?;
@@ -244,19 +242,15 @@ impl KeySource {
     }
 
     /// Returns the values of `keys` in the same order. The keys must be sorted, and belong to the last batch that
-    /// [`KeySource::next_key_digests`] returned. If the source is a cluster, this batch must have been read with
+    /// [`KeySource::next_digests`] returned. If the source is a cluster, this batch must have been read with
     /// `keep_values`.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::get_existing_keys`].
-    fn read_values_of_last_batch<'a>(
-        &self,
-        keys: impl Iterator<Item = &'a [u8]>,
-        progress: &dyn Progress,
-    ) -> Result<Vec<Vec<u8>>> {
+    /// The errors of [`SnapshotReader::get_keys`].
+    fn read_values<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, progress: &dyn Progress) -> Result<Vec<Vec<u8>>> {
         match self {
             Self::Snapshot { store, revision, .. } => {
-                let rows = store.get_existing_keys(keys, Some(*revision), progress)?;
+                let rows = store.get_keys(keys, Some(*revision), progress)?;
                 Ok(rows.into_iter().map(|row| row.value).collect())
             }
             Self::Cluster { page, .. } => {
@@ -289,7 +283,7 @@ pub enum KeyChangeKind {
 impl KeyChangeKind {
     /// Returns the name of the kind of change, for example `added`.
     #[must_use]
-    pub fn change_kind_name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Added => "added",
             Self::Removed => "removed",
@@ -301,7 +295,7 @@ impl KeyChangeKind {
 
     /// Returns how a key has changed, or `None` if its value, lease, revisions and version are equal. `old` is `None`
     /// for an added key, and `new` is `None` for a removed key.
-    fn classify_change(old: Option<&KeyMetadataAndValueHash>, new: Option<&KeyMetadataAndValueHash>) -> Option<Self> {
+    fn classify(old: Option<&VersionDigest>, new: Option<&VersionDigest>) -> Option<Self> {
         let (Some(old), Some(new)) = (old, new) else {
             return Some(if old.is_some() { Self::Removed } else { Self::Added });
         };
@@ -323,9 +317,9 @@ pub struct KeyDifference {
     /// Kind of the change from A to B.
     pub change: KeyChangeKind,
     /// Digest of the key in A, or `None` if A does not have the key.
-    pub a: Option<KeyMetadataAndValueHash>,
+    pub a: Option<VersionDigest>,
     /// Digest of the key in B, or `None` if B does not have the key.
-    pub b: Option<KeyMetadataAndValueHash>,
+    pub b: Option<VersionDigest>,
     /// Value of the key in A. `None` if A does not have the key, or if the comparison returns no values.
     pub value_a: Option<Vec<u8>>,
     /// Value of the key in B. `None` if B does not have the key, or if the comparison returns no values.
@@ -354,7 +348,7 @@ pub struct KeyDiffCounts {
 }
 
 impl KeyDiffCounts {
-    fn count_compared_key(&mut self, change: Option<KeyChangeKind>) {
+    fn count(&mut self, change: Option<KeyChangeKind>) {
         let counter = match change {
             Some(KeyChangeKind::Added) => &mut self.added,
             Some(KeyChangeKind::Removed) => &mut self.removed,
@@ -371,48 +365,48 @@ impl KeyDiffCounts {
 
 /// Keys of one key space that were read and not compared yet.
 #[derive(Debug, Default)]
-struct KeysWaitingForComparison {
-    keys: IntoIter<(Vec<u8>, KeyMetadataAndValueHash)>,
+struct PendingKeys {
+    keys: IntoIter<(Vec<u8>, VersionDigest)>,
     /// True if the key space has no more keys to read.
     is_complete: bool,
 }
 
-impl KeysWaitingForComparison {
+impl PendingKeys {
     /// Returns `None` if the next batch must be read first, or if there are no more keys.
-    fn next_key_to_compare(&self) -> Option<&Vec<u8>> {
+    fn peek(&self) -> Option<&Vec<u8>> {
         self.keys.as_slice().first().map(|(key, _)| key)
     }
 
-    fn needs_more_keys(&self) -> bool {
+    fn needs_batch(&self) -> bool {
         !self.is_complete && self.keys.as_slice().is_empty()
     }
 
     /// Returns the waiting key after the first `key_count` keys, or the last waiting key if there are not so many.
-    fn nth_or_last_waiting_key(&self, key_count: usize) -> Option<&[u8]> {
+    fn look_ahead(&self, key_count: usize) -> Option<&[u8]> {
         let keys = self.keys.as_slice();
         keys.get(key_count).or(keys.last()).map(|(key, _)| key.as_slice())
     }
 
     /// Replaces the waiting keys with `batch`. An empty batch marks the end of the key space.
-    fn store_next_batch(&mut self, batch: Vec<(Vec<u8>, KeyMetadataAndValueHash)>) {
+    fn refill(&mut self, batch: Vec<(Vec<u8>, VersionDigest)>) {
         *self = Self { is_complete: batch.is_empty(), keys: batch.into_iter() };
     }
 }
 
 /// Finds the differences between two key spaces, A and B. Keeps one batch of keys of each key space in memory.
 #[derive(Debug, Default)]
-struct KeyDifferenceFinder {
-    a: KeysWaitingForComparison,
-    b: KeysWaitingForComparison,
+struct Differ {
+    a: PendingKeys,
+    b: PendingKeys,
     counts: KeyDiffCounts,
 }
 
-impl KeyDifferenceFinder {
+impl Differ {
     /// Compares the loaded keys until a key differs, and returns this difference. Returns `None` if more keys must be
     /// read, or if there are no more keys.
-    fn find_next_difference_in_loaded_keys(&mut self) -> Option<KeyDifference> {
-        while !self.a.needs_more_keys() && !self.b.needs_more_keys() {
-            let order = match (self.a.next_key_to_compare(), self.b.next_key_to_compare()) {
+    fn next_difference(&mut self) -> Option<KeyDifference> {
+        while !self.a.needs_batch() && !self.b.needs_batch() {
+            let order = match (self.a.peek(), self.b.peek()) {
                 (None, None) => return None,
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
@@ -420,8 +414,8 @@ impl KeyDifferenceFinder {
             };
             let (key_a, a) = if order.is_le() { self.a.keys.next().unzip() } else { (None, None) };
             let (key_b, b) = if order.is_ge() { self.b.keys.next().unzip() } else { (None, None) };
-            let change = KeyChangeKind::classify_change(a.as_ref(), b.as_ref());
-            self.counts.count_compared_key(change);
+            let change = KeyChangeKind::classify(a.as_ref(), b.as_ref());
+            self.counts.count(change);
             if let (Some(change), Some(key)) = (change, key_a.or(key_b)) {
                 return Some(KeyDifference { key, change, a, b, value_a: None, value_b: None });
             }
@@ -442,7 +436,7 @@ mod tests {
 
     use super::*;
     use crate::base::progress::NoProgress;
-    use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::snapshot::compose::{KeyChange, make_snapshot};
     use crate::snapshot::file::Codec;
     use crate::snapshot::file::tests::archive;
     use crate::storage::Location;
@@ -459,7 +453,7 @@ mod tests {
         let change = |number| KeyChange { key: format!("/{number:05}").into_bytes(), value: Some(value(number, side)) };
         let changes: Vec<_> = (0..KEYS).map(|number| change(number * 7 % KEYS)).collect();
         let path = directory.join(side);
-        make_snapshot_and_get_last_revision(&path, &changes).unwrap();
+        make_snapshot(&path, &changes).unwrap();
         fs::read(path).unwrap()
     }
 
@@ -474,7 +468,7 @@ mod tests {
             let store = Arc::new(
                 SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress).unwrap(),
             );
-            assert_eq!(store.is_decompressed_while_reading(), compressed);
+            assert_eq!(store.reads_archive(), compressed);
             KeySource::from_snapshot(store, &KeyRange::with_prefix(b""), None, &NoProgress).unwrap()
         };
         let mut comparer = KeySpaceComparer::new(source("a", compressed), source("b", false), true);
@@ -505,9 +499,9 @@ mod tests {
     type TestVersion = (Vec<u8>, i64, i64);
     type TestKeys = BTreeMap<Vec<u8>, TestVersion>;
 
-    fn digest(version: &TestVersion) -> KeyMetadataAndValueHash {
+    fn digest(version: &TestVersion) -> VersionDigest {
         let (value, lease, mod_revision) = version.clone();
-        KeyMetadataAndValueHash::from(&KeyVersion { value, mod_revision, lease, ..KeyVersion::default() })
+        VersionDigest::from(&KeyVersion { value, mod_revision, lease, ..KeyVersion::default() })
     }
 
     /// Compares two key spaces. `batch_keys` is the number of keys in each batch of A and B.
@@ -516,14 +510,14 @@ mod tests {
             |keys: &TestKeys| -> Vec<_> { keys.iter().map(|(key, one)| (key.clone(), digest(one))).collect() };
         let (a, b) = (digests(a), digests(b));
         let (mut a, mut b) = (a.chunks(batch_keys.0), b.chunks(batch_keys.1));
-        let mut finder = KeyDifferenceFinder::default();
+        let mut finder = Differ::default();
         let mut found = Vec::new();
         loop {
-            found.extend(std::iter::from_fn(|| finder.find_next_difference_in_loaded_keys()));
-            if finder.a.needs_more_keys() {
-                finder.a.store_next_batch(a.next().unwrap_or_default().to_vec());
-            } else if finder.b.needs_more_keys() {
-                finder.b.store_next_batch(b.next().unwrap_or_default().to_vec());
+            found.extend(std::iter::from_fn(|| finder.next_difference()));
+            if finder.a.needs_batch() {
+                finder.a.refill(a.next().unwrap_or_default().to_vec());
+            } else if finder.b.needs_batch() {
+                finder.b.refill(b.next().unwrap_or_default().to_vec());
             } else {
                 return (found, finder.counts);
             }

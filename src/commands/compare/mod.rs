@@ -106,7 +106,7 @@ pub async fn compare(
         counts.same += counts.rewritten;
         counts.rewritten = 0;
     }
-    let (revision_a, revision_b) = comparer.revisions_of_a_and_b();
+    let (revision_a, revision_b) = comparer.revisions();
     Ok(Comparison { revision_a, revision_b, counts, metadata: metadata_a.zip(metadata_b), warnings })
 }
 
@@ -115,7 +115,7 @@ impl Side {
     async fn probe(&self, range: &KeyRange, revision: Option<i64>) -> Result<Option<i64>> {
         let Self::Cluster(access) = self else { return Ok(None) };
         let keys = ClusterKeyReader::open(access, range.start(), range.end_key(), revision).await?;
-        Ok(Some(keys.newest_revision_at_open()))
+        Ok(Some(keys.newest_revision()))
     }
 
     fn open(
@@ -168,7 +168,7 @@ impl OpenSide {
             }
             Self::Cluster(access, revision) => {
                 let keys = ClusterKeyReader::open(&access, range.start(), range.end_key(), revision).await?;
-                let metadata = if with_metadata { Some(keys.read_cluster_metadata().await?) } else { None };
+                let metadata = if with_metadata { Some(keys.metadata().await?) } else { None };
                 Ok((KeySource::from_cluster(keys), metadata))
             }
         }

@@ -11,8 +11,8 @@ use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::key_probe::probe_keys;
-use super::rules::{MIN_INDEX_LAG, count_samples_lower_than_previous, is_from_different_servers};
-use super::{EndpointFacts, EndpointStatusSample, TestReadResult};
+use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops};
+use super::{EndpointFacts, StatusSample, TestReadResult};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
 
@@ -30,15 +30,12 @@ const MAX_COMPARISONS: usize = 3;
 
 /// Collects the answers of all members of a cluster. The result has one entry for each server, and one for each
 /// endpoint in the options that does not answer. Failed requests are recorded in the result.
-pub(super) async fn gather_facts_of_all_members(
-    connector: &EndpointConnector,
-    command_timeout: Duration,
-) -> Vec<EndpointFacts> {
-    let mut answers = send_requests_to_all_members(connector).await;
-    compare_servers_with_equal_member_ids(&mut answers).await;
-    prefer_advertised_connections(&mut answers);
-    let mut answers = keep_one_answer_per_server(answers);
-    recheck_raft_index_of_lagging_members(&mut answers).await;
+pub(super) async fn gather_facts(connector: &EndpointConnector, command_timeout: Duration) -> Vec<EndpointFacts> {
+    let mut answers = query_members(connector).await;
+    sample_duplicates(&mut answers).await;
+    prefer_advertised(&mut answers);
+    let mut answers = dedup_servers(answers);
+    recheck_lagging(&mut answers).await;
     let members = answers.iter_mut().filter_map(|answer| Some((answer.connection.as_ref()?, &mut answer.facts)));
     probe_keys(members.collect(), command_timeout).await;
     answers.into_iter().map(|answer| answer.facts).collect()
@@ -57,7 +54,7 @@ struct EndpointAnswers {
     connection: Option<Connection>,
 }
 
-async fn send_requests_to_all_members(connector: &EndpointConnector) -> Vec<EndpointAnswers> {
+async fn query_members(connector: &EndpointConnector) -> Vec<EndpointAnswers> {
     let mut asked: BTreeSet<String> = BTreeSet::new();
     let mut waiting: FuturesUnordered<BoxFuture<'_, Option<EndpointAnswers>>> = FuturesUnordered::new();
     let mut endpoints: Vec<(EndpointUrl, Option<u64>)> =
@@ -66,7 +63,7 @@ async fn send_requests_to_all_members(connector: &EndpointConnector) -> Vec<Endp
     loop {
         for (endpoint, expected_member_id) in endpoints.drain(..) {
             let report_order = asked.len();
-            if report_order < MAX_ENDPOINTS && asked.insert(endpoint.normalized_url().to_owned()) {
+            if report_order < MAX_ENDPOINTS && asked.insert(endpoint.url().to_owned()) {
                 waiting.push(query_endpoint(connector, endpoint, report_order, expected_member_id).boxed());
             }
         }
@@ -102,7 +99,7 @@ async fn query_endpoint(
     let mut connection = None;
     match Box::pin(connector.connect(&endpoint)).await {
         Ok(connected) => {
-            Box::pin(request_endpoint_facts(&connected, &mut facts)).await;
+            Box::pin(request_facts(&connected, &mut facts)).await;
             connection = Some(connected).filter(|_| facts.reachable);
         }
         Err(failure) => {
@@ -122,7 +119,7 @@ async fn query_endpoint(
 }
 
 /// Requests status, member list and alarms from one endpoint, runs two test reads, and stores the answers in `facts`.
-async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFacts) {
+async fn request_facts(connection: &Connection, facts: &mut EndpointFacts) {
     let (status, list, alarms, (linearizable, read_failure), (serializable, own_failure)) = tokio::join!(
         connection.status(),
         connection.local_member_list(),
@@ -133,21 +130,21 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
     let request_failures =
         [("Status", status.as_ref().err()), ("MemberList", list.as_ref().err()), ("Alarm", alarms.as_ref().err())];
     let read_failures = [read_failure.as_ref(), own_failure.as_ref()];
-    let login_unavailable_reason = connection.login_unavailable_reason();
+    let login_failure = connection.login_failure();
     let is_caused_by_no_token =
-        |failure: &RequestFailure| login_unavailable_reason.is_some() && failure.kind == FailureKind::Denied;
+        |failure: &RequestFailure| login_failure.is_some() && failure.kind == FailureKind::Denied;
     let all_failures = || request_failures.iter().map(|(_, failure)| *failure).chain(read_failures);
-    facts.reachable = login_unavailable_reason.is_some()
-        || all_failures().any(|failure| failure.is_none_or(RequestFailure::is_error_answer_after_login));
+    facts.reachable =
+        login_failure.is_some() || all_failures().any(|failure| failure.is_none_or(RequestFailure::is_after_login));
     let is_denial = |failure: &&RequestFailure| failure.kind == FailureKind::Denied && !is_caused_by_no_token(failure);
     let denial = all_failures().flatten().find(is_denial);
     facts.denied = denial.is_some();
     let unexpected: Vec<(&str, &RequestFailure)> = request_failures
         .iter()
         .filter_map(|(request_name, failure)| Some((*request_name, (*failure)?)))
-        .filter(|(_, failure)| !failure.is_unsupported_by_learner() && !is_caused_by_no_token(failure))
+        .filter(|(_, failure)| !failure.is_learner_refusal() && !is_caused_by_no_token(failure))
         .collect();
-    facts.error = join_failure_messages(&unexpected, login_unavailable_reason);
+    facts.error = join_failures(&unexpected, login_failure);
     if facts.error.is_none() {
         facts.error = denial.map(|failure| failure.message.clone());
     }
@@ -165,7 +162,7 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
         facts.member_list = Some(list);
     }
     if let Ok(status) = status {
-        copy_status_to_facts(facts, status);
+        store_status(facts, status);
     }
     if facts.is_proxy {
         // A proxy is no member, and can answer a serializable read from its cache.
@@ -181,19 +178,15 @@ async fn request_endpoint_facts(connection: &Connection, facts: &mut EndpointFac
 /// failure if the read failed.
 async fn run_test_read(connection: &Connection, linearizable: bool) -> (TestReadResult, Option<RequestFailure>) {
     let started = Instant::now();
-    let failure = connection.check_health_by_reading_key(linearizable).await.err();
+    let failure = connection.check_health(linearizable).await.err();
     let took_seconds = started.elapsed().as_secs_f64();
     let error = failure.as_ref().map(ToString::to_string);
     (TestReadResult { healthy: failure.is_none(), took_seconds, error }, failure)
 }
 
 /// Joins the messages of all failed requests to one line. If all messages are equal, the line contains only one.
-fn join_failure_messages(
-    failures_by_request: &[(&str, &RequestFailure)],
-    login_unavailable_reason: Option<&str>,
-) -> Option<String> {
-    let mut parts: Vec<String> =
-        login_unavailable_reason.map(|reason| format!("no token: {reason}")).into_iter().collect();
+fn join_failures(failures_by_request: &[(&str, &RequestFailure)], login_failure: Option<&str>) -> Option<String> {
+    let mut parts: Vec<String> = login_failure.map(|reason| format!("no token: {reason}")).into_iter().collect();
     match failures_by_request {
         [(_, first), rest @ ..]
             if (!rest.is_empty() && rest.iter().all(|(_, failure)| failure.message == first.message))
@@ -209,7 +202,7 @@ fn join_failure_messages(
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-fn copy_status_to_facts(facts: &mut EndpointFacts, status: MemberStatus) {
+fn store_status(facts: &mut EndpointFacts, status: MemberStatus) {
     facts.member_id = Some(status.member_id);
     facts.cluster_id = Some(status.cluster_id);
     facts.version = Some(status.version);
@@ -231,7 +224,7 @@ fn copy_status_to_facts(facts: &mut EndpointFacts, status: MemberStatus) {
 ///
 /// Two URLs of one server return equal member ids, which is normal. But two servers can also have equal member ids, for
 /// example if one server uses a copy of the other server's data directory.
-async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) {
+async fn sample_duplicates(answers: &mut [EndpointAnswers]) {
     let mut servers: Vec<&EndpointAnswers> = Vec::new();
     for answer in answers.iter_mut().filter(|answer| answer.facts.reachable && answer.facts.member_id.is_some()) {
         for server in &servers {
@@ -239,8 +232,8 @@ async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) 
             if (known.member_id, known.cluster_id) != (found.member_id, found.cluster_id) {
                 continue;
             }
-            let samples = sample_status_alternately(server, answer).await;
-            if !is_from_different_servers(&samples) {
+            let samples = sample_pair(server, answer).await;
+            if !are_two_servers(&samples) {
                 answer.is_duplicate_endpoint = true;
                 answer.facts.duplicate_id_proof.clear();
                 break;
@@ -256,24 +249,23 @@ async fn compare_servers_with_equal_member_ids(answers: &mut [EndpointAnswers]) 
 /// Requests the status of two endpoints alternately, until the answers prove that the endpoints belong to two servers,
 /// or until the maximum number of comparisons is reached. If an endpoint does not answer, or another member answers
 /// there, the returned list is shorter.
-async fn sample_status_alternately(first: &EndpointAnswers, second: &EndpointAnswers) -> Vec<EndpointStatusSample> {
+async fn sample_pair(first: &EndpointAnswers, second: &EndpointAnswers) -> Vec<StatusSample> {
     let is_writable = second.facts.linearizable.as_ref().is_some_and(|read| read.healthy);
-    let mut samples: Vec<EndpointStatusSample> =
-        request_status_sample_if_same_member(first).await.into_iter().collect();
+    let mut samples: Vec<StatusSample> = take_sample(first).await.into_iter().collect();
     for _ in 0..MAX_COMPARISONS {
-        if samples.is_empty() || is_from_different_servers(&samples) {
+        if samples.is_empty() || are_two_servers(&samples) {
             break;
         }
         // Two separate servers can have equal raft indexes. A request for alarms makes the indexes differ, because it
         // adds a raft entry at the second server. It changes no data.
-        if count_samples_lower_than_previous(&samples) == 0
+        if count_drops(&samples) == 0
             && is_writable
             && let Some(connection) = &second.connection
         {
             let _ = connection.alarms().await;
         }
         for answer in [second, first] {
-            match request_status_sample_if_same_member(answer).await {
+            match take_sample(answer).await {
                 Some(sample) => samples.push(sample),
                 None => return samples,
             }
@@ -282,10 +274,10 @@ async fn sample_status_alternately(first: &EndpointAnswers, second: &EndpointAns
     samples
 }
 
-async fn request_status_sample_if_same_member(answer: &EndpointAnswers) -> Option<EndpointStatusSample> {
+async fn take_sample(answer: &EndpointAnswers) -> Option<StatusSample> {
     let MemberStatus { member_id, raft_term, raft_index, revision, .. } = request_status(answer).await?;
     let endpoint = answer.facts.endpoint.clone();
-    let sample = EndpointStatusSample { endpoint, raft_term, raft_index, revision };
+    let sample = StatusSample { endpoint, raft_term, raft_index, revision };
     Some(sample).filter(|_| Some(member_id) == answer.facts.member_id)
 }
 
@@ -295,7 +287,7 @@ async fn request_status(endpoint: &EndpointAnswers) -> Option<MemberStatus> {
 
 /// Sends later requests for a member to the URL that it advertises, if it also answered at a given endpoint. The given
 /// endpoint may be a load balancer, which sends the next request to another member.
-fn prefer_advertised_connections(answers: &mut [EndpointAnswers]) {
+fn prefer_advertised(answers: &mut [EndpointAnswers]) {
     let (duplicates, mut servers): (Vec<_>, Vec<_>) =
         answers.iter_mut().partition(|answer| answer.is_duplicate_endpoint);
     let ids = |facts: &EndpointFacts| (facts.cluster_id, facts.member_id);
@@ -313,7 +305,7 @@ fn prefer_advertised_connections(answers: &mut [EndpointAnswers]) {
 
 /// Adds the member id and name to each answer, and keeps only one answer of each server. If an endpoint did not answer,
 /// the member lists show to which member the endpoint belongs.
-fn keep_one_answer_per_server(mut answers: Vec<EndpointAnswers>) -> Vec<EndpointAnswers> {
+fn dedup_servers(mut answers: Vec<EndpointAnswers>) -> Vec<EndpointAnswers> {
     let lists = answers.iter().filter_map(|answer| answer.facts.member_list.clone());
     let members: Vec<Member> = lists.flat_map(|list| list.members).collect();
     let has_url = |member: &&Member, url: &str| member.client_urls.iter().any(|own_url| is_same_url(own_url, url));
@@ -342,14 +334,14 @@ fn keep_one_answer_per_server(mut answers: Vec<EndpointAnswers>) -> Vec<Endpoint
 fn is_same_url(first_url: &str, second_url: &str) -> bool {
     // An endpoint without a scheme can mean `http` or `https`, so both are compared.
     [false, true].into_iter().any(|tls_if_no_scheme| {
-        let url = |text| EndpointUrl::parse(text, tls_if_no_scheme).map(|url| url.normalized_url().to_owned()).ok();
+        let url = |text| EndpointUrl::parse(text, tls_if_no_scheme).map(|url| url.url().to_owned()).ok();
         url(first_url).is_some() && url(first_url) == url(second_url)
     })
 }
 
 /// Requests the status once more from members whose raft index is much lower than that of another member. The first
 /// answers arrived at slightly different times, so a difference is normal in a busy cluster.
-async fn recheck_raft_index_of_lagging_members(answers: &mut [EndpointAnswers]) {
+async fn recheck_lagging(answers: &mut [EndpointAnswers]) {
     let mut members: Vec<&mut EndpointAnswers> =
         answers.iter_mut().filter(|answer| answer.facts.duplicate_id_proof.is_empty()).collect();
     let newest = members.iter().filter_map(|answer| answer.facts.raft_index).max().unwrap_or_default();
@@ -391,7 +383,7 @@ mod tests {
 
     /// Returns the endpoint, the reachability and the member name of each entry that is kept.
     fn kept_entries(answers: Vec<EndpointAnswers>) -> Vec<(String, bool, String)> {
-        let kept = keep_one_answer_per_server(answers).into_iter().map(|answer| answer.facts);
+        let kept = dedup_servers(answers).into_iter().map(|answer| answer.facts);
         kept.map(|facts| (facts.endpoint, facts.reachable, facts.name.unwrap())).collect()
     }
 
@@ -439,7 +431,7 @@ mod tests {
 
     #[test]
     fn recognizes_a_learner_without_status_by_the_member_list() {
-        let kept = keep_one_answer_per_server(vec![answer("http://10.0.0.3:2379", Some(3), Some(3))]);
+        let kept = dedup_servers(vec![answer("http://10.0.0.3:2379", Some(3), Some(3))]);
 
         assert_eq!(kept[0].facts.is_learner, Some(true));
     }
@@ -449,14 +441,11 @@ mod tests {
         let refused = RequestFailure { kind: FailureKind::Denied, message: "user name is empty".to_owned() };
         let other = RequestFailure { kind: FailureKind::ServerError, message: "no leader".to_owned() };
 
+        assert_eq!(join_failures(&[("Status", &refused), ("Alarm", &refused)], None).unwrap(), "user name is empty");
         assert_eq!(
-            join_failure_messages(&[("Status", &refused), ("Alarm", &refused)], None).unwrap(),
-            "user name is empty"
-        );
-        assert_eq!(
-            join_failure_messages(&[("Status", &refused), ("Alarm", &other)], None).unwrap(),
+            join_failures(&[("Status", &refused), ("Alarm", &other)], None).unwrap(),
             "Status: user name is empty; Alarm: no leader"
         );
-        assert_eq!(join_failure_messages(&[], None), None);
+        assert_eq!(join_failures(&[], None), None);
     }
 }

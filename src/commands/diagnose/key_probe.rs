@@ -49,7 +49,7 @@ async fn probe_cluster(mut members: Vec<ProbedMember<'_>>, command_timeout: Dura
         locate_members(&mut members).await;
     }
     let is_overloaded = request_hashes(&mut members).await;
-    members.retain(|(connection, _)| connection.login_unavailable_reason().is_none());
+    members.retain(|(connection, _)| connection.login_failure().is_none());
     let facts: Vec<&EndpointFacts> = members.iter().map(|(_, facts)| &**facts).collect();
     // Reading the keys is more work for a member than hashing them.
     if members.len() > 1 && !is_overloaded && !can_compare_hashes(&facts) {
@@ -92,7 +92,7 @@ async fn request_position(connection: &Connection, facts: &EndpointFacts) -> Opt
 }
 
 /// Requests the newest revision that all members have reached.
-async fn request_common_revision(members: &[ProbedMember<'_>]) -> Option<i64> {
+async fn common_revision(members: &[ProbedMember<'_>]) -> Option<i64> {
     let with_status = members.iter().filter(|(_, facts)| facts.revision.is_some());
     let statuses = join_all(with_status.map(|(connection, _)| connection.status())).await;
     statuses.into_iter().flatten().map(|status| status.revision).filter(|revision| *revision > 0).min()
@@ -102,7 +102,7 @@ async fn request_common_revision(members: &[ProbedMember<'_>]) -> Option<i64> {
 async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
     // A compaction between two requests makes the hashes incomparable. So they are requested once more.
     for _ in 0..2 {
-        let Some(revision) = request_common_revision(members).await else {
+        let Some(revision) = common_revision(members).await else {
             for (_, facts) in members {
                 (facts.hash_kv, facts.hash_kv_error) = (None, Some("no revision is known".to_owned()));
             }
@@ -117,7 +117,7 @@ async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
             return true;
         }
         let compactions: BTreeSet<i64> = hashes.iter().flatten().map(|hash| hash.compact_revision).collect();
-        if compactions.len() <= 1 && !failures().any(RequestFailure::is_revision_compacted) {
+        if compactions.len() <= 1 && !failures().any(RequestFailure::is_compacted) {
             break;
         }
     }
@@ -127,7 +127,7 @@ async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
 /// Stores the digest of each member, or the reason why it is missing. After a compaction, the keys are read once more.
 async fn read_digests(members: &mut [ProbedMember<'_>], time_limit: Duration) {
     for _ in 0..2 {
-        let Some(revision) = request_common_revision(members).await else { return };
+        let Some(revision) = common_revision(members).await else { return };
         let reads = members.iter().map(|(connection, _)| timeout(time_limit, read_digest(connection, revision)));
         let digests = join_all(reads).await;
         let is_compacted = digests.iter().any(|digest| matches!(digest, Ok(Err(Error::Compacted { .. }))));
@@ -147,7 +147,7 @@ async fn read_digest(connection: &Connection, revision: i64) -> Result<KeyDigest
     let mut reader = ClusterKeyReader::of_member(connection.clone(), revision);
     let (mut hasher, mut key_count) = (blake3::Hasher::new(), 0);
     loop {
-        let page = Box::pin(reader.read_next_page(None)).await?;
+        let page = Box::pin(reader.next_page(None)).await?;
         if page.is_empty() {
             return Ok(KeyDigest { revision, key_count, digest: hex(&hasher.finalize().as_bytes()[..8]) });
         }

@@ -10,7 +10,7 @@ mod rules;
 use serde::{Serialize, Serializer};
 
 use crate::base::error::Result;
-use crate::base::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
+use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
 use crate::base::hex::{hex_id, serialize_hex_id};
 use crate::client::{ClusterAccess, EndpointConnector};
 
@@ -101,7 +101,7 @@ pub struct EndpointFacts {
     /// Reason why the hash of the member's keys is missing.
     pub hash_kv_error: Option<String>,
     /// Member list that this endpoint returned. The JSON form contains only the hexadecimal ids of the members.
-    #[serde(rename = "members", serialize_with = "serialize_member_ids")]
+    #[serde(rename = "members", serialize_with = "serialize_ids")]
     pub member_list: Option<MemberList>,
     /// True if the endpoint is `etcd grpc-proxy`. The status then comes from any member behind it.
     pub is_proxy: bool,
@@ -118,13 +118,13 @@ pub struct EndpointFacts {
     /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
     /// id. Empty if no other server has this member id.
     #[serde(skip)]
-    pub duplicate_id_proof: Vec<EndpointStatusSample>,
+    pub duplicate_id_proof: Vec<StatusSample>,
 }
 
 impl EndpointFacts {
     /// Returns the member name and the endpoint, for example `m1 (http://10.0.0.1:2379)`. Returns only the endpoint if
     /// the name is unknown.
-    pub fn name_and_endpoint(&self) -> String {
+    pub fn label(&self) -> String {
         match &self.name {
             Some(name) if !name.is_empty() => format!("{name} ({})", self.endpoint),
             _ => self.endpoint.clone(),
@@ -167,7 +167,7 @@ impl MemberPosition {
 /// Raft term, raft index and revision of an endpoint at one moment. On one server, these numbers normally never
 /// decrease. Decreases between samples show that two servers use the same member id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct EndpointStatusSample {
+pub struct StatusSample {
     /// Endpoint that returned the status.
     pub endpoint: String,
     /// Raft term.
@@ -179,10 +179,7 @@ pub struct EndpointStatusSample {
 }
 
 #[expect(clippy::ref_option, reason = "serde passes a reference")]
-fn serialize_member_ids<S: Serializer>(
-    list: &Option<MemberList>,
-    serializer: S,
-) -> std::result::Result<S::Ok, S::Error> {
+fn serialize_ids<S: Serializer>(list: &Option<MemberList>, serializer: S) -> std::result::Result<S::Ok, S::Error> {
     let member_ids = |list: &MemberList| list.members.iter().map(|member| hex_id(member.id)).collect::<Vec<_>>();
     list.as_ref().map(member_ids).serialize(serializer)
 }
@@ -245,7 +242,7 @@ impl Finding {
 
 impl Severity {
     /// Creates a finding with this severity about the whole cluster.
-    fn create_cluster_finding(
+    fn for_cluster(
         self,
         id: &'static str,
         message: impl Into<String>,
@@ -257,7 +254,7 @@ impl Severity {
     }
 
     /// Creates a finding with this severity about the endpoint of `facts`.
-    fn create_endpoint_finding(
+    fn for_endpoint(
         self,
         id: &'static str,
         facts: &EndpointFacts,
@@ -266,7 +263,7 @@ impl Severity {
         advice: impl Into<String>,
     ) -> Finding {
         let endpoint = Some(facts.endpoint.clone());
-        Finding { endpoint, ..self.create_cluster_finding(id, message, evidence, advice) }
+        Finding { endpoint, ..self.for_cluster(id, message, evidence, advice) }
     }
 }
 
@@ -274,7 +271,7 @@ impl Severity {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Diagnosis {
     /// Header of the member list, or `None` if no member returned a list.
-    pub header: Option<ResponseHeaderWithoutRevision>,
+    pub header: Option<MemberListHeader>,
     /// Members of the cluster, from the first member list that an endpoint returned.
     pub members: Vec<Member>,
     /// Facts about each endpoint.
@@ -297,16 +294,16 @@ pub struct Diagnosis {
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
     let started = std::time::Instant::now();
-    let endpoints = gather::gather_facts_of_all_members(&connector, options.access.command_timeout).await;
+    let endpoints = gather::gather_facts(&connector, options.access.command_timeout).await;
     log::info!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
     let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
     if options.refuse_unknown_members {
-        rules::fail_if_no_expected_member_exists(&endpoints, expected)?;
+        rules::require_expected(&endpoints, expected)?;
     }
-    let findings = rules::check_endpoint_facts(&endpoints, expected);
+    let findings = rules::apply_rules(&endpoints, expected);
     let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));
     let healthy = findings.iter().all(|finding| finding.severity != Severity::Critical);
-    let keys_compared = rules::are_all_keys_compared(&endpoints);
+    let keys_compared = rules::all_compared(&endpoints);
     Ok(Diagnosis { header, members, endpoints, findings, healthy, keys_compared })
 }

@@ -135,7 +135,7 @@ fn check_newest(survey: &mut Survey<'_>, options: &PruneOptions, progress: &dyn 
 fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> {
     let _wanted = timeline.drills();
     let backups: Vec<_> = timeline.positions().map(|backup| timeline.described(backup)).collect();
-    let mut keep = rules.find_rules_for_backups(&backups);
+    let mut keep = rules.reasons(&backups);
     // Only the manifests of kept backups are read. If one of them is incomplete, the rules keep another backup.
     let kept: BTreeSet<_> =
         keep.iter().enumerate().filter(|(_, rules)| !rules.is_empty()).map(|(one, _)| one).collect();

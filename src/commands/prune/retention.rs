@@ -46,7 +46,7 @@ impl KeepRules {
     ///
     /// `backups` must be sorted by time, with the oldest backup first. Backups with a problem do not count for any
     /// rule. They are deleted only if there is a newer good backup.
-    pub(super) fn find_rules_for_backups(&self, backups: &[StoredBackup]) -> Vec<Vec<&'static str>> {
+    pub(super) fn reasons(&self, backups: &[StoredBackup]) -> Vec<Vec<&'static str>> {
         let mut good: Vec<_> = backups.iter().enumerate().filter(|(_, backup)| backup.problem.is_none()).collect();
         good.reverse();
         let (newest_good, newest_time) = good.first().map_or((0, 0), |(number, backup)| (*number, backup.created_at));
@@ -119,7 +119,7 @@ mod tests {
             (KeepRules { monthly: 9, ..none }, vec![MONDAY - 40 * DAY, newest]),
             (KeepRules { within_seconds: HOUR + 60, ..none }, vec![MONDAY, MONDAY + HOUR, newest]),
         ] {
-            let found = rules.find_rules_for_backups(&make_backups(times));
+            let found = rules.reasons(&make_backups(times));
             let found: Vec<u64> =
                 times.into_iter().zip(found).filter(|(_, rules)| !rules.is_empty()).map(|(time, _)| time).collect();
             assert_eq!(found, kept, "{rules:?}");
@@ -152,7 +152,7 @@ mod tests {
             let [last, hourly, daily, weekly, monthly] = counts;
             let rules = KeepRules { last: last + 1, hourly, daily, weekly, monthly, within_seconds };
 
-            let found = rules.find_rules_for_backups(&all);
+            let found = rules.reasons(&all);
 
             let kept = all.iter().zip(&found).filter(|(_, rules)| !rules.is_empty());
             let kept: BTreeSet<u64> = kept.map(|(backup, _)| backup.created_at).collect();

@@ -6,12 +6,12 @@ use std::fs::{self, File};
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::clock::current_unix_seconds;
-use crate::base::clock::format_file_name_timestamp;
+use crate::base::clock::format_stamp;
+use crate::base::clock::now_seconds;
 use crate::base::progress::NoProgress;
 use crate::commands::list::{ListOptions, list};
 use crate::repository::changes::{ChangeFile, ListedChangeFile, RecordedChange, encode_revision};
-use crate::repository::tests::generate_backup_name;
+use crate::repository::tests::new_backup_name;
 use crate::repository::timeline::{FileState, ManifestFacts, ManifestFile, Want};
 use crate::storage::Location;
 use std::time::{Duration, SystemTime};
@@ -21,7 +21,7 @@ fn prune_at(repository: &Repository, rules: KeepRules, dry_run: bool, now: u64) 
 }
 
 fn list_backups(repository: &Repository) -> Vec<StoredBackup> {
-    list(repository, &ListOptions::default(), current_unix_seconds(), &NoProgress).unwrap().snapshots
+    list(repository, &ListOptions::default(), now_seconds(), &NoProgress).unwrap().snapshots
 }
 
 /// Returns the files that the kept backups don't need, if only names are known, as for encrypted files. Each backup is
@@ -112,8 +112,8 @@ fn deletes_only_old_backups_and_old_incomplete_files() {
     let rules = KeepRules { last: 1, ..KeepRules::default() };
 
     // The manifests have an old time, but were copied just now.
-    assert!(prune_at(&repository, rules, true, current_unix_seconds()).incomplete.is_empty());
-    let later = current_unix_seconds() + 2 * MIN_ORPHAN_AGE;
+    assert!(prune_at(&repository, rules, true, now_seconds()).incomplete.is_empty());
+    let later = now_seconds() + 2 * MIN_ORPHAN_AGE;
     let plan = prune_at(&repository, rules, true, later);
 
     assert_eq!(list_files().len(), deleted.len() + kept.len() + 1);
@@ -134,13 +134,13 @@ fn deletes_small_files_only_after_it_has_read_their_old_merged_file() {
     let [.., merged] = [(1, 1), (2, 2), (1, 2)].map(|(first, last)| {
         let mut file = ChangeFile::new("a1".to_owned(), first);
         let change = encode_revision([RecordedChange { is_deletion: false, stored_value: b"value" }]);
-        (first..=last).for_each(|_| file.append_encoded_revision(&change));
+        (first..=last).for_each(|_| file.append(&change));
         let name = format!("20201217T060000Z-20201217T060000Z.r{first}-r{last}.{:016x}-{last:016x}.zst", first - 1);
         fs::write(changes.join(&name), file.compress().unwrap()).unwrap();
         changes.join(name)
     });
     let count_deleted = |seconds: u64| {
-        prune_at(&repository, KeepRules { last: 1, ..KeepRules::default() }, false, current_unix_seconds() + seconds)
+        prune_at(&repository, KeepRules { last: 1, ..KeepRules::default() }, false, now_seconds() + seconds)
             .change_files
     };
     let whole = fs::read(&merged).unwrap();
@@ -178,7 +178,7 @@ const START: u64 = 1_607_904_000;
 fn make_hourly_file(id_offset: u64, hour: u64, clock_error: i64) -> ChangeFileName {
     let [first_arrival, last_arrival] =
         [5, 55].map(|minute| (START + hour * HOUR + minute * 60).strict_add_signed(clock_error * 3600));
-    let [first, last] = [first_arrival, last_arrival].map(format_file_name_timestamp);
+    let [first, last] = [first_arrival, last_arrival].map(format_stamp);
     let (id, previous_id) = (id_offset + hour, if hour == 1 { 0 } else { id_offset + hour - 1 });
     let name = format!("{first}-{last}.r{hour}00-r{hour}99.{previous_id:016x}-{id:016x}.zst");
     ChangeFileName::parse_name(&name).unwrap()
@@ -267,7 +267,7 @@ fn keeps_a_truncated_archive_that_may_still_be_copied() {
     }
     let repository = Repository::open(&Location::local(dir.path()));
 
-    let report = prune_at(&repository, KeepRules { last: 2, ..KeepRules::default() }, false, current_unix_seconds());
+    let report = prune_at(&repository, KeepRules { last: 2, ..KeepRules::default() }, false, now_seconds());
 
     let keep: Vec<String> = report.decisions.iter().map(|decision| decision.keep.join(", ")).collect();
     assert_eq!(keep, ["last", "incomplete", "newest, last"]);
@@ -289,7 +289,7 @@ fn does_not_count_a_backup_with_a_damaged_manifest() {
     }
     let repository = Repository::open(&Location::local(dir.path()));
 
-    let report = prune_at(&repository, KeepRules { last: 1, ..KeepRules::default() }, false, current_unix_seconds());
+    let report = prune_at(&repository, KeepRules { last: 1, ..KeepRules::default() }, false, now_seconds());
 
     let keep: Vec<String> = report.decisions.iter().map(|decision| decision.keep.join(", ")).collect();
     assert_eq!(keep, ["newest, last", "newest", "newest", "newest"]);
@@ -332,7 +332,7 @@ proptest! {
         let (mut good, mut other_files) = (Vec::new(), vec![snapshots.join("README")]);
         fs::write(&other_files[0], "").unwrap();
         for (kind, time) in backups {
-            let name = generate_backup_name(time, 1);
+            let name = new_backup_name(time, 1);
             let [archive, manifest] = ["tar.zst", "json"].map(|end| snapshots.join(format!("{name}.{end}")));
             if kind != BackupKind::WithoutArchive {
                 fs::write(&archive, "archive").unwrap();
@@ -354,7 +354,7 @@ proptest! {
         }
         let rules = KeepRules { last, daily, ..KeepRules::default() };
 
-        prune_at(&repository, rules, false, current_unix_seconds());
+        prune_at(&repository, rules, false, now_seconds());
 
         let kept: BTreeSet<String> =
             list_backups(&repository).into_iter().map(|backup| backup.name).collect();
@@ -362,7 +362,7 @@ proptest! {
             prop_assert!(kept.contains(name), "{name} was deleted, and {kept:?} were kept");
         }
         prop_assert!(other_files.iter().all(|path| path.exists()));
-        let decisions = prune_at(&repository, rules, false, current_unix_seconds()).decisions;
+        let decisions = prune_at(&repository, rules, false, now_seconds()).decisions;
         prop_assert!(decisions.iter().all(|backup| !backup.keep.is_empty()));
     }
 }

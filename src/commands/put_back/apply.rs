@@ -89,12 +89,12 @@ pub struct PutBackReport {
 impl PutBackReport {
     /// Returns the number of planned changes that are done. Some of them may have been made by another client.
     #[must_use]
-    pub fn count_completed_changes(&self) -> u64 {
+    pub fn completed(&self) -> u64 {
         self.created + self.updated + self.deleted + self.already_correct
     }
 
     /// `written_lease` is the lease that the key has after the change, or 0.
-    fn count_written_change(&mut self, planned: &PlannedChange, written_lease: i64) {
+    fn count_write(&mut self, planned: &PlannedChange, written_lease: i64) {
         match planned.action {
             PlannedChangeKind::Create => self.created += 1,
             PlannedChangeKind::Update => self.updated += 1,
@@ -112,24 +112,21 @@ type ChangeBatch<'a> = Vec<&'a PlannedChange>;
 
 /// The number of planned changes that etcd rejected for the same reason, and the first of these changes.
 #[derive(Default)]
-struct RejectedChangeSummary<'a> {
+struct Rejections<'a> {
     /// The first rejected change, and the error for this change.
     first: Option<(&'a PlannedChange, RequestFailure)>,
     count: u64,
 }
 
-impl<'a> RejectedChangeSummary<'a> {
-    fn record_rejected_change(&mut self, change: &'a PlannedChange, failure: RequestFailure) {
+impl<'a> Rejections<'a> {
+    fn add(&mut self, change: &'a PlannedChange, failure: RequestFailure) {
         self.count += 1;
         self.first.get_or_insert((change, failure));
     }
 
     /// Returns one error for all rejected changes, or `None` if no change was rejected. The message names the first
     /// rejected key, and the number of other rejected keys. `describe_first_change` returns the text after this key.
-    fn build_failure_if_any_rejected(
-        &self,
-        describe_first_change: impl Fn(&PlannedChange) -> String,
-    ) -> Option<RequestFailure> {
+    fn to_failure(&self, describe_first_change: impl Fn(&PlannedChange) -> String) -> Option<RequestFailure> {
         let (change, failure) = self.first.as_ref()?;
         let key = change.key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(&change.key).escape_ascii();
         let more_keys = if self.count > 1 { format!(" and {} more keys", self.count - 1) } else { String::new() };
@@ -150,9 +147,9 @@ struct PutBackRun<'a> {
     /// Leases that do not exist any more, as etcd has reported. Their keys are written without a lease.
     missing_leases: HashSet<i64>,
     /// Changes whose request is too large for the server.
-    too_large: RejectedChangeSummary<'a>,
+    too_large: Rejections<'a>,
     /// Changes that the user has no permission to make.
-    denied: RejectedChangeSummary<'a>,
+    denied: Rejections<'a>,
     /// Leases that the user has no permission to use. No more puts with these leases are sent.
     denied_leases: HashSet<i64>,
     consecutive_denials: u32,
@@ -171,7 +168,7 @@ impl PutBackPlan {
     /// # Errors
     /// [`Error::PutBackStopped`] with the progress so far, if etcd rejected a change or did not answer, or if the
     /// snapshot could not be read. [`Error::InvalidArgument`] if the endpoint now belongs to another cluster.
-    pub async fn apply_planned_changes(&self, report: &Mutex<PutBackReport>, progress: &dyn Progress) -> Result<()> {
+    pub async fn apply(&self, report: &Mutex<PutBackReport>, progress: &dyn Progress) -> Result<()> {
         let writer = ClusterWriter::open(&self.access, &self.start).await?;
         if writer.cluster_id() != self.cluster_id {
             let (endpoint, found, planned) = (writer.endpoint(), writer.cluster_id(), self.cluster_id);
@@ -186,36 +183,34 @@ impl PutBackPlan {
             bytes: 0,
             max_keys: MAX_KEYS,
             missing_leases: HashSet::new(),
-            too_large: RejectedChangeSummary::default(),
-            denied: RejectedChangeSummary::default(),
+            too_large: Rejections::default(),
+            denied: Rejections::default(),
             denied_leases: HashSet::new(),
             consecutive_denials: 0,
         };
-        timed!("writing the changes", Box::pin(run.write_planned_changes(progress)).await).map_err(
-            |error| match error {
-                Error::Interrupted => Error::Interrupted,
-                cause => {
-                    let report = run.lock_report();
-                    let (done, planned) = (report.count_completed_changes(), self.changes.len() as u64);
-                    let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
-                    Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
-                }
-            },
-        )
+        timed!("writing the changes", Box::pin(run.write_all(progress)).await).map_err(|error| match error {
+            Error::Interrupted => Error::Interrupted,
+            cause => {
+                let report = run.lock_report();
+                let (done, planned) = (report.completed(), self.changes.len() as u64);
+                let conflicts = report.conflicts.iter().map(|conflict| conflict.key.clone()).collect();
+                Error::PutBackStopped { done, planned, conflicts, cause: Box::new(cause) }
+            }
+        })
     }
 }
 
 impl<'a> PutBackRun<'a> {
-    async fn write_planned_changes(&mut self, progress: &dyn Progress) -> Result<()> {
+    async fn write_all(&mut self, progress: &dyn Progress) -> Result<()> {
         let mut unread = self.plan.changes.as_slice();
-        while let Some(mut unwritten) = take_first_changes(&mut unread, MAX_READ_KEYS, MAX_READ_BYTES, 1) {
-            let values = self.read_snapshot_values(unwritten, progress)?;
-            while let Some(batch) = take_first_changes(&mut unwritten, self.max_keys, MAX_BYTES, KEY_COPIES) {
-                self.write_batch_in_transactions(batch, &values, progress).await?;
-                self.bytes += batch.iter().filter(|one| one.is_put()).map(|one| size_in_request(one, 1)).sum::<u64>();
+        while let Some(mut unwritten) = take_batch(&mut unread, MAX_READ_KEYS, MAX_READ_BYTES, 1) {
+            let values = self.read_values(unwritten, progress)?;
+            while let Some(batch) = take_batch(&mut unwritten, self.max_keys, MAX_BYTES, KEY_COPIES) {
+                self.write_batch(batch, &values, progress).await?;
+                self.bytes += batch.iter().filter(|one| one.is_put()).map(|one| request_size(one, 1)).sum::<u64>();
             }
         }
-        match self.combine_errors_of_rejected_changes() {
+        match self.rejection() {
             Some(failure) => Err(failure.into_error(self.writer.endpoint())),
             None => self.report_progress(progress),
         }
@@ -223,14 +218,12 @@ impl<'a> PutBackRun<'a> {
 
     /// Returns one error for all rejected changes, or `None` if etcd rejected no change. For each reason, the message
     /// names the first rejected key, and the number of other rejected keys.
-    fn combine_errors_of_rejected_changes(&self) -> Option<RequestFailure> {
-        let denied = self.denied.build_failure_if_any_rejected(|change| match change.lease {
+    fn rejection(&self) -> Option<RequestFailure> {
+        let denied = self.denied.to_failure(|change| match change.lease {
             0 => String::new(),
             lease => format!(" with lease {lease:x} (the user needs write permission for all keys of this lease)"),
         });
-        let too_large = self
-            .too_large
-            .build_failure_if_any_rejected(|change| format!(" with a value of {}", format_size(change.size)));
+        let too_large = self.too_large.to_failure(|change| format!(" with a value of {}", format_size(change.size)));
         let too_large = too_large.map(|failure| {
             let message = format!("{}; restart the servers with a higher --max-request-bytes", failure.message);
             RequestFailure { message, ..failure }
@@ -254,7 +247,7 @@ impl<'a> PutBackRun<'a> {
 
     /// Writes a batch of changes. If etcd rejects the batch, its halves are written separately, until every rejected
     /// change is found.
-    async fn write_batch_in_transactions(
+    async fn write_batch(
         &mut self,
         changes: &'a [PlannedChange],
         values: &ValuesByKey,
@@ -264,14 +257,14 @@ impl<'a> PutBackRun<'a> {
         while let Some(mut batch) = batches.pop() {
             self.report_progress(progress)?;
             let planned_len = batch.len();
-            batch.retain(|change| !self.denied_leases.contains(&self.lease_in_request(change)));
+            batch.retain(|change| !self.denied_leases.contains(&self.lease_for(change)));
             self.denied.count += (planned_len - batch.len()) as u64;
             if batch.is_empty() {
                 continue;
             }
-            match self.try_write_changes(&batch, values).await {
+            match self.try_write(&batch, values).await {
                 Ok(retries) => batches.push(retries),
-                Err(failure) => batches.extend(self.handle_rejected_batch(batch, failure)?),
+                Err(failure) => batches.extend(self.split_rejected(batch, failure)?),
             }
         }
         Ok(())
@@ -283,11 +276,7 @@ impl<'a> PutBackRun<'a> {
     ///
     /// A put with a lease requires the permission to write all keys of the lease (`checkLeasePuts` in etcd's
     /// `server/etcdserver/apply_auth.go`). So the keys of a lease are allowed or denied together.
-    fn handle_rejected_batch(
-        &mut self,
-        mut batch: ChangeBatch<'a>,
-        failure: RequestFailure,
-    ) -> Result<Vec<ChangeBatch<'a>>> {
+    fn split_rejected(&mut self, mut batch: ChangeBatch<'a>, failure: RequestFailure) -> Result<Vec<ChangeBatch<'a>>> {
         let is_denied = failure.kind == FailureKind::PermissionDenied;
         let is_too_large = TOO_LARGE.iter().any(|text| failure.message.contains(text));
         let is_lease_missing = failure.message.contains(LEASE_NOT_FOUND);
@@ -295,12 +284,12 @@ impl<'a> PutBackRun<'a> {
         self.consecutive_denials += u32::from(is_denied);
         let mut parts = Vec::new();
         if let &[change] = batch.as_slice() {
-            let lease = self.lease_in_request(change);
+            let lease = self.lease_for(change);
             if is_denied {
-                self.denied.record_rejected_change(change, failure.clone());
+                self.denied.add(change, failure.clone());
                 self.denied_leases.extend(Some(lease).filter(|lease| *lease != 0));
             } else if is_too_large {
-                self.too_large.record_rejected_change(change, failure);
+                self.too_large.add(change, failure);
                 return Ok(parts);
             } else if is_lease_missing && self.missing_leases.insert(lease) {
                 // The lease is missing in the cluster, so the next attempt writes the key without a lease.
@@ -321,22 +310,18 @@ impl<'a> PutBackRun<'a> {
         if self.consecutive_denials < MAX_CONSECUTIVE_DENIALS {
             return Ok(parts);
         }
-        Err(self.combine_errors_of_rejected_changes().unwrap_or(failure).into_error(self.writer.endpoint()))
+        Err(self.rejection().unwrap_or(failure).into_error(self.writer.endpoint()))
     }
 
     /// Returns the lease id in the write request for a change: the lease that the key had when the plan was made.
     /// Returns 0 for a deletion, and if this lease does not exist any more.
-    fn lease_in_request(&self, change: &PlannedChange) -> i64 {
+    fn lease_for(&self, change: &PlannedChange) -> i64 {
         if change.is_put() && !self.missing_leases.contains(&change.lease) { change.lease } else { 0 }
     }
 
     /// Writes changes in one transaction. If another client changed some of the keys, etcd writes none of the changes.
     /// Then the changes of all other keys are returned, and the caller must write them in a new transaction.
-    async fn try_write_changes(
-        &mut self,
-        batch: &[&'a PlannedChange],
-        values: &ValuesByKey,
-    ) -> RequestResult<ChangeBatch<'a>> {
+    async fn try_write(&mut self, batch: &[&'a PlannedChange], values: &ValuesByKey) -> RequestResult<ChangeBatch<'a>> {
         let writes = batch.iter().map(|one| ConditionalWrite {
             key: one.key.clone(),
             mod_revision: one.mod_revision,
@@ -344,25 +329,25 @@ impl<'a> PutBackRun<'a> {
                 PlannedChangeKind::Delete => WriteAction::Delete,
                 PlannedChangeKind::Create | PlannedChangeKind::Update => {
                     let value = values.get(&one.key).cloned().unwrap_or_default();
-                    WriteAction::Put { value, lease: self.lease_in_request(one) }
+                    WriteAction::Put { value, lease: self.lease_for(one) }
                 }
             },
         });
         let writes: Vec<ConditionalWrite> = writes.collect();
-        let outcome = self.writer.write_in_one_transaction(&writes).await;
+        let outcome = self.writer.commit(&writes).await;
         let Ok(TransactionOutcome::ConditionFailed(found)) = outcome else {
             // A request that got no answer is sent again, but etcd may still execute the first copy later. If all keys
             // of the request are new, and another client deletes them, the late copy creates them again. So this case
             // is reported. If one of the keys existed before, its `mod_revision` has changed, and the condition of the
             // late copy fails.
             if outcome.is_err() || writes.iter().all(|one| one.mod_revision == 0) {
-                self.add_endpoints_without_answer_to_report(&writes);
+                self.note_unanswered(&writes);
             }
             outcome?;
             self.consecutive_denials = 0;
             let mut report = self.lock_report();
             for change in batch {
-                report.count_written_change(change, self.lease_in_request(change));
+                report.count_write(change, self.lease_for(change));
             }
             report.transactions += 1;
             return Ok(Vec::new());
@@ -374,7 +359,7 @@ impl<'a> PutBackRun<'a> {
             batch.iter().partition(|change| live_revision(change) == change.mod_revision);
         let mut checked = Ok(());
         for change in &changed {
-            checked = self.check_key_for_conflict(change, live_revision(change), values).await;
+            checked = self.check_conflict(change, live_revision(change), values).await;
             if checked.is_err() {
                 break;
             }
@@ -388,7 +373,7 @@ impl<'a> PutBackRun<'a> {
             self.lock_report().already_correct - already_correct == batch.len() as u64 && revisions.len() == 1;
         let can_never_apply = changed.iter().any(|change| change.mod_revision != 0);
         if !is_applied && !can_never_apply {
-            self.add_endpoints_without_answer_to_report(&writes);
+            self.note_unanswered(&writes);
         }
         checked?;
         // If all keys still have the planned revision, it is unknown why the transaction failed. It is not repeated,
@@ -399,9 +384,9 @@ impl<'a> PutBackRun<'a> {
     /// Adds the endpoints that did not answer the last transaction to the report, because they may still execute it and
     /// create keys. `writes` are the changes of this transaction. Does nothing if they create no keys, because a late
     /// update or deletion can't overwrite a change of another client.
-    fn add_endpoints_without_answer_to_report(&self, writes: &[ConditionalWrite]) {
+    fn note_unanswered(&self, writes: &[ConditionalWrite]) {
         let creates = writes.iter().filter(|one| one.mod_revision == 0).count() as u64;
-        for endpoint in self.writer.last_write_endpoints_with_unknown_outcome().iter().filter(|_| creates > 0) {
+        for endpoint in self.writer.unanswered().iter().filter(|_| creates > 0) {
             let (endpoint, unanswered) = (endpoint.to_string(), &mut self.lock_report().unanswered);
             match unanswered.iter_mut().find(|one| one.endpoint == endpoint) {
                 Some(one) => one.creates += creates,
@@ -412,7 +397,7 @@ impl<'a> PutBackRun<'a> {
 
     /// Reads the current value of a key that was changed since the plan was made. Reports the key as a conflict, unless
     /// it already has the planned value. `live_revision` is the current `mod_revision` of the key, for the report.
-    async fn check_key_for_conflict(
+    async fn check_conflict(
         &mut self,
         planned: &PlannedChange,
         live_revision: i64,
@@ -436,16 +421,16 @@ impl<'a> PutBackRun<'a> {
     }
 
     /// Reads the values for the planned changes from the snapshot.
-    fn read_snapshot_values(&self, changes: &[PlannedChange], progress: &dyn Progress) -> Result<ValuesByKey> {
+    fn read_values(&self, changes: &[PlannedChange], progress: &dyn Progress) -> Result<ValuesByKey> {
         let keys = changes.iter().filter(|one| one.is_put()).map(|one| one.key.as_slice());
-        let rows = self.plan.store.get_existing_keys(keys, Some(self.plan.snapshot_revision), progress)?;
+        let rows = self.plan.store.get_keys(keys, Some(self.plan.snapshot_revision), progress)?;
         Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
     }
 }
 
 /// Removes the first changes that fit into one batch from `changes`, and returns them. A batch has at least one change.
 /// Returns `None` if `changes` is empty. `copies_of_key` is the number of times that the size of each key counts.
-fn take_first_changes<'a>(
+fn take_batch<'a>(
     changes: &mut &'a [PlannedChange],
     max_keys: usize,
     max_bytes: u64,
@@ -453,7 +438,7 @@ fn take_first_changes<'a>(
 ) -> Option<&'a [PlannedChange]> {
     let mut bytes = 0;
     let fitting = changes.iter().take(max_keys).take_while(|change| {
-        bytes += size_in_request(change, copies_of_key);
+        bytes += request_size(change, copies_of_key);
         bytes <= max_bytes
     });
     let count = fitting.count().max(1);
@@ -462,6 +447,6 @@ fn take_first_changes<'a>(
 
 /// Returns the size of the key and the value of a change in bytes. The key is counted `copies_of_key` times, because a
 /// transaction contains each key several times.
-fn size_in_request(planned: &PlannedChange, copies_of_key: u64) -> u64 {
+fn request_size(planned: &PlannedChange, copies_of_key: u64) -> u64 {
     planned.size + planned.key.len() as u64 * copies_of_key
 }

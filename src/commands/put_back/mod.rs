@@ -1,9 +1,9 @@
 //! Writes keys of a snapshot back into a live cluster.
 //!
 //! [`PutBackPlan`] compares the snapshot with the cluster. The plan contains the changes that the cluster needs, and
-//! the current `mod_revision` of each key. [`PutBackPlan::apply_planned_changes`] writes the changes in transactions.
-//! Each transaction requires that the keys still have these revisions, so changes of other clients are never
-//! overwritten. A key that another client changed is reported as a [`KeyConflict`].
+//! the current `mod_revision` of each key. [`PutBackPlan::apply`] writes the changes in transactions. Each transaction
+//! requires that the keys still have these revisions, so changes of other clients are never overwritten. A key that
+//! another client changed is reported as a [`KeyConflict`].
 //!
 //! Keys that already have the right value are skipped, so an interrupted put-back can be repeated. If etcd rejects a
 //! key because it is too large or the user may not write it, the other keys are still written. But the put-back stops
@@ -56,7 +56,7 @@ pub enum PlannedChangeKind {
 impl PlannedChangeKind {
     /// Returns the name of the action, for example `create`.
     #[must_use]
-    pub fn action_name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Create => "create",
             Self::Update => "update",
@@ -131,8 +131,8 @@ impl PutBackPlan {
     /// Compares the snapshot with the cluster, and returns the needed changes. Nothing is written.
     ///
     /// # Errors
-    /// The errors of [`Input::open`], [`SnapshotReader::check_hash_trailer_if_uncompressed`],
-    /// [`KeySource::from_snapshot`], [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
+    /// The errors of [`Input::open`], [`SnapshotReader::check_trailer`], [`KeySource::from_snapshot`],
+    /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
         let Opened { reader: store, revision, warnings } =
             timed!("opening the snapshot", snapshot.open(options.revision, "", progress))?;
@@ -144,7 +144,7 @@ impl PutBackPlan {
         // should be reported immediately.
         open().await?;
         if !options.skip_hash_check {
-            store.check_hash_trailer_if_uncompressed(progress)?;
+            store.check_trailer(progress)?;
         }
         let stored = timed!(
             "reading the snapshot",
@@ -159,7 +159,7 @@ impl PutBackPlan {
             access: options.access.clone(),
             start: first.start().to_vec(),
             cluster_id: live.cluster_id(),
-            cluster_revision: live.revision_of_read_keys(),
+            cluster_revision: live.revision(),
             endpoint: live.endpoint().to_string(),
             changes: Vec::new(),
             counts: PutBackPlanCounts::default(),
@@ -170,7 +170,7 @@ impl PutBackPlan {
         let walk = async {
             while let Some(differences) = comparer.next_differences(progress).await? {
                 for difference in differences {
-                    plan.count_key_and_plan_change(difference, options.delete_extra);
+                    plan.add(difference, options.delete_extra);
                 }
             }
             Ok::<_, Error>(())
@@ -182,7 +182,7 @@ impl PutBackPlan {
 
     /// Adds the change that a key needs if it differs between the cluster (A) and the snapshot (B). Only counts the key
     /// if it needs no change.
-    fn count_key_and_plan_change(&mut self, difference: KeyDifference, delete_extra: bool) {
+    fn add(&mut self, difference: KeyDifference, delete_extra: bool) {
         let KeyDifference { key, change, a: live, b: stored, .. } = difference;
         let (mod_revision, lease) = live.map_or((0, 0), |live| (live.mod_revision, live.lease));
         let size = stored.map_or(0, |stored| stored.size);

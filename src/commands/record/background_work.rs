@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::base::threads::{CancelFlag, start_named_thread, use_cancel_flag_for_this_thread};
+use crate::base::threads::{CancelFlag, set_cancel_flag, spawn_named};
 
 /// A future that the recorder polls together with the watch, or `None` if no work is running.
 pub(super) type BackgroundWork<T> = Option<Pin<Box<dyn Future<Output = T>>>>;
 
 /// Waits for the result of background work. Waits forever if there is none.
-pub(super) async fn wait_for_background_work<T>(work: &mut BackgroundWork<T>) -> T {
+pub(super) async fn wait_for<T>(work: &mut BackgroundWork<T>) -> T {
     let Some(running) = work else { return pending().await };
     let result = running.await;
     *work = None;
@@ -29,13 +29,13 @@ pub(super) struct CancellableThread<T> {
 }
 
 impl<T: Send + 'static> CancellableThread<T> {
-    /// Runs `work` on a new thread. `work` can call `is_this_thread_cancelled`.
+    /// Runs `work` on a new thread. `work` can call `is_cancelled`.
     pub(super) fn start(name: &str, work: impl FnOnce() -> T + Send + 'static) -> io::Result<Self> {
         let (sender, result) = oneshot::channel();
         let is_cancelled = CancelFlag::default();
         let flag_of_thread = Arc::clone(&is_cancelled);
-        start_named_thread(name, move || {
-            use_cancel_flag_for_this_thread(flag_of_thread);
+        spawn_named(name, move || {
+            set_cancel_flag(flag_of_thread);
             // Sending fails only if the recorder no longer waits for the result.
             let _ = sender.send(work());
         })?;
@@ -43,7 +43,7 @@ impl<T: Send + 'static> CancellableThread<T> {
     }
 
     /// Waits for the result of the work. Returns `None` if the thread has panicked.
-    pub(super) async fn wait_for_result(mut self) -> Option<T> {
+    pub(super) async fn wait(mut self) -> Option<T> {
         (&mut self.result).await.ok()
     }
 }
@@ -62,7 +62,7 @@ pub(super) struct DoublingPause {
 
 impl DoublingPause {
     /// Returns the pause after a failure. `earlier_failures` is the number of failures directly before it.
-    pub(super) fn choose_duration(&self, earlier_failures: usize) -> Duration {
+    pub(super) fn after(&self, earlier_failures: usize) -> Duration {
         let doublings = u32::try_from(earlier_failures).unwrap_or(u32::MAX);
         self.first.saturating_mul(2_u32.saturating_pow(doublings)).min(self.max)
     }

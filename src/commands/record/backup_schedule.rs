@@ -52,7 +52,7 @@ impl Request {
     }
 
     fn allowed_at(&self) -> Instant {
-        let pause = self.count.checked_sub(FREE_BACKUPS).map(|earlier| self.pause.choose_duration(earlier));
+        let pause = self.count.checked_sub(FREE_BACKUPS).map(|earlier| self.pause.after(earlier));
         self.last_at + pause.unwrap_or_default()
     }
 
@@ -164,7 +164,7 @@ impl BackupSchedule {
 
     /// Notes that the running backup has failed. Returns the pause before the next attempt.
     pub(super) fn failed(&mut self, now: Instant) -> Duration {
-        let pause = RETRY_PAUSE.choose_duration(self.failures);
+        let pause = RETRY_PAUSE.after(self.failures);
         self.failures = self.failures.saturating_add(1);
         let (was_required, was_wanted) = self.running_for.take().unwrap_or_default();
         self.required.is_open |= was_required;

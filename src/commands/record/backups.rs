@@ -9,7 +9,7 @@ use log::Level;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, timeout};
 
-use super::background_work::{BackgroundWork, CancellableThread, wait_for_background_work};
+use super::background_work::{BackgroundWork, CancellableThread, wait_for};
 use super::backup_schedule::{BackupSchedule, Job};
 use super::builder::FileBuilder;
 use super::connection_end::{ConnectionEnd, RecordingResult};
@@ -18,12 +18,12 @@ use super::position::Position;
 use super::writer::Writer;
 use super::{NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
-use crate::base::facts::{MemberList, are_different_clusters};
+use crate::base::facts::{MemberList, clusters_differ};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
-use crate::base::threads::{CancelFlag, cancel_flag_of_this_thread};
+use crate::base::threads::{CancelFlag, cancel_flag};
 use crate::commands::backup::{BackupOptions, BackupReport, backup};
 use crate::repository::timeline::{Base, OpenRecording};
-use crate::repository::{ClusterIdAndMembers, Repository};
+use crate::repository::{ClusterIdentity, Repository};
 
 /// Time in which a cancelled backup can delete its incomplete files.
 const MAX_CLEANUP_TIME: Duration = Duration::from_secs(10);
@@ -128,7 +128,7 @@ impl Backups {
 
     /// Waits for the result of the running job. Waits forever if there is none.
     pub(super) async fn wait(&mut self) -> Outcome {
-        wait_for_background_work(&mut self.running).await
+        wait_for(&mut self.running).await
     }
 
     /// Waits a short time until a running backup is complete, or is cancelled and has deleted its incomplete files.
@@ -141,7 +141,7 @@ impl Backups {
 
     /// Returns whether a new backup was started during the current recording, and is of its cluster.
     fn is_base(&self, report: &BackupReport, position: &Position) -> bool {
-        !self.is_required() && !are_different_clusters(&report.manifest.cluster_id, &position.cluster_id)
+        !self.is_required() && !clusters_differ(&report.manifest.cluster_id, &position.cluster_id)
     }
 
     /// Notes a complete backup. Returns whether it is a backup of the recording.
@@ -235,7 +235,7 @@ impl Backups {
 
     async fn check_members(&mut self, cluster_id: &str, list: MemberList) -> RecordingResult<()> {
         let is_proxy = list.is_from_proxy();
-        let cluster = ClusterIdAndMembers { cluster_id: cluster_id.to_owned(), members: list.members };
+        let cluster = ClusterIdentity { cluster_id: cluster_id.to_owned(), members: list.members };
         let check =
             run_on_thread(self.repository.clone(), move |repository| lookup::check_members(repository, &cluster));
         let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
@@ -259,16 +259,15 @@ struct ThreadProgress {
 }
 
 impl Progress for ThreadProgress {
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
-        !self.is_cancelled.load(Ordering::Relaxed)
-            && self.progress.should_continue_after_report(stage, done_bytes, total_bytes)
+    fn proceed(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
+        !self.is_cancelled.load(Ordering::Relaxed) && self.progress.proceed(stage, done_bytes, total_bytes)
     }
 }
 
 /// Takes a backup. If the returned future is dropped, the backup is cancelled.
 async fn back_up(repository: Repository, options: BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let work = move |repository: &Repository| {
-        let progress = Arc::new(ThreadProgress { progress, is_cancelled: cancel_flag_of_this_thread() });
+        let progress = Arc::new(ThreadProgress { progress, is_cancelled: cancel_flag() });
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Error::io("backing up to", &repository.location().to_path()))?;
         let result = runtime.block_on(Box::pin(backup(repository.location(), &options, progress)));
@@ -287,5 +286,5 @@ async fn run_on_thread<T: Send + 'static>(
     let path = repository.location().to_path();
     let thread_error = |error| Error::io("backing up to", &path)(error);
     let thread = CancellableThread::start("dcos-etcd-backup", move || work(&repository)).map_err(thread_error)?;
-    thread.wait_for_result().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
+    thread.wait().await.ok_or_else(|| thread_error(io::Error::other("the backup thread panicked")))?
 }

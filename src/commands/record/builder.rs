@@ -152,13 +152,13 @@ impl FileBuilder {
             last_arrival: now.unix_millis,
             before: position.clone(),
         });
-        open.file.append_encoded_revision(&encoded);
+        open.file.append(&encoded);
         if revision <= self.catch_up.last {
             // The whole range is stored, also the revisions that will be in later files.
-            open.file.header.add_late_revisions(self.catch_up);
+            open.file.header.add_late(self.catch_up);
         } else if now.unix_millis > position.recorded_until + MAX_TIME_SINCE_CHECK {
             let late = LateRevisions { first: revision, last: revision, written_after: position.recorded_until };
-            open.file.header.add_late_revisions(late);
+            open.file.header.add_late(late);
         }
         position.advance(&encoded);
         received.changes.iter().for_each(|change| self.leases.add(change));
@@ -172,7 +172,7 @@ impl FileBuilder {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| open.file.encoded_changes_len() >= MAX_FILE_LEN)
+        self.open.as_ref().is_some_and(|open| open.file.encoded_len() >= MAX_FILE_LEN)
     }
 
     /// Returns whether there is an open file that can be sealed. A file waits until it reaches the first backup of its

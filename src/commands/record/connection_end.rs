@@ -74,7 +74,7 @@ impl ConnectionFailures {
     pub(super) fn add(&mut self, endpoint: &EndpointUrl, end: &ConnectionEnd, endpoint_count: usize) -> Duration {
         self.by_endpoint.extend(end.describe_failure().map(|failure| (endpoint.to_string(), failure)));
         self.count += 1;
-        choose_reconnect_pause(self.count - 1, endpoint_count)
+        reconnect_pause(self.count - 1, endpoint_count)
     }
 
     /// Sends a message, unless there was one recently.
@@ -98,8 +98,8 @@ impl ConnectionFailures {
 }
 
 /// Returns the pause after a connection that has failed.
-fn choose_reconnect_pause(failed_connections_before: usize, endpoint_count: usize) -> Duration {
-    RECONNECT_PAUSE.choose_duration(failed_connections_before / endpoint_count.max(1))
+fn reconnect_pause(failed_connections_before: usize, endpoint_count: usize) -> Duration {
+    RECONNECT_PAUSE.after(failed_connections_before / endpoint_count.max(1))
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn pauses_longer_after_all_endpoints_have_failed() {
-        let pauses = [0, 2, 3, 6, 9, 12, 1000].map(|failures| choose_reconnect_pause(failures, 3).as_millis());
+        let pauses = [0, 2, 3, 6, 9, 12, 1000].map(|failures| reconnect_pause(failures, 3).as_millis());
         assert_eq!(pauses, [500, 500, 1000, 2000, 4000, 5000, 5000]);
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::{interval, sleep};
 
 use super::StartFunction;
 use crate::base::progress::{Progress, ProgressStage};
-use crate::base::threads::is_this_thread_cancelled;
+use crate::base::threads::is_cancelled;
 
 /// Maximum time between two checks whether the recorder was cancelled, or has to write a file.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -38,12 +38,12 @@ impl DelayedCancellation {
     }
 
     /// Delays a cancellation from now on.
-    pub(super) fn delay_cancellation(&self) {
+    pub(super) fn delay(&self) {
         self.is_delayed.store(true, Ordering::Relaxed);
     }
 
     /// Marks the recording as started. The first call runs `on_start`.
-    pub(super) fn mark_recording_started(&self) {
+    pub(super) fn mark_started(&self) {
         if !self.has_started.swap(true, Ordering::Relaxed) {
             (self.on_start)();
         }
@@ -58,7 +58,7 @@ impl DelayedCancellation {
     pub(super) async fn wait_after_request(&self, delay: Duration) {
         while self.requested_at.get().is_none_or(|at| at.elapsed() < delay) {
             // The progress callback is not called while the recorder waits for a request that hangs.
-            if is_this_thread_cancelled() {
+            if is_cancelled() {
                 self.requested_at.get_or_init(Instant::now);
             }
             sleep(TICK).await;
@@ -66,12 +66,12 @@ impl DelayedCancellation {
     }
 
     /// Runs `work` until it is complete, or until the recorder is cancelled.
-    pub(super) async fn run_until_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, Cancelled> {
+    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Cancelled> {
         let mut ticks = interval(TICK);
         let wait_for_cancellation = async {
             loop {
                 ticks.tick().await;
-                if !self.should_continue_after_report(ProgressStage::Receive, 0, None) {
+                if !self.proceed(ProgressStage::Receive, 0, None) {
                     return;
                 }
             }
@@ -84,8 +84,8 @@ impl DelayedCancellation {
 }
 
 impl Progress for DelayedCancellation {
-    fn should_continue_after_report(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
-        if self.progress.should_continue_after_report(stage, done_bytes, total_bytes) {
+    fn proceed(&self, stage: ProgressStage, done_bytes: u64, total_bytes: Option<u64>) -> bool {
+        if self.progress.proceed(stage, done_bytes, total_bytes) {
             return true;
         }
         let requested_at = self.requested_at.get_or_init(Instant::now);

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use super::position::{Gap, Position};
-use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::repository::changes::{ChangeFileName, GapReason};
 use crate::repository::timeline::{Base, OpenRecording, Presence};
-use crate::repository::{Budget, ClusterIdAndMembers, Repository, Survey};
+use crate::repository::{Budget, ClusterIdentity, Repository, Survey};
 use crate::storage::encryption::Identities;
 
 /// Seconds after its last file for which a cluster counts as active. A recorder writes its status every minute.
@@ -62,7 +62,7 @@ impl Rival {
 }
 
 fn survey<'a>(repository: &Repository, identities: &'a Identities) -> Result<Survey<'a>> {
-    let mut survey = Survey::of_backups(repository, identities, current_unix_seconds(), &NoProgress)?;
+    let mut survey = Survey::of_backups(repository, identities, now_seconds(), &NoProgress)?;
     survey.add_changes()?;
     Ok(survey)
 }
@@ -100,7 +100,7 @@ pub(super) fn resume(repository: &Repository, is_encrypted: bool) -> std::result
     // The last file can have a newer state than the backup: a recorder without a user can't back up a cluster that has
     // enabled authentication.
     if let Some(base) = bases.iter().rfind(|base| base.is_good)
-        && let Some(name) = files.iter().find(|name| name.contains_revision(base.revision))
+        && let Some(name) = files.iter().find(|name| name.contains(base.revision))
     {
         position.auth = changes.read_file(name, &identities).ok().and_then(|file| file.header.auth_at(base.revision));
     }
@@ -124,7 +124,7 @@ pub(super) fn check(repository: &Repository, open: &OpenRecording, alone_since: 
 }
 
 /// Returns an error if the repository contains backups of a cluster with other members.
-pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdAndMembers) -> Result<()> {
+pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdentity) -> Result<()> {
     repository.check_new_backup(cluster, false).map(drop)
 }
 
@@ -135,7 +135,7 @@ pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdAndMembe
 /// [`Error::InvalidArgument`] if such a cluster is already known, was there first, and is still active. A repository that
 /// can't be read is accepted, because the recorder keeps checking it.
 pub(super) fn admit(repository: &Repository, cluster_id: &str) -> Result<u64> {
-    let (identities, now) = (Identities::default(), current_unix_seconds());
+    let (identities, now) = (Identities::default(), now_seconds());
     let open = OpenRecording { cluster_id: cluster_id.to_owned(), ..OpenRecording::default() };
     let recently = now.saturating_sub(ACTIVE_TIME);
     let presences = survey(repository, &identities).and_then(|mut survey| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::background_work::{BackgroundWork, DoublingPause, wait_for_background_work};
+use super::background_work::{BackgroundWork, DoublingPause, wait_for};
 use super::position::Position;
 use crate::base::facts::{HashKv, MemberList};
 use crate::base::hex::hex_id;
@@ -54,12 +54,12 @@ impl HashSchedule {
     }
 
     /// Cancels the running request, and forgets all hashes. Call this if the hashed revisions are no longer recorded.
-    pub(super) fn discard_hashes(&mut self) {
+    pub(super) fn discard(&mut self) {
         *self = Self { allowed_at: self.allowed_at, ..Self::new() };
     }
 
     /// Requests the hash at the last recorded revision, if a hash is due and this revision has none yet.
-    pub(super) fn start_request_if_due(&mut self, position: &Position, access: &ClusterAccess, now: Instant) {
+    pub(super) fn start_due(&mut self, position: &Position, access: &ClusterAccess, now: Instant) {
         let (revision, compact_revision) = (position.last_revision, position.compaction.revision);
         let is_due = self.running.is_none() && now >= self.due_at.max(self.allowed_at);
         // For the revision of a compaction, etcd returns a hash that it has computed before the compaction.
@@ -71,8 +71,8 @@ impl HashSchedule {
     }
 
     /// Waits for the end of the running request, and stores its hash. Waits forever if no request is running.
-    pub(super) async fn wait_for_answer(&mut self) {
-        let result = wait_for_background_work(&mut self.running).await;
+    pub(super) async fn wait(&mut self) {
+        let result = wait_for(&mut self.running).await;
         self.store_result(result, Instant::now());
     }
 
@@ -82,13 +82,13 @@ impl HashSchedule {
             (self.hashed_revision, self.failures) = (hash.revision, 0);
             self.new_hashes.push(hash);
         } else {
-            self.due_at = now + RETRY_PAUSE.choose_duration(self.failures);
+            self.due_at = now + RETRY_PAUSE.after(self.failures);
             self.failures = self.failures.saturating_add(1);
         }
     }
 
     /// Removes and returns the hashes that were not written to a file yet.
-    pub(super) fn take_new_hashes(&mut self) -> Vec<MemberHash> {
+    pub(super) fn take_new(&mut self) -> Vec<MemberHash> {
         std::mem::take(&mut self.new_hashes)
     }
 }
@@ -128,7 +128,7 @@ async fn request_hash(
         let answer = connection.hash_kv(revision).await;
         let duration = started_at.elapsed();
         // A compaction of this revision during the request would make the hash useless.
-        let compacted = connection.find_last_compaction(known_compaction).await;
+        let compacted = connection.last_compaction(known_compaction).await;
         let hash = answer.ok().filter(|_| compacted.is_ok_and(|compacted| compacted < revision));
         let hash = hash.map(|HashKv { hash, compact_revision, .. }| MemberHash {
             revision,
@@ -155,7 +155,7 @@ mod tests {
         let (start, access) = (Instant::now(), ClusterAccess::new(Vec::new()));
         for second in 0..seconds {
             let now = start + Duration::from_secs(second);
-            schedule.start_request_if_due(&position, &access, now);
+            schedule.start_due(&position, &access, now);
             // The request is never polled, so it connects to no server.
             if schedule.running.take().is_some() {
                 request_times.push(second);

@@ -34,7 +34,7 @@ use serde::Serialize;
 use self::builder::Moment;
 use self::delayed_cancellation::DelayedCancellation;
 use self::recorder::Recorder;
-use crate::base::clock::current_unix_millis;
+use crate::base::clock::now_millis;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::commands::backup::BackupOptions;
@@ -49,7 +49,7 @@ pub type StartFunction = Box<dyn Fn() + Send + Sync>;
 /// Time after which the recorder repeats a message about a failure that lasts.
 const NOTICE_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Options of [`record_changes_and_back_up`].
+/// Options of [`record_changes`].
 #[derive(Debug, Clone)]
 pub struct RecordingOptions {
     /// Endpoints and credentials of the cluster, public keys, and other options of the backups.
@@ -83,7 +83,7 @@ pub struct RecordingReport {
 /// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
 /// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
 /// supervisor can start it with new ones.
-pub async fn record_changes_and_back_up(
+pub async fn record_changes(
     location: &Location,
     options: &RecordingOptions,
     progress: Arc<dyn Progress>,
@@ -98,9 +98,9 @@ pub async fn record_changes_and_back_up(
         notify(level, message);
     });
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
-    Box::pin(Recorder::start(location, options, progress, notify)?.record_until_cancelled()).await
+    Box::pin(Recorder::start(location, options, progress, notify)?.run()).await
 }
 
 fn now() -> Moment {
-    Moment { instant: tokio::time::Instant::now(), unix_millis: current_unix_millis() }
+    Moment { instant: tokio::time::Instant::now(), unix_millis: now_millis() }
 }

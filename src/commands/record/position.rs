@@ -7,11 +7,10 @@ use std::time::Duration;
 use crc32c::crc32c;
 
 use crate::base::error::Result;
-use crate::base::facts::{AuthStatus, are_different_clusters};
+use crate::base::facts::{AuthStatus, clusters_differ};
 use crate::base::hex::hex_id;
 use crate::repository::changes::{
-    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, CompressedChangeFile, GapReason, RecordedCompaction,
-    RecordingStatus,
+    COMPARED_REVISIONS, ChangeFileId, ChangeFileName, CompressedFile, GapReason, RecordedCompaction, RecordingStatus,
 };
 
 /// Maximum number of missed revisions that a recorder reads to catch up. If it is further behind, it takes a new
@@ -84,7 +83,7 @@ impl Position {
     /// # Errors
     /// The error of a file that can't be read, or is damaged.
     pub(super) fn after(
-        files: impl IntoIterator<Item = Result<(ChangeFileName, CompressedChangeFile)>>,
+        files: impl IntoIterator<Item = Result<(ChangeFileName, CompressedFile)>>,
         status: Option<RecordingStatus>,
     ) -> Result<Self> {
         let mut position = None;
@@ -105,13 +104,13 @@ impl Position {
         Ok(position.unwrap_or_default())
     }
 
-    fn after_last_file(name: &ChangeFileName, file: &CompressedChangeFile, status: Option<RecordingStatus>) -> Self {
+    fn after_last_file(name: &ChangeFileName, file: &CompressedFile, status: Option<RecordingStatus>) -> Self {
         let late = file.header.late.last().filter(|late| late.last > name.last_revision);
         let received_until = late.map_or(name.last_arrival.saturating_mul(1000), |late| late.written_after);
         // If the cluster was idle after the last change, the status has a later time.
         let status = status.filter(|status| {
             status.last_revision == name.last_revision
-                && !are_different_clusters(&hex_id(status.cluster_id), &file.header.cluster_id)
+                && !clusters_differ(&hex_id(status.cluster_id), &file.header.cluster_id)
         });
         Self {
             cluster_id: file.header.cluster_id.clone(),
@@ -157,7 +156,7 @@ impl Position {
 
     /// Returns why the watch must be ended, or `None` if it works. `newest` is the newest revision of the cluster, and
     /// `silence` is the time since the last message of the watch.
-    pub(super) fn find_watch_problem(&self, newest: i64, silence: Duration) -> Option<String> {
+    pub(super) fn watch_problem(&self, newest: i64, silence: Duration) -> Option<String> {
         let missing = newest - self.covered();
         if missing > MAX_LATE_REVISIONS {
             Some(format!("the recorder is {missing} revisions behind the cluster"))
@@ -180,10 +179,10 @@ impl Position {
         // An earlier revision is not replaced until it is recorded. Otherwise, `recorded_until` would never advance if
         // the recorder is always a little behind.
         self.awaited.get_or_insert((newest, unix_millis));
-        self.update_recorded_time();
+        self.update_time();
     }
 
-    fn update_recorded_time(&mut self) {
+    fn update_time(&mut self) {
         let covered = self.covered();
         if let Some((_, read_at)) = self.awaited.take_if(|(awaited, _)| *awaited <= covered) {
             self.recorded_until = read_at;
@@ -215,7 +214,7 @@ impl Position {
     }
 
     /// Returns whether received changes were discarded by [`Self::go_back`], and were not received again.
-    pub(super) fn lacks_discarded_changes(&self) -> bool {
+    pub(super) fn lacks_changes(&self) -> bool {
         self.last_discarded > self.covered()
     }
 
@@ -254,7 +253,7 @@ impl Position {
     pub(super) fn advance(&mut self, encoded_changes: &[u8]) {
         self.last_revision += 1;
         self.add_hash(self.last_revision, encoded_changes);
-        self.update_recorded_time();
+        self.update_time();
     }
 
     fn add_hash(&mut self, revision: i64, encoded_changes: &[u8]) {
@@ -304,8 +303,8 @@ mod tests {
         position.await_revision(9, 1000);
 
         assert_eq!(position.take_status().unwrap().last_revision, 9);
-        assert_eq!(position.find_watch_problem(9, STALL_TIMEOUT), None);
-        assert!(position.find_watch_problem(10, STALL_TIMEOUT).is_some());
+        assert_eq!(position.watch_problem(9, STALL_TIMEOUT), None);
+        assert!(position.watch_problem(10, STALL_TIMEOUT).is_some());
     }
 
     #[test]
@@ -316,8 +315,8 @@ mod tests {
         position.go_back(start(5));
 
         position.advance(b"6");
-        assert!(position.lacks_discarded_changes());
+        assert!(position.lacks_changes());
         position.advance(b"7");
-        assert!(!position.lacks_discarded_changes());
+        assert!(!position.lacks_changes());
     }
 }

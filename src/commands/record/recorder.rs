@@ -10,7 +10,7 @@ use std::time::Duration;
 use log::Level;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::background_work::{BackgroundWork, wait_for_background_work};
+use super::background_work::{BackgroundWork, wait_for};
 use super::backups::{Backups, Outcome};
 use super::builder::{Answers, Discarded, FileBuilder, Moment};
 use super::connection_end::{ConnectionEnd, ConnectionFailures, RecordingResult};
@@ -26,7 +26,7 @@ use crate::base::hex::hex_id;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
 use crate::client::{
-    Connection, EndpointConnector, EndpointUrl, KeySpaceWatch, RequestFailure, WatchMessage, all_endpoints_failed_error,
+    Connection, EndpointConnector, EndpointUrl, KeySpaceWatch, RequestFailure, WatchMessage, all_failed,
 };
 use crate::repository::Repository;
 use crate::repository::changes::GapReason;
@@ -84,7 +84,7 @@ impl Recorder {
         progress: Arc<DelayedCancellation>,
         notify: NoticeFunction,
     ) -> Result<Self> {
-        let recipients = Recipients::parse_public_keys(&options.backup.recipients)?;
+        let recipients = Recipients::parse(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
@@ -137,7 +137,7 @@ impl Recorder {
                 ConnectionEnd::Disconnected(failure) if !self.has_started => {
                     first_failures.push((endpoint.to_string(), failure));
                     if first_failures.len() >= endpoints.len() {
-                        return Err(all_endpoints_failed_error(&first_failures));
+                        return Err(all_failed(&first_failures));
                     }
                 }
                 ConnectionEnd::OtherCluster(error) if !self.has_started => return Err(error),
@@ -159,7 +159,7 @@ impl Recorder {
                 }
                 Ok::<_, Error>(())
             };
-            match self.progress.run_until_cancelled(wait).await {
+            match self.progress.run(wait).await {
                 Ok(flushed) => flushed?,
                 Err(Cancelled) => break,
             }
@@ -169,7 +169,7 @@ impl Recorder {
 
     fn note_disconnection(&mut self, endpoint: &EndpointUrl, failure: &RequestFailure) {
         self.failures.report(&self.notify, format!("{endpoint}: {failure}; reconnecting"));
-        if failure.is_answer_too_large() {
+        if failure.is_oversized() {
             let gap = Gap::new(GapReason::TooFarBehind, "there are too many large changes to read them later");
             // The last revisions alone can be too large.
             self.gap = Some(Gap { overlap: 0, ..gap });
@@ -183,7 +183,7 @@ impl Recorder {
             self.connector = connector.require_leader();
         }
         let progress = Arc::clone(&self.progress);
-        let (mut connection, mut watch) = progress.run_until_cancelled(Box::pin(self.connect(endpoint))).await??;
+        let (mut connection, mut watch) = progress.run(Box::pin(self.connect(endpoint))).await??;
         let mut ticks = interval(TICK.min(self.options.max_delay));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut last_message, mut last_check) = (Instant::now(), Instant::now());
@@ -204,7 +204,7 @@ impl Recorder {
                         return self.finish_leases(&connection, &mut ttls).await;
                     }
                     if self.builder.position.has_backup {
-                        self.hashes.start_request_if_due(&self.builder.position, &self.options.backup.access, Instant::now());
+                        self.hashes.start_due(&self.builder.position, &self.options.backup.access, Instant::now());
                     }
                     // While the queue is full, the file stays open, because a long wait for room would end the watch.
                     if self.writer.has_room() && self.builder.is_due(Instant::now(), self.options.max_delay) {
@@ -215,9 +215,9 @@ impl Recorder {
                         self.check_watch(&mut connection, last_message).await?;
                     }
                 }
-                (asked, answers) = wait_for_background_work(&mut ttls) => self.builder.add_ttls(&asked, answers),
+                (asked, answers) = wait_for(&mut ttls) => self.builder.add_ttls(&asked, answers),
                 outcome = self.backups.wait() => self.note_outcome(outcome)?,
-                () = self.hashes.wait_for_answer() => {}
+                () = self.hashes.wait() => {}
             }
             self.flush().await?;
             self.ask_for_leases(&connection, &mut ttls);
@@ -228,8 +228,8 @@ impl Recorder {
     async fn connect(&mut self, endpoint: &EndpointUrl) -> RecordingResult<(Connection, KeySpaceWatch)> {
         let mut connection = Box::pin(self.connector.connect(endpoint)).await?;
         let read_at = now().unix_millis;
-        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
-        let cluster_id = hex_id(connection.cluster_id_or_zero());
+        let newest = connection.pin_cluster(READ_KEY).await?;
+        let cluster_id = hex_id(connection.cluster_id());
         let is_same_cluster = self.builder.position.cluster_id == cluster_id;
         if !is_same_cluster || !self.backups.has_admitted() {
             // Nothing is written to the repository of another cluster.
@@ -239,8 +239,7 @@ impl Recorder {
         let position = &self.builder.position;
         // The known compaction is ignored after a restore, because the cluster can't be read at its revision.
         let is_known = is_same_cluster && newest >= position.highest_revision() && self.gap.is_none();
-        let compaction =
-            connection.find_last_compaction(if is_known { position.compaction.revision } else { 0 }).await?;
+        let compaction = connection.last_compaction(if is_known { position.compaction.revision } else { 0 }).await?;
         if let Some(gap) = self.gap.clone().or_else(|| position.find_gap(&cluster_id, newest, compaction)) {
             let last_revision = (newest - gap.overlap).max(compaction).max(1);
             self.begin_recording(Position::start(cluster_id, last_revision, newest, compaction, gap.reason), &gap);
@@ -250,7 +249,7 @@ impl Recorder {
             }
             self.has_started |= position.has_backup;
             if self.has_started {
-                self.progress.delay_cancellation();
+                self.progress.delay();
             }
             if self.builder.position.set_compaction(compaction) {
                 self.hashes.require_hash();
@@ -258,9 +257,9 @@ impl Recorder {
         }
         let (status, auth) = tokio::join!(connection.status(), read_auth(&connection));
         self.note_auth(auth);
-        let version = status.ok().and_then(|status| EtcdVersion::parse_version(&status.version));
-        let can_lack_deletions = version.is_none_or(EtcdVersion::can_lose_watched_deletions);
-        let watch = connection.watch_all_keys(self.builder.start_watch(newest, read_at, can_lack_deletions)).await?;
+        let version = status.ok().and_then(|status| EtcdVersion::parse(&status.version));
+        let can_lack_deletions = version.is_none_or(EtcdVersion::loses_deletions);
+        let watch = connection.watch_all(self.builder.start_watch(newest, read_at, can_lack_deletions)).await?;
         Ok((connection, watch))
     }
 
@@ -268,7 +267,7 @@ impl Recorder {
         let is_encrypted = !self.options.backup.recipients.is_empty();
         self.builder = FileBuilder::new(position, self.builder.number + 1, is_encrypted);
         (self.gap, self.final_revision) = (None, None);
-        self.hashes.discard_hashes();
+        self.hashes.discard();
         self.backups.begin_recording(&gap.message, &self.notify);
     }
 
@@ -300,16 +299,16 @@ impl Recorder {
     /// revision that the cluster had then, or has no time left.
     async fn should_stop(&mut self, connection: &mut Connection) -> RecordingResult<bool> {
         if self.has_started {
-            self.progress.mark_recording_started();
+            self.progress.mark_started();
         }
         // A recording without a backup can't be restored. So its backup is started even after a cancellation.
         self.backups.start_due(&self.builder, &self.writer, self.progress.is_requested());
-        if !self.progress.should_continue_after_report(ProgressStage::Receive, self.writer.written_size(), None) {
+        if !self.progress.proceed(ProgressStage::Receive, self.writer.written_size(), None) {
             return Ok(true);
         }
         if self.progress.is_requested() && self.final_revision.is_none() {
-            let read = connection.read_revision_and_store_cluster_id(READ_KEY);
-            self.final_revision = Some(self.progress.run_until_cancelled(read).await??);
+            let read = connection.pin_cluster(READ_KEY);
+            self.final_revision = Some(self.progress.run(read).await??);
         }
         Ok(self.final_revision.is_some_and(|newest| self.builder.position.covered() >= newest))
     }
@@ -318,7 +317,7 @@ impl Recorder {
     /// `last_message` is the time of the last message of the watch. Also adds the recording status if it is due.
     async fn check_watch(&mut self, connection: &mut Connection, last_message: Instant) -> RecordingResult<()> {
         let Moment { instant, unix_millis } = now();
-        let newest = connection.read_revision_and_store_cluster_id(READ_KEY).await?;
+        let newest = connection.pin_cluster(READ_KEY).await?;
         if self.failures.clear() {
             (self.notify)(Level::Info, format!("{}: connected; recording continues", connection.endpoint()));
         }
@@ -331,7 +330,7 @@ impl Recorder {
         if instant >= self.next_auth {
             self.note_auth(read_auth(connection).await);
         }
-        match self.builder.position.find_watch_problem(newest, last_message.elapsed()) {
+        match self.builder.position.watch_problem(newest, last_message.elapsed()) {
             Some(problem) => {
                 Err(ConnectionEnd::Reconnect(format!("{}: {problem}; reconnecting", connection.endpoint())))
             }
@@ -344,7 +343,7 @@ impl Recorder {
         if !self.builder.can_seal() {
             return Ok(());
         }
-        let compaction = connection.find_last_compaction(self.builder.position.compaction.revision);
+        let compaction = connection.last_compaction(self.builder.position.compaction.revision);
         let (compaction, auth) = tokio::join!(compaction, read_auth(connection));
         self.seal_with(compaction.ok(), auth).map_err(|discarded| match discarded {
             Discarded::Unchecked => ConnectionEnd::Reconnect("the last compaction is unknown; reconnecting".to_owned()),
@@ -358,8 +357,8 @@ impl Recorder {
     fn seal_with(&mut self, compaction: Option<i64>, auth: Option<AuthStatus>) -> std::result::Result<(), Discarded> {
         let known = self.builder.position.compaction;
         self.note_auth(auth);
-        let hashes = self.hashes.take_new_hashes();
-        self.builder.seal(Answers { compaction, auth, hashes }).inspect_err(|_| self.hashes.discard_hashes())?;
+        let hashes = self.hashes.take_new();
+        self.builder.seal(Answers { compaction, auth, hashes }).inspect_err(|_| self.hashes.discard())?;
         if self.builder.position.compaction != known {
             self.hashes.require_hash();
         }
@@ -392,7 +391,7 @@ impl Recorder {
         if !asked.is_empty() {
             let connection = connection.clone();
             *request = Some(Box::pin(async move {
-                let answers = connection.fetch_granted_ttls_until_failure(&asked).await;
+                let answers = connection.granted_ttls(&asked).await;
                 (asked, answers)
             }));
         }
@@ -406,7 +405,7 @@ impl Recorder {
             if request.is_none() {
                 return Ok(());
             }
-            let (asked, answers) = wait_for_background_work(request).await;
+            let (asked, answers) = wait_for(request).await;
             self.builder.add_ttls(&asked, answers);
         }
     }
@@ -427,7 +426,7 @@ impl Recorder {
     fn note_outcome(&mut self, outcome: Outcome) -> RecordingResult<()> {
         match outcome {
             Outcome::Backup(Ok(report)) => {
-                self.progress.delay_cancellation();
+                self.progress.delay();
                 self.has_started = true;
                 (self.notify)(Level::Info, format!("backup: {}", report.path.display()));
                 report.warnings.iter().for_each(|warning| (self.notify)(Level::Warn, format!("warning: {warning}")));

@@ -22,7 +22,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_hours(1);
 
 /// Maximum number of superseded files that are deleted after each write, so that deleting does not delay the next
 /// write.
-const DELETIONS_PER_WRITTEN_FILE: usize = 4;
+const DELETIONS_PER_WRITE: usize = 4;
 
 /// Maximum number of merged files whose small files wait for their deletion. Older ones are left to `prune`.
 const MAX_MERGES: usize = 1000;
@@ -62,16 +62,16 @@ impl Cleaner {
     pub(super) fn delete_some(&mut self, repository: &Repository, now: Instant, notify: &NoticeFunction) {
         if now >= self.next_list && self.merges.front().is_some_and(|merge| now >= merge.written_at + LIST_INTERVAL) {
             self.next_list = now + LIST_INTERVAL;
-            self.deletable = self.find_deletable(repository, now, notify).unwrap_or_default();
+            self.deletable = self.deletable(repository, now, notify).unwrap_or_default();
         }
-        let count = self.deletable.len().min(DELETIONS_PER_WRITTEN_FILE);
+        let count = self.deletable.len().min(DELETIONS_PER_WRITE);
         if self.deletable.drain(..count).any(|name| repository.changes().delete_file(&name).is_err()) {
             self.deletable.clear();
             self.next_list = now + PAUSE_AFTER_FAILURE;
         }
     }
 
-    fn find_deletable(
+    fn deletable(
         &mut self,
         repository: &Repository,
         now: Instant,

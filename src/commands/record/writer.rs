@@ -14,7 +14,7 @@ use super::background_work::CancellableThread;
 use super::superseded_files::{Cleaner, Merge};
 use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
-use crate::base::threads::is_this_thread_cancelled;
+use crate::base::threads::is_cancelled;
 use crate::repository::Repository;
 use crate::repository::changes::{ChangeFile, ChangeFileName, MergedChangeFile, RecordingStatus};
 use crate::storage::cloud::has_expired_credentials;
@@ -104,7 +104,7 @@ struct MergedVersion {
 
 impl Merger {
     /// Adds a file. Returns the merged file if it must be written now.
-    fn merge_next_file(&mut self, small: &UnwrittenFile) -> io::Result<Option<MergedVersion>> {
+    fn merge(&mut self, small: &UnwrittenFile) -> io::Result<Option<MergedVersion>> {
         let continued = self.merged.take().filter(|(name, _)| name.id == small.name.previous_id);
         let (name, merged) = if let Some((name, mut merged)) = continued {
             let ChangeFileName { first_arrival, first_revision, previous_id, .. } = name;
@@ -117,8 +117,8 @@ impl Merger {
             (small.name, MergedChangeFile::new(&small.file)?)
         };
         self.replaced.push(small.name);
-        let is_complete = merged.encoded_changes_len() >= MAX_MERGED_LEN
-            || merged.compressed_changes_len() >= MAX_COMPRESSED_MERGED_LEN;
+        let is_complete =
+            merged.encoded_len() >= MAX_MERGED_LEN || merged.compressed_len() >= MAX_COMPRESSED_MERGED_LEN;
         let mut due = None;
         // A file that was large enough from the start is not written again.
         if (is_complete || self.unwritten_files >= FILES_PER_MERGE) && name != small.name {
@@ -141,7 +141,7 @@ struct WriterThread {
 }
 
 impl WriterThread {
-    fn run_all_tasks(&self, mut tasks: mpsc::Receiver<WriterTask>) -> io::Result<()> {
+    fn run(&self, mut tasks: mpsc::Receiver<WriterTask>) -> io::Result<()> {
         let mut merger = Merger::default();
         let mut cleaner = Cleaner::new(Instant::now());
         let mut has_status_failed = false;
@@ -169,10 +169,10 @@ impl WriterThread {
                     continue;
                 }
             };
-            self.write_until_successful(&queued.name, &queued.file.compress()?)?;
+            self.write_retrying(&queued.name, &queued.file.compress()?)?;
             lock(&self.written).last_files.insert(queued.recording, queued.name);
-            if let Some(MergedVersion { name, compressed, replaced }) = merger.merge_next_file(&queued)? {
-                let hash = self.write_until_successful(&name, &compressed)?;
+            if let Some(MergedVersion { name, compressed, replaced }) = merger.merge(&queued)? {
+                let hash = self.write_retrying(&name, &compressed)?;
                 cleaner.add(Merge { name, hash, written_at: Instant::now(), replaced });
             }
             cleaner.delete_some(&self.repository, Instant::now(), &self.notify);
@@ -182,12 +182,12 @@ impl WriterThread {
 
     /// Writes a compressed change file, and retries until the write succeeds. Returns the hash of the stored bytes,
     /// or an error if the thread was cancelled, or if the credentials have expired.
-    fn write_until_successful(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<blake3::Hash> {
+    fn write_retrying(&self, name: &ChangeFileName, compressed: &[u8]) -> io::Result<blake3::Hash> {
         let mut notice_at: Option<Instant> = None;
         let stored = loop {
             match self.repository.changes().write_file(name, compressed, &self.recipients) {
                 Ok(stored) => break stored,
-                Err(_) if is_this_thread_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
+                Err(_) if is_cancelled() => return Err(io::ErrorKind::Interrupted.into()),
                 Err(error) if has_expired_credentials(&error) => return Err(io::Error::other(error.to_string())),
                 Err(error) => {
                     log::debug!("{error}; the next attempt begins in {} s", RETRY_PAUSE.as_secs());
@@ -238,7 +238,7 @@ impl Writer {
         let last_files = last_file.into_iter().map(|file| (0, file)).collect();
         let written = Arc::new(Mutex::new(WrittenFiles { last_files, ..WrittenFiles::default() }));
         let writer = WriterThread { repository: repository.clone(), recipients, notify, written: Arc::clone(&written) };
-        let thread = CancellableThread::start("dcos-etcd-record", move || writer.run_all_tasks(tasks));
+        let thread = CancellableThread::start("dcos-etcd-record", move || writer.run(tasks));
         let thread = Some(thread.map_err(Error::io("writing", &repository.location().to_path()))?);
         Ok(Self { thread, queue, unqueued: VecDeque::new(), last_pushed: None, written })
     }
@@ -254,7 +254,7 @@ impl Writer {
     /// Waits until all outputs are in the queue of the thread. Nothing is lost if the wait is cancelled.
     pub(super) async fn flush(&mut self) -> Result<()> {
         while !self.unqueued.is_empty() {
-            let permit = self.queue.reserve().await.map_err(|_| thread_ended_error())?;
+            let permit = self.queue.reserve().await.map_err(|_| thread_ended())?;
             if let Some(output) = self.unqueued.pop_front() {
                 permit.send(WriterTask::Write(output));
             }
@@ -291,18 +291,18 @@ impl Writer {
             let _ = self.queue.send(WriterTask::Finish).await;
         }
         let Some(thread) = self.thread.take() else { return Ok(()) };
-        thread.wait_for_result().await.unwrap_or_else(|| Err(io::Error::other("the writer thread has panicked")))
+        thread.wait().await.unwrap_or_else(|| Err(io::Error::other("the writer thread has panicked")))
     }
 }
 
-fn thread_ended_error() -> Error {
+fn thread_ended() -> Error {
     Error::io("writing", Path::new("changes"))(io::Error::other("the writer thread has ended"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repository::changes::{ChangeFileId, CompressedChangeFile, RecordedChange, encode_revision};
+    use crate::repository::changes::{ChangeFileId, CompressedFile, RecordedChange, encode_revision};
     use crate::storage::Location;
 
     /// Returns a file with a single revision, which follows the file with the id `previous_id`.
@@ -319,7 +319,7 @@ mod tests {
         };
         let mut file = ChangeFile::new(String::new(), revision);
         let change = RecordedChange { is_deletion: false, stored_value };
-        file.append_encoded_revision(&encode_revision([change]));
+        file.append(&encode_revision([change]));
         UnwrittenFile { name, file, recording: 0 }
     }
 
@@ -357,8 +357,7 @@ mod tests {
             };
             let file = make_file(revision, previous_id, &value);
             previous_id = file.name.id;
-            if let Some(MergedVersion { name, compressed: content, replaced }) = merger.merge_next_file(&file).unwrap()
-            {
+            if let Some(MergedVersion { name, compressed: content, replaced }) = merger.merge(&file).unwrap() {
                 let (first, last) = (replaced[0], replaced[replaced.len() - 1]);
                 assert_eq!((first.first_revision, last.id), (name.first_revision, name.id));
                 assert_eq!((name.id, name.last_revision), (previous_id, revision));
@@ -366,7 +365,7 @@ mod tests {
                     [name.first_arrival, name.last_arrival],
                     [name.first_revision, revision].map(i64::unsigned_abs)
                 );
-                let stored = CompressedChangeFile::parse_and_check(Path::new("merged"), content).unwrap();
+                let stored = CompressedFile::parse(Path::new("merged"), content).unwrap();
                 assert_eq!(
                     (stored.header.first_revision, stored.header.last_revision),
                     (name.first_revision, revision)
@@ -387,7 +386,7 @@ mod tests {
             make_file(3, ChangeFileId::NONE, &large),
             make_file(9, ChangeFileId::NONE, &large),
         ] {
-            assert!(merger.merge_next_file(&file).unwrap().is_none());
+            assert!(merger.merge(&file).unwrap().is_none());
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use ring::digest::{SHA256, digest};
 
-use super::inputs::CheckedRestoreInputs;
-use super::options::{AuthAndLeaseOptions, RestoreOptions, RewriteOptions};
+use super::inputs::RestoreInputs;
+use super::options::{ResetOptions, RestoreOptions, RewriteOptions};
 use crate::base::hex::hex;
 use crate::repository::Source;
 use crate::snapshot::verify::VerifiedSnapshot;
@@ -13,12 +13,12 @@ const DIGEST_LEN: usize = 8;
 
 /// Returns the token of the new cluster. If [`RestoreOptions::derive_token`] is true, it has a suffix that is derived
 /// from the snapshot.
-pub(super) fn build_cluster_token(inputs: &CheckedRestoreInputs<'_>, snapshot: &VerifiedSnapshot) -> String {
+pub(super) fn new_token(inputs: &RestoreInputs<'_>, snapshot: &VerifiedSnapshot) -> String {
     let (options, contents) = (inputs.options, snapshot.contents());
     let mut token = options.bootstrap.initial_cluster_token.clone();
     if options.derive_token {
         let revision = contents.current_revision();
-        token.push_str(&derive_token_suffix(options, &snapshot.database_sha256(), revision));
+        token.push_str(&token_suffix(options, &snapshot.database_sha256(), revision));
         if matches!(inputs.source, Source::BackupWithChanges(_)) {
             // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
             token = format!("{token}-r{revision}-{:08x}", contents.hash);
@@ -29,7 +29,7 @@ pub(super) fn build_cluster_token(inputs: &CheckedRestoreInputs<'_>, snapshot: &
 
 /// Returns the derived token for all data of a backup with this SHA-256.
 pub(super) fn token_of_backup(options: &RestoreOptions, sha256: &str) -> String {
-    format!("{}{}", options.bootstrap.initial_cluster_token, derive_token_suffix(options, sha256, 0))
+    format!("{}{}", options.bootstrap.initial_cluster_token, token_suffix(options, sha256, 0))
 }
 
 /// Returns the suffix of the cluster token: `-SHA256`, or `-SHA256-DIGEST` if `options` change the content of the
@@ -39,8 +39,8 @@ pub(super) fn token_of_backup(options: &RestoreOptions, sha256: &str) -> String 
 /// the digest is calculated from all options that change the content. The order of the options doesn't matter. Two
 /// options are left out because they don't change the content: `--compact`, and `--revision` if its value is
 /// `snapshot_revision`.
-fn derive_token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revision: i64) -> String {
-    let changes = encode_options_that_change_content(options, snapshot_revision);
+fn token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revision: i64) -> String {
+    let changes = encode_options(options, snapshot_revision);
     if changes.is_empty() {
         return format!("-{snapshot_sha256}");
     }
@@ -50,9 +50,9 @@ fn derive_token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot
 
 /// Encodes the options that change the content of the snapshot. Each option is its name, the number of its values, and
 /// each value with its length. The result is empty if no option changes the content.
-fn encode_options_that_change_content(options: &RestoreOptions, snapshot_revision: i64) -> Vec<u8> {
+fn encode_options(options: &RestoreOptions, snapshot_revision: i64) -> Vec<u8> {
     let RewriteOptions { revision, prefixes, exclude_prefixes, compact: _, removals } = &options.rewrite;
-    let AuthAndLeaseOptions { disable_auth, drop_leases } = *removals;
+    let ResetOptions { disable_auth, drop_leases } = *removals;
     let revision = revision.filter(|revision| *revision != snapshot_revision).map(i64::to_be_bytes);
     let bump = options.bump_revision.map(u64::to_be_bytes);
     let mut changes = Vec::new();
@@ -67,8 +67,8 @@ fn encode_options_that_change_content(options: &RestoreOptions, snapshot_revisio
     let yes: &[&[u8]] = &[&[]];
     let flag = |given: bool| if given { yes } else { &[] };
     add("revision", revision.as_ref().map(<[u8; 8]>::as_slice).as_slice());
-    add("prefix", &remove_redundant_prefixes(prefixes));
-    add("exclude-prefix", &remove_redundant_prefixes(exclude_prefixes));
+    add("prefix", &dedup_prefixes(prefixes));
+    add("exclude-prefix", &dedup_prefixes(exclude_prefixes));
     add("drop-leases", flag(drop_leases));
     add("disable-auth", flag(disable_auth));
     add("bump-revision", bump.as_ref().map(<[u8; 8]>::as_slice).as_slice());
@@ -76,7 +76,7 @@ fn encode_options_that_change_content(options: &RestoreOptions, snapshot_revisio
 }
 
 /// Returns the sorted prefixes without redundant ones. For example, `/a/b` is redundant if `/a` is in the list.
-fn remove_redundant_prefixes(prefixes: &[Vec<u8>]) -> Vec<&[u8]> {
+fn dedup_prefixes(prefixes: &[Vec<u8>]) -> Vec<&[u8]> {
     let mut least: Vec<&[u8]> = prefixes.iter().map(Vec::as_slice).collect();
     least.sort_unstable();
     least.dedup_by(|next, kept| next.starts_with(kept));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     fn token(rewrite: RewriteOptions) -> String {
-        derive_token_suffix(&options(rewrite), "abc", 20)
+        token_suffix(&options(rewrite), "abc", 20)
     }
 
     fn prefixes(listed: &[&str]) -> Vec<Vec<u8>> {
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn each_change_of_the_content_changes_the_token() {
         let removals = |disable_auth, drop_leases| RewriteOptions {
-            removals: AuthAndLeaseOptions { disable_auth, drop_leases },
+            removals: ResetOptions { disable_auth, drop_leases },
             ..RewriteOptions::default()
         };
         let rewrites = [
@@ -138,7 +138,7 @@ mod tests {
         ];
         let mut tokens: BTreeSet<String> = rewrites.iter().cloned().map(token).collect();
         for by in [1, 2] {
-            tokens.insert(derive_token_suffix(
+            tokens.insert(token_suffix(
                 &RestoreOptions { bump_revision: Some(by), ..options(RewriteOptions::default()) },
                 "abc",
                 20,

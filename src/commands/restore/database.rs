@@ -3,15 +3,15 @@
 use std::fs::File;
 use std::io::ErrorKind;
 
-use super::free_space::check_space_for_member;
-use super::inputs::CheckedRestoreInputs;
+use super::free_space::check_member_space;
+use super::inputs::RestoreInputs;
 use super::staged_member::StagedMember;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::repository::changes::BuiltDatabaseFacts;
 use crate::repository::{Composite, Source};
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
-use crate::storage::disk::run_while_repeatedly_syncing_file;
+use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::storage::disk::while_syncing;
 
 /// The verified database of a source.
 pub(super) struct Database {
@@ -36,11 +36,11 @@ pub(super) fn stage_database(staged: &StagedMember<'_>, progress: &dyn Progress)
     let composite = match inputs.source {
         Source::File { file, .. } | Source::Backup { file, .. } => {
             let skip_hash_check = inputs.options.skip_hash_check;
-            return Ok(VerifiedSnapshot::extract_database_and_verify(file, target, skip_hash_check, progress)?.into());
+            return Ok(VerifiedSnapshot::extract(file, target, skip_hash_check, progress)?.into());
         }
         Source::BackupWithChanges(composite) => composite,
     };
-    let (built, synced) = run_while_repeatedly_syncing_file(target, || build(inputs, composite, target, progress));
+    let (built, synced) = while_syncing(target, || build(inputs, composite, target, progress));
     let data_dir = &inputs.options.data_dir;
     synced.map_err(Error::io("syncing the database in", data_dir))?;
     let database = built.map_err(|error| match error {
@@ -50,36 +50,34 @@ pub(super) fn stage_database(staged: &StagedMember<'_>, progress: &dyn Progress)
         error => error,
     })?;
     // The database is written, so only the other files need space.
-    check_space_for_member(inputs, 0)?;
+    check_member_space(inputs, 0)?;
     Ok(database)
 }
 
 /// Verifies the database. Nothing is written to the new member.
-pub(super) fn verify_database(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<Database> {
+pub(super) fn verify_database(inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<Database> {
     let composite = match inputs.source {
         Source::File { file, .. } | Source::Backup { file, .. } => {
-            return Ok(VerifiedSnapshot::verify_open_file(file, inputs.options.skip_hash_check, progress)?.into());
+            return Ok(VerifiedSnapshot::from_file(file, inputs.options.skip_hash_check, progress)?.into());
         }
         Source::BackupWithChanges(composite) => composite,
     };
-    let database =
-        with_temp_file_elsewhere_if_full(composite.backup.path(), |file, _| build(inputs, composite, file, progress))?;
-    check_space_for_member(inputs, database.snapshot.database_size())?;
+    let database = with_temp_file(composite.backup.path(), |file, _| build(inputs, composite, file, progress))?;
+    check_member_space(inputs, database.snapshot.database_size())?;
     Ok(database)
 }
 
 fn build(
-    inputs: &CheckedRestoreInputs<'_>,
+    inputs: &RestoreInputs<'_>,
     composite: &Composite,
     empty_file: &File,
     progress: &dyn Progress,
 ) -> Result<Database> {
     let built = Some(composite.write(empty_file, false, progress)?);
-    let snapshot =
-        composite.backup.verify_database_with_changes(empty_file, progress).map_err(|error| match error {
-            // The backup was verified before, so these defects are not its fault.
-            Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
-            error => error,
-        })?;
+    let snapshot = composite.backup.verify_composite(empty_file, progress).map_err(|error| match error {
+        // The backup was verified before, so these defects are not its fault.
+        Error::Corrupt { defects, .. } => Error::RestoredData { path: inputs.options.data_dir.clone(), defects },
+        error => error,
+    })?;
     Ok(Database { snapshot, built })
 }

@@ -26,10 +26,10 @@ use bbolt::{AppendedEntry, Database, DatabasePatch, EntryMap, ReadAt, ReadError}
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::snapshot::raft::{InitialMembership, RESTORED_TERM};
-use crate::snapshot::schema::{Revision, buckets, encode_conf_state_json};
+use crate::snapshot::schema::{Revision, buckets, conf_state_json};
 use crate::snapshot::verify::DatabaseSummary;
 
-use super::options::AuthAndLeaseOptions;
+use super::options::ResetOptions;
 
 /// Highest revision that `--bump-revision` may produce. Snapshots with revisions above 2^62 are rejected as damaged, so
 /// this maximum leaves room for later writes.
@@ -37,7 +37,7 @@ const MAX_BUMPED: i64 = 1 << 61;
 
 /// Returns `current_revision` plus `increment`, the value of `--bump-revision`. Returns an error if the result is too
 /// high.
-pub fn calculate_bumped_revision(current_revision: i64, increment: u64) -> Result<i64> {
+pub fn bump_revision(current_revision: i64, increment: u64) -> Result<i64> {
     i64::try_from(increment)
         .ok()
         .and_then(|increment| current_revision.checked_add(increment))
@@ -52,12 +52,12 @@ pub fn calculate_bumped_revision(current_revision: i64, increment: u64) -> Resul
 
 /// Plans the changes that turn `database`, the database of a snapshot, into the database of a restored member.
 /// `bumped_revision` is the revision after `--bump-revision`.
-pub fn plan_bucket_changes<R: ReadAt>(
+pub fn plan_patch<R: ReadAt>(
     database: &Database<R>,
     contents: &DatabaseSummary,
     membership: &InitialMembership,
     bumped_revision: Option<i64>,
-    removals: AuthAndLeaseOptions,
+    removals: ResetOptions,
 ) -> std::result::Result<DatabasePatch, ReadError> {
     let bump = bumped_revision.map(|main| Revision { main, sub: 0 });
     let members = membership.members.iter().map(|member| {
@@ -69,13 +69,10 @@ pub fn plan_bucket_changes<R: ReadAt>(
         (buckets::MEMBERS_REMOVED.to_vec(), EntryMap::new()),
         (buckets::CLUSTER.to_vec(), EntryMap::new()),
         (buckets::ALARM.to_vec(), EntryMap::new()),
-        (
-            buckets::META.to_vec(),
-            plan_meta_bucket_entries(database, membership, contents.unfinished_compaction_above_last_revision(), bump)?,
-        ),
+        (buckets::META.to_vec(), meta_entries(database, membership, contents.pending_compaction(), bump)?),
     ]);
     if removals.disable_auth {
-        let mut auth: EntryMap = buckets::read_entries_if_exists(database, buckets::AUTH)?.into_iter().collect();
+        let mut auth: EntryMap = buckets::bucket_entries(database, buckets::AUTH)?.into_iter().collect();
         auth.insert(buckets::AUTH_ENABLED.to_vec(), vec![0]);
         replace.insert(buckets::AUTH.to_vec(), auth);
     }
@@ -87,19 +84,19 @@ pub fn plan_bucket_changes<R: ReadAt>(
     Ok(DatabasePatch { replace, append })
 }
 
-fn plan_meta_bucket_entries<R: ReadAt>(
+fn meta_entries<R: ReadAt>(
     database: &Database<R>,
     membership: &InitialMembership,
     compaction_to_mark_finished: Option<Revision>,
     compaction_to_schedule: Option<Revision>,
 ) -> std::result::Result<EntryMap, ReadError> {
-    let mut meta: EntryMap = buckets::read_entries_if_exists(database, buckets::META)?.into_iter().collect();
+    let mut meta: EntryMap = buckets::bucket_entries(database, buckets::META)?.into_iter().collect();
     meta.remove(buckets::META_STORAGE_VERSION);
     // The consistent index must be the index of the last WAL entry. If the consistent index is higher, etcd silently
     // skips entries. If it is lower, etcd panics.
-    meta.insert(buckets::META_CONSISTENT_INDEX.to_vec(), membership.last_raft_index().to_be_bytes().to_vec());
+    meta.insert(buckets::META_CONSISTENT_INDEX.to_vec(), membership.last_index().to_be_bytes().to_vec());
     meta.insert(buckets::META_TERM.to_vec(), RESTORED_TERM.to_be_bytes().to_vec());
-    meta.insert(buckets::META_CONF_STATE.to_vec(), encode_conf_state_json(&membership.member_ids()).into_bytes());
+    meta.insert(buckets::META_CONF_STATE.to_vec(), conf_state_json(&membership.member_ids()).into_bytes());
     if let Some(revision) = compaction_to_mark_finished {
         meta.insert(buckets::META_FINISHED_COMPACT.to_vec(), revision.to_bytes().to_vec());
     }
@@ -115,10 +112,10 @@ mod tests {
 
     #[test]
     fn rejects_a_bump_above_the_highest_revision() {
-        assert_eq!(1_000_000_005, calculate_bumped_revision(5, 1_000_000_000).unwrap());
-        assert_eq!(MAX_BUMPED, calculate_bumped_revision(5, MAX_BUMPED as u64 - 5).unwrap());
+        assert_eq!(1_000_000_005, bump_revision(5, 1_000_000_000).unwrap());
+        assert_eq!(MAX_BUMPED, bump_revision(5, MAX_BUMPED as u64 - 5).unwrap());
         for by in [u64::MAX, i64::MAX as u64, i64::MAX as u64 - 5, MAX_BUMPED as u64 - 4] {
-            assert!(calculate_bumped_revision(5, by).is_err(), "{by} was taken");
+            assert!(bump_revision(5, by).is_err(), "{by} was taken");
         }
     }
 }

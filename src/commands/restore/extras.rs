@@ -10,7 +10,7 @@ use std::path::Path;
 use rustix::process::geteuid;
 
 use crate::base::error::{Error, Result};
-use crate::storage::disk::{PinnedDir, open_regular_file_in, sync_dir};
+use crate::storage::disk::{PinnedDir, open_in, sync_dir};
 
 /// The permission bits that are copied. The setuid, setgid and sticky bits are not copied.
 const PERMISSIONS: u32 = 0o777;
@@ -27,7 +27,7 @@ const MAX_DEPTH: u32 = 32;
 ///
 /// The owner of `old_dir` may change files during the copy. So each subdirectory is opened relative to its open parent
 /// directory, and symbolic links are not followed.
-pub(super) fn copy_extra_files<'a>(
+pub(super) fn copy_extras<'a>(
     old_dir: &PinnedDir,
     new_dir: &Path,
     names: &'a [String],
@@ -37,7 +37,7 @@ pub(super) fn copy_extra_files<'a>(
     let copier = FileTreeCopier { old_dir_owner, default_owner };
     let mut existing_names = Vec::new();
     for name in names {
-        if copier.copy_file_tree_if_exists(old_dir, OsStr::new(name), new_dir, MAX_DEPTH)? {
+        if copier.copy(old_dir, OsStr::new(name), new_dir, MAX_DEPTH)? {
             existing_names.push(name.as_str());
         }
     }
@@ -57,13 +57,7 @@ struct FileTreeCopier {
 impl FileTreeCopier {
     /// Copies the file, symbolic link or directory tree `name` from `old_dir` into `new_dir`. Returns false if `name`
     /// does not exist.
-    fn copy_file_tree_if_exists(
-        &self,
-        old_dir: &PinnedDir,
-        name: &OsStr,
-        new_dir: &Path,
-        remaining_depth: u32,
-    ) -> Result<bool> {
+    fn copy(&self, old_dir: &PinnedDir, name: &OsStr, new_dir: &Path, remaining_depth: u32) -> Result<bool> {
         let (from, to) = (old_dir.proc_fd_path().join(name), new_dir.join(name));
         let metadata = match fs::symlink_metadata(&from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -72,49 +66,48 @@ impl FileTreeCopier {
         if metadata.is_symlink() {
             let target = fs::read_link(&from).map_err(Error::io("reading", &from))?;
             symlink(target, &to).map_err(Error::io("creating", &to))?;
-            self.choose_and_set_owner_of_copy(&to, &metadata)?;
+            self.set_owner(&to, &metadata)?;
         } else if metadata.is_dir() {
             let directory = old_dir.open_dir(name).map_err(Error::io("opening", &from))?;
-            self.copy_and_sync_directory(&directory, &to, remaining_depth)?;
+            self.copy_dir(&directory, &to, remaining_depth)?;
         } else {
-            self.copy_and_sync_file(old_dir, name, &to)?;
+            self.copy_file(old_dir, name, &to)?;
         }
         Ok(true)
     }
 
-    fn copy_and_sync_directory(&self, old_dir: &PinnedDir, new_dir: &Path, remaining_depth: u32) -> Result<()> {
+    fn copy_dir(&self, old_dir: &PinnedDir, new_dir: &Path, remaining_depth: u32) -> Result<()> {
         let path = old_dir.real_path();
         let Some(remaining_depth) = remaining_depth.checked_sub(1) else {
             let message = format!("{} has more than {MAX_DEPTH} levels of directories: move it away", path.display());
             return Err(Error::invalid_argument(message));
         };
         DirBuilder::new().mode(0o700).create(new_dir).map_err(Error::io("creating", new_dir))?;
-        for name in old_dir.list_entry_names().map_err(Error::io("reading directory", path))? {
-            self.copy_file_tree_if_exists(old_dir, &name, new_dir, remaining_depth)?;
+        for name in old_dir.names().map_err(Error::io("reading directory", path))? {
+            self.copy(old_dir, &name, new_dir, remaining_depth)?;
         }
         let metadata = old_dir.file().metadata().map_err(Error::io("accessing", path))?;
-        self.choose_and_set_owner_of_copy(new_dir, &metadata)?;
-        fs::set_permissions(new_dir, permissions_without_special_bits(&metadata))
-            .map_err(Error::io("creating", new_dir))?;
+        self.set_owner(new_dir, &metadata)?;
+        fs::set_permissions(new_dir, plain_mode(&metadata)).map_err(Error::io("creating", new_dir))?;
         sync_dir(new_dir)
     }
 
-    fn copy_and_sync_file(&self, old_dir: &PinnedDir, name: &OsStr, new_path: &Path) -> Result<()> {
+    fn copy_file(&self, old_dir: &PinnedDir, name: &OsStr, new_path: &Path) -> Result<()> {
         let from = old_dir.proc_fd_path().join(name);
-        let mut source = open_regular_file_in(old_dir, name).map_err(Error::io("reading", &from))?;
+        let mut source = open_in(old_dir, name).map_err(Error::io("reading", &from))?;
         let metadata = source.metadata().map_err(Error::io("accessing", &from))?;
         // The copy has mode 0600 until it is complete, so that other users can't read a private key during the copy.
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(new_path);
         let mut file = file.map_err(Error::io("creating", new_path))?;
         io::copy(&mut source, &mut file).map_err(Error::io("copying", &from))?;
-        self.choose_and_set_owner_of_copy(new_path, &metadata)?;
-        let finished = file.set_permissions(permissions_without_special_bits(&metadata)).and_then(|()| file.sync_all());
+        self.set_owner(new_path, &metadata)?;
+        let finished = file.set_permissions(plain_mode(&metadata)).and_then(|()| file.sync_all());
         finished.map_err(Error::io("creating", new_path))
     }
 
     /// Sets the owner of `copy`. If this process is root and the original is a foreign file, the copy gets the owner of
     /// the original. Otherwise it gets `default_owner`. `original` is the metadata of the original file.
-    fn choose_and_set_owner_of_copy(&self, copy: &Path, original: &Metadata) -> Result<()> {
+    fn set_owner(&self, copy: &Path, original: &Metadata) -> Result<()> {
         let keeps_owner = geteuid().is_root() && original.uid() != self.old_dir_owner;
         let owner = if keeps_owner { Some((original.uid(), original.gid())) } else { self.default_owner };
         let Some((user, group)) = owner else { return Ok(()) };
@@ -122,7 +115,7 @@ impl FileTreeCopier {
     }
 }
 
-fn permissions_without_special_bits(metadata: &Metadata) -> Permissions {
+fn plain_mode(metadata: &Metadata) -> Permissions {
     Permissions::from_mode(metadata.mode() & PERMISSIONS)
 }
 
@@ -144,7 +137,7 @@ mod tests {
         symlink("client", old.join("fixtures/link")).unwrap();
         let names = ["absent".to_owned(), "fixtures".to_owned()];
 
-        assert_eq!(copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &names, None).unwrap(), ["fixtures"]);
+        assert_eq!(copy_extras(&PinnedDir::open(&old).unwrap(), &new, &names, None).unwrap(), ["fixtures"]);
 
         let key = new.join("fixtures/client/key.pem");
         assert_eq!(fs::read(&key).unwrap(), b"key");
@@ -162,7 +155,7 @@ mod tests {
         rustix::fs::mknodat(CWD, old.join("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
 
         for (name, message) in [("pipe", "not a regular file"), ("deep", "more than 32 levels")] {
-            let error = copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &[name.to_owned()], None).unwrap_err();
+            let error = copy_extras(&PinnedDir::open(&old).unwrap(), &new, &[name.to_owned()], None).unwrap_err();
             assert!(error.to_string().contains(message), "{error}");
         }
     }
@@ -184,7 +177,7 @@ mod tests {
             lchown(old.join(path), Some(65534), None).unwrap();
         }
 
-        copy_extra_files(&PinnedDir::open(&old).unwrap(), &new, &["fixtures".to_owned()], Some((1234, 1234))).unwrap();
+        copy_extras(&PinnedDir::open(&old).unwrap(), &new, &["fixtures".to_owned()], Some((1234, 1234))).unwrap();
 
         for (path, owner, mode) in
             [("fixtures", 1234, 0o755), ("fixtures/own", 1234, 0o644), ("fixtures/linked", 0, 0o600)]

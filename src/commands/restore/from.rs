@@ -8,7 +8,7 @@ use super::options::RestoreOptions;
 use super::report::RestoreReport;
 use super::run::restore_source;
 use super::staged_member::MoveHooks;
-use crate::base::clock::{current_unix_seconds, format_rfc3339};
+use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
@@ -16,7 +16,7 @@ use crate::repository::timeline::{Origin, Plan};
 use crate::repository::{Repository, Search, Selection, Source, Survey};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::storage::Location;
-use crate::storage::disk::{is_in_restore_temp_dir, remove_restore_leftovers};
+use crate::storage::disk::{is_in_temp_dir, remove_leftovers};
 
 /// Begins all advice about other data.
 const VERB: &str = "restore every member with";
@@ -34,7 +34,7 @@ pub fn restore(
     let destination = check_destination(location, options)?;
     let selection = Selection { at: options.at, revision: options.rewrite.revision, flag_suffix: "" };
     let mut search = Search::new(location, selection, &options.identities, progress)?;
-    let (repository_revision, unlisted) = find_highest_revision(&mut search, location, options, progress)?;
+    let (repository_revision, unlisted) = highest_revision(&mut search, location, options, progress)?;
     let options = &RestoreOptions { repository_revision, ..options.clone() };
     loop {
         search.plan()?;
@@ -57,21 +57,21 @@ pub fn restore(
 
 fn check_destination(location: &Location, options: &RestoreOptions) -> Result<RestoreDestination> {
     let path = &location.to_path();
-    let destination = RestoreDestination::check_options_and_dirs(options).inspect_err(|error| {
+    let destination = RestoreDestination::check(options).inspect_err(|error| {
         // A restore that was killed after its last rename is complete, and only its temporary directories are left.
-        let is_source_kept = !is_in_restore_temp_dir(&path.canonicalize().unwrap_or_default());
+        let is_source_kept = !is_in_temp_dir(&path.canonicalize().unwrap_or_default());
         if matches!(error, Error::DataDirNotEmpty { .. }) && !options.dry_run && is_source_kept {
-            options.wal_dir.iter().chain([&options.data_dir]).for_each(|dir| remove_restore_leftovers(dir));
+            options.wal_dir.iter().chain([&options.data_dir]).for_each(|dir| remove_leftovers(dir));
         }
     })?;
     if path.is_dir() {
-        destination.fail_if_restore_would_delete(path, options)?;
+        destination.check_keeps(path, options)?;
     }
     Ok(destination)
 }
 
 /// Returns the highest revision in the repository of the source, which `--bump-revision` must exceed, or a warning.
-fn find_highest_revision(
+fn highest_revision(
     search: &mut Search<'_>,
     location: &Location,
     options: &RestoreOptions,
@@ -86,7 +86,7 @@ fn find_highest_revision(
         (None, _) => Ok(None),
         (_, Some(survey)) => find(survey),
         (_, None) => Repository::containing(location).map_or(Ok(None), |(repository, _)| {
-            find(&mut Survey::of_backups(&repository, &options.identities, current_unix_seconds(), progress)?)
+            find(&mut Survey::of_backups(&repository, &options.identities, now_seconds(), progress)?)
         }),
     };
     match found {
@@ -149,7 +149,7 @@ fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, options: &Rest
     let urls: Vec<_> = options.bootstrap.initial_advertise_peer_urls.split(',').map(str::to_owned).collect();
     let is_possible = options.derive_token && has_several_members(options);
     // A manifest that can't be read gives a warning later.
-    let origin = is_possible.then(|| survey.ask(|timeline| timeline.origin_of_waiting_cluster(&urls)).ok()?).flatten();
+    let origin = is_possible.then(|| survey.ask(|timeline| timeline.waiting_origin(&urls)).ok()?).flatten();
     let Some(Origin { backup, sha256, cluster_id }) = origin else { return };
     let bootstrap =
         BootstrapConfig { initial_cluster_token: token_of_backup(options, &sha256), ..options.bootstrap.clone() };

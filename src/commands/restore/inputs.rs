@@ -6,14 +6,14 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use bbolt::Defect;
 
-use super::old_revisions::{SeenRevision, find_highest_local_revision};
-use super::options::{DEFAULT_WAL_DIR, NonEmptyDataDirPolicy, RestoreOptions};
+use super::old_revisions::{SeenRevision, highest_local};
+use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, find_member_lock, inspect_member_dir};
 use crate::repository::Source;
 use crate::snapshot::raft::derive_membership;
-use crate::storage::disk::{DirDestination, PinnedDir, is_in_restore_temp_dir, list_names_without_restore_leftovers};
+use crate::storage::disk::{DirDestination, PinnedDir, is_in_temp_dir, list_content};
 
 /// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with
 /// `.restore-`.
@@ -37,48 +37,43 @@ impl RestoreDestination {
     /// Checks the options, and the data and WAL directories. Changes nothing.
     ///
     /// Call it before a repository is searched for a revision, so that wrong options are reported early.
-    pub(super) fn check_options_and_dirs(options: &RestoreOptions) -> Result<Self> {
-        options.check_restore_options()?;
-        let wal_dir_in_data_dir = get_wal_path_inside_data_dir(options)?;
+    pub(super) fn check(options: &RestoreOptions) -> Result<Self> {
+        options.validate()?;
+        let wal_dir_in_data_dir = nested_wal_path(options)?;
         derive_membership(&options.bootstrap)?;
-        let may_replace_content = options.existing != NonEmptyDataDirPolicy::Refuse;
-        let data_dir =
-            DirDestination::check_dir_is_missing_or_empty(&options.data_dir, "data-dir", may_replace_content)
-                .map_err(|error| explain_error_after_interrupted_restore(error, options))?;
+        let may_replace_content = options.existing != OldDirPolicy::Refuse;
+        let data_dir = DirDestination::check(&options.data_dir, "data-dir", may_replace_content)
+            .map_err(|error| explain_interrupted(error, options))?;
         let wal_dir = match wal_dir_in_data_dir {
             Some(inside) => WalDestination::InDataDir(inside),
-            None => WalDestination::Separate(DirDestination::check_dir_is_missing_or_empty(
-                &options.wal_dir_or_default(),
-                "wal-dir",
-                false,
-            )?),
+            None => WalDestination::Separate(DirDestination::check(&options.wal_path(), "wal-dir", false)?),
         };
         let destination = Self { data_dir, wal_dir };
-        destination.fail_if_data_dir_in_use(options)?;
-        if destination.will_delete_old_dir(options) {
-            fail_if_old_dir_has_no_member(destination.data_dir.absolute_path(), options)?;
+        destination.check_unused(options)?;
+        if destination.discards_old(options) {
+            require_member(destination.data_dir.absolute_path(), options)?;
         }
         Ok(destination)
     }
 
     /// Returns an error if a running etcd uses the data directory that the restore will replace.
-    pub(super) fn fail_if_data_dir_in_use(&self, options: &RestoreOptions) -> Result<()> {
+    pub(super) fn check_unused(&self, options: &RestoreOptions) -> Result<()> {
         if !self.data_dir.has_content() {
             return Ok(());
         }
         // The old member may have a separate WAL directory whose path is unknown. The lock on its database file is
         // enough to detect a running etcd.
         match find_member_lock(&options.data_dir, None)? {
-            Some(found) => Err(found.into_in_use_error()),
+            Some(found) => Err(found.into_error()),
             None => Ok(()),
         }
     }
 
     /// Returns an error if the restore would delete the snapshot file or the repository at `path`.
-    pub(super) fn fail_if_restore_would_delete(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
+    pub(super) fn check_keeps(&self, path: &Path, options: &RestoreOptions) -> Result<()> {
         // The real path is empty for a URL.
         let real_path = path.canonicalize().unwrap_or_default();
-        if is_in_restore_temp_dir(&real_path) {
+        if is_in_temp_dir(&real_path) {
             return Err(Error::invalid_argument(format!(
                 "{} is in a temporary directory that an interrupted restore left, and the next restore deletes it: \
                  move the snapshot to another directory",
@@ -86,9 +81,7 @@ impl RestoreDestination {
             )));
         }
         let data_dir = self.data_dir.absolute_path();
-        if self.will_delete_old_dir(options)
-            && (real_path.starts_with(data_dir) || contains_all_hard_links_to(data_dir, &real_path))
-        {
+        if self.discards_old(options) && (real_path.starts_with(data_dir) || holds_all_links(data_dir, &real_path)) {
             return Err(Error::invalid_argument(format!(
                 "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
                  --replace",
@@ -99,13 +92,13 @@ impl RestoreDestination {
         Ok(())
     }
 
-    fn will_delete_old_dir(&self, options: &RestoreOptions) -> bool {
-        options.existing == NonEmptyDataDirPolicy::Discard && self.data_dir.has_content()
+    fn discards_old(&self, options: &RestoreOptions) -> bool {
+        options.existing == OldDirPolicy::Discard && self.data_dir.has_content()
     }
 }
 
 /// The source, the destination and the options of a restore, after they were checked.
-pub(super) struct CheckedRestoreInputs<'o> {
+pub(super) struct RestoreInputs<'o> {
     pub(super) source: &'o Source,
     pub(super) destination: &'o RestoreDestination,
     pub(super) options: &'o RestoreOptions,
@@ -117,14 +110,14 @@ pub(super) struct CheckedRestoreInputs<'o> {
     pub(super) local_revision: Option<SeenRevision>,
 }
 
-impl<'o> CheckedRestoreInputs<'o> {
+impl<'o> RestoreInputs<'o> {
     /// Checks that the restore will not delete its own source. The source is not read, and nothing is changed.
-    pub(super) fn check_that_source_is_kept(
+    pub(super) fn new(
         source: &'o Source,
         destination: &'o RestoreDestination,
         options: &'o RestoreOptions,
     ) -> Result<Self> {
-        destination.fail_if_restore_would_delete(&source.file_path(), options)?;
+        destination.check_keeps(&source.file_path(), options)?;
         let real_path = source.path().canonicalize().unwrap_or_default();
         let snapshot_in_old_dir = real_path.strip_prefix(destination.data_dir.absolute_path()).ok().map(Path::to_owned);
         // Old data that can't be read must not prevent its replacement.
@@ -132,12 +125,12 @@ impl<'o> CheckedRestoreInputs<'o> {
         let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
         let local_revision = options
             .bump_revision
-            .and_then(|_| find_highest_local_revision(destination.data_dir.absolute_path(), replaced_member.as_ref()));
+            .and_then(|_| highest_local(destination.data_dir.absolute_path(), replaced_member.as_ref()));
         Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, local_revision })
     }
 
     /// Returns an error if `defects`, the defects in the files of the new member, is not empty.
-    pub(super) fn fail_if_member_has_defects(&self, defects: Vec<Defect>) -> Result<()> {
+    pub(super) fn reject_defects(&self, defects: Vec<Defect>) -> Result<()> {
         if defects.is_empty() {
             return Ok(());
         }
@@ -148,11 +141,11 @@ impl<'o> CheckedRestoreInputs<'o> {
 /// Returns an error if the old data directory, which `--discard-old` would delete, contains no etcd member. A directory
 /// without a member is accepted if `copy_entries` lists all of its entries, because they are then copied to the new
 /// data directory.
-fn fail_if_old_dir_has_no_member(data_dir: &Path, options: &RestoreOptions) -> Result<()> {
+fn require_member(data_dir: &Path, options: &RestoreOptions) -> Result<()> {
     if ["member/snap", "member/wal"].iter().any(|path| data_dir.join(path).exists()) {
         return Ok(());
     }
-    let names = PinnedDir::open(data_dir).and_then(|directory| list_names_without_restore_leftovers(&directory));
+    let names = PinnedDir::open(data_dir).and_then(|directory| list_content(&directory));
     let names = names.map_err(Error::io("reading directory", data_dir))?;
     let Some(lost) = names.iter().find(|name| !options.copy_entries.iter().any(|copied| *name == &**copied)) else {
         return Ok(());
@@ -168,10 +161,9 @@ fn fail_if_old_dir_has_no_member(data_dir: &Path, options: &RestoreOptions) -> R
 
 /// Returns the path of the new WAL directory relative to the data directory, or `None` if `--wal-dir` is outside of the
 /// data directory.
-fn get_wal_path_inside_data_dir(options: &RestoreOptions) -> Result<Option<PathBuf>> {
+fn nested_wal_path(options: &RestoreOptions) -> Result<Option<PathBuf>> {
     let Some(wal_dir) = &options.wal_dir else { return Ok(Some(DEFAULT_WAL_DIR.into())) };
-    let (data_dir, wal_dir) =
-        (resolve_possibly_missing_path(&options.data_dir), resolve_possibly_missing_path(wal_dir));
+    let (data_dir, wal_dir) = (canonical_path(&options.data_dir), canonical_path(wal_dir));
     if data_dir.starts_with(&wal_dir) {
         return Err(Error::invalid_argument(
             "--data-dir is inside of --wal-dir; a WAL directory must contain only WAL files",
@@ -187,7 +179,7 @@ fn get_wal_path_inside_data_dir(options: &RestoreOptions) -> Result<Option<PathB
 }
 
 /// Returns `path` as an absolute path without symbolic links and `..`. The end of the path may not exist yet.
-pub(super) fn resolve_possibly_missing_path(path: &Path) -> PathBuf {
+pub(super) fn canonical_path(path: &Path) -> PathBuf {
     let mut real = PathBuf::new();
     for component in absolute(path).unwrap_or_else(|_| path.to_owned()).components() {
         match component {
@@ -200,8 +192,8 @@ pub(super) fn resolve_possibly_missing_path(path: &Path) -> PathBuf {
 }
 
 /// If a killed restore left a disabled WAL, adds an explanation to the error about a data directory with content.
-fn explain_error_after_interrupted_restore(error: Error, options: &RestoreOptions) -> Error {
-    let wal_dir = options.wal_dir_or_default();
+fn explain_interrupted(error: Error, options: &RestoreOptions) -> Error {
+    let wal_dir = options.wal_path();
     match error {
         Error::DataDirNotEmpty { path, message } if wal_dir.join(DISABLED_SEGMENT).exists() => {
             let message = format!(
@@ -217,7 +209,7 @@ fn explain_error_after_interrupted_restore(error: Error, options: &RestoreOption
 
 /// Returns true if all hard links to `file` are in `directory` or its subdirectories, so that deleting `directory`
 /// would delete the file. Inodes are compared instead of paths, because a bind mount can give the file a second path.
-fn contains_all_hard_links_to(directory: &Path, file: &Path) -> bool {
+fn holds_all_links(directory: &Path, file: &Path) -> bool {
     let Ok(file) = fs::metadata(file) else { return false };
     let is_same_file = |found: &Metadata| (found.dev(), found.ino()) == (file.dev(), file.ino());
     let mut links = 0;

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use bbolt::{EntryRef, ReadAt};
 
-use super::rewrite::DatabaseRewriteInputs;
-use crate::base::error::{Result, convert_read_error};
+use super::rewrite::RewriteInputs;
+use crate::base::error::{Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
 
@@ -24,23 +24,22 @@ pub(super) struct LiveVersions {
 
 impl LiveVersions {
     /// Reads the bucket `key` of the verified database.
-    pub(super) fn read<R: ReadAt>(inputs: &DatabaseRewriteInputs<'_, R>, progress: &dyn Progress) -> Result<Self> {
-        let DatabaseRewriteInputs { database, from, rewrite, revision, .. } = *inputs;
-        let corrupt = |error| convert_read_error(error, from);
+    pub(super) fn read<R: ReadAt>(inputs: &RewriteInputs<'_, R>, progress: &dyn Progress) -> Result<Self> {
+        let RewriteInputs { database, from, rewrite, revision, .. } = *inputs;
+        let corrupt = |error| read_error(error, from);
         let (mut versions, mut entries, mut reported) = (Self::default(), 0, Ok(()));
         let Some(bucket) = database.bucket(buckets::KEY).map_err(corrupt)? else { return Ok(versions) };
         let visit = &mut |entry: EntryRef<'_>| {
             // An entry that can't be parsed is reported when the database is written.
-            if let (Ok(at), Ok(kv)) = (RevisionKey::parse_database_key(entry.key), KeyValue::parse_message(entry.value))
+            if let (Ok(at), Ok(kv)) = (RevisionKey::parse(entry.key), KeyValue::parse_message(entry.value))
                 && at.revision.main <= revision
-                && rewrite.should_restore_key(kv.key)
+                && rewrite.includes(kv.key)
             {
                 versions.add(kv.key, at, (entry.key.len() + entry.value.len()) as u64);
             }
             entries += 1;
             if entries % ENTRIES_PER_REPORT == 0 {
-                reported =
-                    progress.report_progress(ProgressStage::Write, 0, Some(database.size_up_to_high_water_mark()));
+                reported = progress.report_progress(ProgressStage::Write, 0, Some(database.size()));
             }
             if reported.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bbolt::{Database, ReadAt};
 
-use super::inputs::resolve_possibly_missing_path;
+use super::inputs::canonical_path;
 use super::plan::RestorePlan;
 use crate::base::hex::hex_id;
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
@@ -27,7 +27,7 @@ pub(super) fn warn_about_members(plan: &RestorePlan<'_>) -> Vec<String> {
 
 /// Returns the members in a verified snapshot, or a warning if they can't be read. The restore does not need them.
 fn read_old_members(database: &Database<impl ReadAt>) -> (Vec<StoredMember>, Option<String>) {
-    match buckets::read_entries_if_exists(database, buckets::MEMBERS) {
+    match buckets::bucket_entries(database, buckets::MEMBERS) {
         Ok(entries) => (entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect(), None),
         Err(error) => {
             let warning = format!(
@@ -124,8 +124,7 @@ fn warn_about_etcd_variables(plan: &RestorePlan<'_>) -> Vec<String> {
     let options = plan.inputs.options;
     let config = &options.bootstrap;
     let is_same_cluster = |other: BootstrapConfig| derive_membership(&other).ok() == derive_membership(config).ok();
-    let is_same_dir =
-        |dir: &Path, other: &str| resolve_possibly_missing_path(dir) == resolve_possibly_missing_path(other.as_ref());
+    let is_same_dir = |dir: &Path, other: &str| canonical_path(dir) == canonical_path(other.as_ref());
     let mut warnings = Vec::new();
     let mut compare = |variable: &str, flag: &str, used: &str, agrees: &dyn Fn(&str) -> bool| {
         if let Some(value) = env::var(variable).ok().filter(|value| !value.is_empty() && !agrees(value)) {
@@ -135,7 +134,7 @@ fn warn_about_etcd_variables(plan: &RestorePlan<'_>) -> Vec<String> {
             ));
         }
     };
-    let (data_dir, wal_dir) = (&options.data_dir, options.wal_dir_or_default());
+    let (data_dir, wal_dir) = (&options.data_dir, options.wal_path());
     compare("ETCD_NAME", "--name", &config.name, &|name| name == config.name);
     compare("ETCD_DATA_DIR", "--data-dir", &data_dir.to_string_lossy(), &|dir| is_same_dir(data_dir, dir));
     compare("ETCD_WAL_DIR", "--wal-dir", &wal_dir.to_string_lossy(), &|dir| is_same_dir(&wal_dir, dir));
@@ -165,13 +164,13 @@ mod tests {
     use bbolt::FileSource;
 
     use super::*;
-    use crate::snapshot::compose::make_snapshot_and_get_last_revision;
+    use crate::snapshot::compose::make_snapshot;
 
     #[test]
     fn warns_if_the_old_members_cannot_be_read() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("etcd.db");
-        make_snapshot_and_get_last_revision(&path, &[]).unwrap();
+        make_snapshot(&path, &[]).unwrap();
         let source = FileSource::new(File::open(&path).unwrap(), path.metadata().unwrap().len());
         let database = Database::open(source).unwrap();
         assert_eq!(read_old_members(&database).1, None);

@@ -8,9 +8,10 @@
 //! | `member/snap/db` | the snapshot's database with a few changed pages ([`database_patch`]), or a new database with a part of the data ([`RewriteOptions`]) |
 //! | `member/snap/*.snap`, `member/wal/*.wal` | the same as etcd's own restore writes |
 //!
-//! `from.rs` chooses the source, and `run.rs` has the steps. The new directory is built in a temporary directory, verified, synced, and then
-//! moved to its destination. So a restore that fails or is killed doesn't prevent the next restore. An existing data
-//! directory is replaced only if the options allow it ([`NonEmptyDataDirPolicy`]) and no etcd is using the directory.
+//! `from.rs` chooses the source, and `run.rs` has the steps. The new directory is built in a temporary directory,
+//! verified, synced, and then moved to its destination. So a restore that fails or is killed doesn't prevent the next
+//! restore. An existing data directory is replaced only if the options allow it ([`OldDirPolicy`]) and no etcd is using
+//! the directory.
 
 mod cluster_token;
 mod database;
@@ -31,6 +32,6 @@ mod staged_member;
 
 pub use from::restore;
 pub use old_revisions::SeenRevision;
-pub use options::{AuthAndLeaseOptions, NonEmptyDataDirPolicy, RestoreOptions, RewriteOptions};
-pub use report::{ClusterMemberInRestoreReport, NewDatabaseReport, RestoreReport};
+pub use options::{OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
+pub use report::{NewDatabaseReport, NewMember, RestoreReport};
 pub use staged_member::{MoveHooks, NoMoveHooks};

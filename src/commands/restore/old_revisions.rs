@@ -28,10 +28,7 @@ impl SeenRevision {
 /// Returns the highest revision in the replaced member, and in the directories `NAME.old-DATE` of earlier restores.
 ///
 /// These directories count, because a repeated restore replaces only the result of the first attempt.
-pub(super) fn find_highest_local_revision(
-    data_dir: &Path,
-    replaced: Option<&MemberInspection>,
-) -> Option<SeenRevision> {
+pub(super) fn highest_local(data_dir: &Path, replaced: Option<&MemberInspection>) -> Option<SeenRevision> {
     let name = data_dir.file_name()?;
     let siblings = fs::read_dir(data_dir.parent()?).into_iter().flatten().flatten();
     siblings

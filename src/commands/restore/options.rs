@@ -13,7 +13,7 @@ pub(super) const DEFAULT_WAL_DIR: &str = "member/wal";
 
 /// Decides what a restore does if the data directory exists and is not empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum NonEmptyDataDirPolicy {
+pub enum OldDirPolicy {
     /// The restore fails with an error, and the directory is not changed.
     #[default]
     Refuse,
@@ -37,7 +37,7 @@ pub struct RestoreOptions {
     pub data_dir: PathBuf,
     /// Decides what a restore does if the data directory is not empty. A separate WAL directory must always be missing
     /// or empty.
-    pub existing: NonEmptyDataDirPolicy,
+    pub existing: OldDirPolicy,
     /// Names of additional files and directories that are copied from the old data directory to the new one, if they
     /// exist. The name `member` is not allowed.
     pub copy_entries: Vec<String>,
@@ -82,7 +82,7 @@ impl RestoreOptions {
             at: None,
             is_age: false,
             data_dir,
-            existing: NonEmptyDataDirPolicy::Refuse,
+            existing: OldDirPolicy::Refuse,
             copy_entries: Vec::new(),
             owner: None,
             wal_dir: None,
@@ -99,13 +99,13 @@ impl RestoreOptions {
     }
 
     /// Returns the value of `--wal-dir`, or the path of `member/wal` in the data directory.
-    pub(super) fn wal_dir_or_default(&self) -> PathBuf {
+    pub(super) fn wal_path(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.data_dir.join(DEFAULT_WAL_DIR))
     }
 
     /// Returns an error if options are invalid or contradict each other. The snapshot is not read.
-    pub(super) fn check_restore_options(&self) -> Result<()> {
-        self.rewrite.check_option_values()?;
+    pub(super) fn validate(&self) -> Result<()> {
+        self.rewrite.validate()?;
         for name in &self.copy_entries {
             let mut components = Path::new(name).components();
             let plain = matches!((components.next(), components.next()), (Some(Component::Normal(_)), None));
@@ -141,12 +141,12 @@ pub struct RewriteOptions {
     /// `--compact`: writes a database without free pages. With `--mark-compacted`, it has no old versions either.
     pub compact: bool,
     /// `--disable-auth` and `--drop-leases`.
-    pub removals: AuthAndLeaseOptions,
+    pub removals: ResetOptions,
 }
 
 /// Options that disable authentication or drop all leases in the restored content.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct AuthAndLeaseOptions {
+pub struct ResetOptions {
     /// `--disable-auth`: disables authentication. Users and roles are kept.
     pub disable_auth: bool,
     /// `--drop-leases`: removes all leases. Keys that had a lease are kept, and no longer expire.
@@ -155,7 +155,7 @@ pub struct AuthAndLeaseOptions {
 
 impl RewriteOptions {
     /// Returns an error if a revision is not positive or a prefix is empty.
-    fn check_option_values(&self) -> Result<()> {
+    fn validate(&self) -> Result<()> {
         if self.revision.is_some_and(|revision| revision <= 0) {
             return Err(Error::invalid_argument("--revision must be greater than 0"));
         }
@@ -179,7 +179,7 @@ impl RewriteOptions {
     }
 
     /// Returns true if `key` is restored according to `--prefix` and `--exclude-prefix`.
-    pub(super) fn should_restore_key(&self, key: &[u8]) -> bool {
+    pub(super) fn includes(&self, key: &[u8]) -> bool {
         let begins = |prefix: &Vec<u8>| key.starts_with(prefix);
         (self.prefixes.is_empty() || self.prefixes.iter().any(begins)) && !self.exclude_prefixes.iter().any(begins)
     }
@@ -188,7 +188,7 @@ impl RewriteOptions {
     ///
     /// # Errors
     /// [`Error::Compacted`] and [`Error::FutureRevision`], with the messages of etcd.
-    pub(super) fn choose_revision_to_restore(&self, contents: &DatabaseSummary) -> Result<i64> {
+    pub(super) fn target_revision(&self, contents: &DatabaseSummary) -> Result<i64> {
         let current_revision = contents.current_revision();
         let Some(revision) = self.revision else { return Ok(current_revision) };
         // The revision can't be lower than the revision of a compaction. A scheduled compaction counts too, because
@@ -205,7 +205,7 @@ impl RewriteOptions {
 }
 
 /// Returns the prefixes for a message, for example `"/a" or "/b"`.
-pub(super) fn quote_prefixes_and_join_with_or(prefixes: &[Vec<u8>]) -> String {
+pub(super) fn quote_prefixes(prefixes: &[Vec<u8>]) -> String {
     let shown: Vec<_> = prefixes.iter().map(|prefix| quote_prefix(prefix)).collect();
     shown.join(" or ")
 }
@@ -238,15 +238,15 @@ mod tests {
     fn accepts_revisions_between_the_compaction_and_the_last_one() {
         let contents = contents(20, 10, 5);
         for revision in [10, 15, 20] {
-            assert_eq!(at(revision).choose_revision_to_restore(&contents).unwrap(), revision);
+            assert_eq!(at(revision).target_revision(&contents).unwrap(), revision);
         }
-        assert_eq!(RewriteOptions::default().choose_revision_to_restore(&contents).unwrap(), 20);
+        assert_eq!(RewriteOptions::default().target_revision(&contents).unwrap(), 20);
         assert!(matches!(
-            at(9).choose_revision_to_restore(&contents).unwrap_err(),
+            at(9).target_revision(&contents).unwrap_err(),
             Error::Compacted { revision: 9, compact_revision: 10 }
         ));
         assert!(matches!(
-            at(21).choose_revision_to_restore(&contents).unwrap_err(),
+            at(21).target_revision(&contents).unwrap_err(),
             Error::FutureRevision { revision: 21, current_revision: 20 }
         ));
     }
@@ -258,10 +258,10 @@ mod tests {
             exclude_prefixes: vec![b"/a/secret".to_vec()],
             ..RewriteOptions::default()
         };
-        let taken = |key: &[u8]| rewrite.should_restore_key(key);
+        let taken = |key: &[u8]| rewrite.includes(key);
         assert!(taken(b"/a") && taken(b"/a/b") && taken(b"\xff\0"));
         assert!(!taken(b"/b") && !taken(b"/a/secrets") && !taken(b""));
-        assert!(RewriteOptions::default().should_restore_key(b""));
+        assert!(RewriteOptions::default().includes(b""));
     }
 
     #[test]
@@ -272,23 +272,20 @@ mod tests {
             RewriteOptions { prefixes: vec![b"a".to_vec(), Vec::new()], ..RewriteOptions::default() },
             RewriteOptions { exclude_prefixes: vec![Vec::new()], ..RewriteOptions::default() },
         ] {
-            assert!(matches!(wrong.check_option_values(), Err(Error::InvalidArgument { .. })), "{wrong:?}");
+            assert!(matches!(wrong.validate(), Err(Error::InvalidArgument { .. })), "{wrong:?}");
         }
-        assert!(at(1).check_option_values().is_ok());
+        assert!(at(1).validate().is_ok());
     }
 
     #[test]
     fn changes_of_small_buckets_need_no_new_database() {
-        let small = AuthAndLeaseOptions { disable_auth: true, drop_leases: false };
+        let small = ResetOptions { disable_auth: true, drop_leases: false };
         assert!(!RewriteOptions { removals: small, ..RewriteOptions::default() }.needs_new_database());
         for large in [
             at(1),
             RewriteOptions { prefixes: vec![b"a".to_vec()], ..RewriteOptions::default() },
             RewriteOptions { compact: true, ..RewriteOptions::default() },
-            RewriteOptions {
-                removals: AuthAndLeaseOptions { drop_leases: true, ..small },
-                ..RewriteOptions::default()
-            },
+            RewriteOptions { removals: ResetOptions { drop_leases: true, ..small }, ..RewriteOptions::default() },
         ] {
             assert!(large.needs_new_database(), "{large:?}");
         }
@@ -296,6 +293,6 @@ mod tests {
 
     #[test]
     fn quotes_prefixes() {
-        assert_eq!(quote_prefixes_and_join_with_or(&[b"/a".to_vec(), b"\n\xff".to_vec()]), r#""/a" or b"\n\xff""#);
+        assert_eq!(quote_prefixes(&[b"/a".to_vec(), b"\n\xff".to_vec()]), r#""/a" or b"\n\xff""#);
     }
 }

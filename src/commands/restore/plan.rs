@@ -7,23 +7,23 @@ use std::path::Path;
 
 use bbolt::{DatabasePatch, Defect};
 
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::Progress;
 use crate::snapshot::raft::{BootstrapConfig, InitialMembership, derive_membership};
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file_elsewhere_if_full};
-use crate::storage::disk::run_while_repeatedly_syncing_file;
+use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::storage::disk::while_syncing;
 
-use super::cluster_token::build_cluster_token;
+use super::cluster_token::new_token;
 use super::database::Database;
 use super::database_patch;
-use super::inputs::CheckedRestoreInputs;
-use super::options::quote_prefixes_and_join_with_or;
-use super::rewrite::{self, DatabaseRewriteInputs, RewriteOutcome};
+use super::inputs::RestoreInputs;
+use super::options::quote_prefixes;
+use super::rewrite::{self, RewriteInputs, RewriteOutcome};
 use crate::repository::changes::BuiltDatabaseFacts;
 
 /// The changes that turn a snapshot into the database of a restored member.
 pub(super) struct RestorePlan<'p> {
-    pub(super) inputs: &'p CheckedRestoreInputs<'p>,
+    pub(super) inputs: &'p RestoreInputs<'p>,
     pub(super) snapshot: &'p VerifiedSnapshot,
     /// `Some` if recorded changes were added to the snapshot.
     pub(super) built: Option<&'p BuiltDatabaseFacts>,
@@ -40,42 +40,42 @@ pub(super) struct RestorePlan<'p> {
 }
 
 impl<'p> RestorePlan<'p> {
-    pub(super) fn new(inputs: &'p CheckedRestoreInputs<'p>, database: &'p Database) -> Result<Self> {
+    pub(super) fn new(inputs: &'p RestoreInputs<'p>, database: &'p Database) -> Result<Self> {
         let (options, snapshot, built) = (inputs.options, &database.snapshot, database.built.as_ref());
-        let cluster_token = build_cluster_token(inputs, snapshot);
+        let cluster_token = new_token(inputs, snapshot);
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
-        let revision = options.rewrite.choose_revision_to_restore(snapshot.contents())?;
+        let revision = options.rewrite.target_revision(snapshot.contents())?;
         let bumped_revision =
-            options.bump_revision.map(|by| database_patch::calculate_bumped_revision(revision, by)).transpose()?;
-        let changes = database_patch::plan_bucket_changes(
+            options.bump_revision.map(|by| database_patch::bump_revision(revision, by)).transpose()?;
+        let changes = database_patch::plan_patch(
             snapshot.database(),
             snapshot.contents(),
             &membership,
             bumped_revision,
             options.rewrite.removals,
         )
-        .map_err(|error| convert_read_error(error, &inputs.source.path()))?;
+        .map_err(|error| read_error(error, &inputs.source.path()))?;
         Ok(Self { inputs, snapshot, built, cluster_token, membership, revision, bumped_revision, changes })
     }
 
-    /// Writes the database of the restored member to `copy_or_empty_file`, and syncs the file.
+    /// Writes the database of the restored member to `file`, and syncs the file.
     ///
     /// Usually the file already contains a copy of the snapshot's database, and only a few pages are changed. If
     /// options such as `--prefix` need a new database, the file must be empty. `path_in_errors` is its path in error
     /// messages.
     ///
     /// Returns the description of a new database, or `None` if only pages of the copy were changed.
-    pub(super) fn patch_or_rewrite_database(
+    pub(super) fn write_database(
         &self,
-        copy_or_empty_file: &File,
+        file: &File,
         path_in_errors: &Path,
         progress: &dyn Progress,
     ) -> Result<Option<RewriteOutcome>> {
         if self.inputs.options.rewrite.needs_new_database() {
-            return self.rewrite_database(copy_or_empty_file, path_in_errors, progress).map(Some);
+            return self.rewrite(file, path_in_errors, progress).map(Some);
         }
-        self.patch_database(copy_or_empty_file, path_in_errors)?;
+        self.patch(file, path_in_errors)?;
         Ok(None)
     }
 
@@ -83,23 +83,17 @@ impl<'p> RestorePlan<'p> {
     ///
     /// Returns the outcome of this rewrite, or `None` if the options don't need a new database. A restore would then
     /// copy the snapshot's database.
-    pub(super) fn simulate_rewrite_if_needed(&self, progress: &dyn Progress) -> Result<Option<RewriteOutcome>> {
+    pub(super) fn simulate(&self, progress: &dyn Progress) -> Result<Option<RewriteOutcome>> {
         if !self.inputs.options.rewrite.needs_new_database() {
             return Ok(None);
         }
-        with_temp_file_elsewhere_if_full(self.snapshot.path(), |file, dir| self.rewrite_database(file, dir, progress))
-            .map(Some)
+        with_temp_file(self.snapshot.path(), |file, dir| self.rewrite(file, dir, progress)).map(Some)
     }
 
     /// Writes a new database into `empty_file`, then reads and checks the written database, and syncs the file.
-    fn rewrite_database(
-        &self,
-        empty_file: &File,
-        path_in_errors: &Path,
-        progress: &dyn Progress,
-    ) -> Result<RewriteOutcome> {
+    fn rewrite(&self, empty_file: &File, path_in_errors: &Path, progress: &dyn Progress) -> Result<RewriteOutcome> {
         let options = &self.inputs.options.rewrite;
-        let inputs = DatabaseRewriteInputs {
+        let inputs = RewriteInputs {
             database: self.snapshot.database(),
             hash: self.snapshot.contents().hash,
             from: &self.inputs.source.path(),
@@ -110,13 +104,12 @@ impl<'p> RestorePlan<'p> {
             to: path_in_errors,
         };
         let written = rewrite::write_new_database(&inputs, empty_file, progress)?;
-        let (read, synced) = run_while_repeatedly_syncing_file(empty_file, || {
-            rewrite::read_back_and_check_database(empty_file, written, options, path_in_errors, progress)
-        });
+        let (read, synced) =
+            while_syncing(empty_file, || rewrite::read_back(empty_file, written, options, path_in_errors, progress));
         let (outcome, defects) = read?;
         synced.map_err(Error::io("writing", path_in_errors))?;
-        self.inputs.fail_if_member_has_defects(defects)?;
-        self.fail_if_no_live_key_matches(&outcome)?;
+        self.inputs.reject_defects(defects)?;
+        self.check_prefixes(&outcome)?;
         Ok(outcome)
     }
 
@@ -125,20 +118,20 @@ impl<'p> RestorePlan<'p> {
     ///
     /// Returns `Ok` anyway if the prefixes kept every key, or if the snapshot has no live key and `--revision` is not
     /// given.
-    fn fail_if_no_live_key_matches(&self, outcome: &RewriteOutcome) -> Result<()> {
+    fn check_prefixes(&self, outcome: &RewriteOutcome) -> Result<()> {
         let options = &self.inputs.options.rewrite;
-        let is_empty = outcome.counts.excluded_versions_dropped == 0
+        let is_empty = outcome.counts.dropped_excluded == 0
             || (options.revision.is_none() && self.snapshot.contents().client_key_count() == 0);
         if options.prefixes.is_empty() || outcome.live_key_count() > 0 || is_empty {
             return Ok(());
         }
         let excluded = match &options.exclude_prefixes[..] {
             [] => String::new(),
-            some => format!(" and --exclude-prefix {}", quote_prefixes_and_join_with_or(some)),
+            some => format!(" and --exclude-prefix {}", quote_prefixes(some)),
         };
         Err(Error::invalid_argument(format!(
             "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
-            quote_prefixes_and_join_with_or(&options.prefixes),
+            quote_prefixes(&options.prefixes),
             self.inputs.source.path().display(),
             self.revision
         )))
@@ -147,17 +140,14 @@ impl<'p> RestorePlan<'p> {
     /// Appends the changed pages to the copied database, rewrites both meta pages, and reads the written pages back.
     ///
     /// The other pages of the copy are not read again, because they were checked when the snapshot was verified.
-    fn patch_database(&self, copied_database: &File, path_in_errors: &Path) -> Result<()> {
+    fn patch(&self, copied_database: &File, path_in_errors: &Path) -> Result<()> {
         let database = self.snapshot.database();
-        let pages = self
-            .changes
-            .create_pages_to_write(database)
-            .map_err(|error| convert_read_error(error, &self.inputs.source.path()))?;
-        let written = [(pages.tail, database.size_up_to_high_water_mark()), (pages.metas.concat(), 0)];
+        let pages = self.changes.to_pages(database).map_err(|error| read_error(error, &self.inputs.source.path()))?;
+        let written = [(pages.tail, database.size()), (pages.metas.concat(), 0)];
         let write = || -> io::Result<()> {
             // The file is truncated to the size of the database, because unused space or the SHA-256 of the snapshot
             // can follow after the database.
-            copied_database.set_len(database.size_up_to_high_water_mark())?;
+            copied_database.set_len(database.size())?;
             written.iter().try_for_each(|(bytes, offset)| copied_database.write_all_at(bytes, *offset))?;
             copied_database.sync_all()
         };
@@ -168,7 +158,7 @@ impl<'p> RestorePlan<'p> {
             if found != bytes {
                 let message = format!("{}: differs from what the restore has written", path_in_errors.display());
                 let defect = Defect::new("restored-file", message).at_offset(offset);
-                self.inputs.fail_if_member_has_defects(vec![defect])?;
+                self.inputs.reject_defects(vec![defect])?;
             }
         }
         Ok(())

@@ -13,13 +13,13 @@ use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredAlarm, StoredMember
 
 use super::member_warnings::warn_about_members;
 use super::old_revisions::{warn_about_bump, warn_about_missing_bump};
-use super::options::{NonEmptyDataDirPolicy, RewriteOptions, quote_prefix, quote_prefixes_and_join_with_or};
+use super::options::{OldDirPolicy, RewriteOptions, quote_prefix, quote_prefixes};
 use super::plan::RestorePlan;
-use super::rewrite::{IncludedPrefixWithoutLiveKeys, RewriteOutcome};
+use super::rewrite::{EmptyPrefix, RewriteOutcome};
 
 /// Describes a member of the new cluster in the report of a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ClusterMemberInRestoreReport {
+pub struct NewMember {
     /// Member id in hex, as etcd prints it.
     pub id: String,
     /// Name of the member in `--initial-cluster`.
@@ -28,7 +28,7 @@ pub struct ClusterMemberInRestoreReport {
     pub peer_urls: Vec<String>,
 }
 
-impl From<&StoredMember> for ClusterMemberInRestoreReport {
+impl From<&StoredMember> for NewMember {
     fn from(member: &StoredMember) -> Self {
         Self { id: hex_id(member.id), name: member.name.clone(), peer_urls: member.peer_urls.clone() }
     }
@@ -56,7 +56,7 @@ pub struct RestoreReport {
     /// Token of the new cluster. The cluster id and the member ids are calculated from it.
     pub initial_cluster_token: String,
     /// All members of the new cluster, sorted by id.
-    pub members: Vec<ClusterMemberInRestoreReport>,
+    pub members: Vec<NewMember>,
     /// Revision of the snapshot, even if `--revision` restores an earlier one. It can be higher than the revision of
     /// the last key, for example after a compaction.
     pub revision: i64,
@@ -110,9 +110,7 @@ impl NewDatabaseReport {
             revision,
             keys: outcome.live_key_count(),
             versions: counts.key_versions_written,
-            versions_dropped: counts.later_versions_dropped
-                + counts.excluded_versions_dropped
-                + counts.old_versions_dropped,
+            versions_dropped: counts.dropped_later + counts.dropped_excluded + counts.old_versions_dropped,
             database_size: outcome.size,
         }
     }
@@ -120,32 +118,32 @@ impl NewDatabaseReport {
 
 /// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
 /// snapshot was copied.
-pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
+pub(super) fn build_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> RestoreReport {
     let RestorePlan { inputs, snapshot, membership, .. } = plan;
     let options = inputs.options;
     let verified = snapshot.report();
     let content_warnings = snapshot.contents().warnings();
     let mut warnings = verified.warnings;
     warnings.retain(|warning| !content_warnings.contains(warning));
-    warnings.extend(collect_content_warnings(plan, rewritten));
+    warnings.extend(warn_about_content(plan, rewritten));
     warnings.extend(warn_about_members(plan));
     warnings.extend(warn_about_bump(plan));
     warnings.extend(warn_about_missing_bump(plan, rewritten.map_or(snapshot.contents(), |outcome| &outcome.contents)));
     warnings.extend(rewritten.and_then(warn_about_old_versions));
-    warnings.extend(warn_if_above_default_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
+    warnings.extend(warn_about_quota(rewritten.map_or(verified.database_size, |outcome| outcome.size)));
     if let (Source::BackupWithChanges(composite), Some(built)) = (inputs.source, plan.built) {
         warnings.extend(built.warnings(options.rewrite.removals.drop_leases));
-        warnings.extend(composite.warn_if_unproven(built));
+        warnings.extend(composite.unproven_warning(built));
     }
     RestoreReport {
         path: inputs.source.path(),
         data_dir: options.data_dir.clone(),
-        wal_dir: options.wal_dir_or_default(),
+        wal_dir: options.wal_path(),
         name: options.bootstrap.name.clone(),
         member_id: hex_id(membership.local_id),
         cluster_id: hex_id(membership.cluster_id),
         initial_cluster_token: plan.cluster_token.clone(),
-        members: membership.members.iter().map(ClusterMemberInRestoreReport::from).collect(),
+        members: membership.members.iter().map(NewMember::from).collect(),
         revision: snapshot.contents().current_revision(),
         bumped_revision: plan.bumped_revision,
         snapshot_members: snapshot.contents().members,
@@ -154,15 +152,15 @@ pub(super) fn build_restore_report(plan: &RestorePlan<'_>, rewritten: Option<&Re
         rewritten: rewritten.map(|outcome| NewDatabaseReport::new(plan.revision, outcome)),
         replaced: None,
         dry_run: options.dry_run,
-        steps: describe_restore_steps(plan, rewritten),
-        changes: describe_origin(inputs.source).into_iter().chain(describe_content_changes(plan, rewritten)).collect(),
+        steps: describe_steps(plan, rewritten),
+        changes: describe_origin(inputs.source).into_iter().chain(describe_changes(plan, rewritten)).collect(),
         warnings,
         has_recorded_changes: plan.built.is_some(),
     }
 }
 
 /// Returns warnings about the restored content, for example about a prefix that matches no key.
-fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutcome>) -> Vec<String> {
+fn warn_about_content(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutcome>) -> Vec<String> {
     let (options, revision) = (&plan.inputs.options.rewrite, plan.revision);
     let mut contents = plan.snapshot.contents().clone();
     contents.auth_enabled &= !options.removals.disable_auth;
@@ -178,7 +176,7 @@ fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutc
     let mut warnings = Vec::new();
     if options.compact && plan.bumped_revision.is_some() {
         // The usual advice for this alarm is to pass these flags.
-        let is_full = |alarm: &mut StoredAlarm| alarm.alarm_type_name() == "NOSPACE";
+        let is_full = |alarm: &mut StoredAlarm| alarm.type_name() == "NOSPACE";
         if contents.alarms.extract_if(.., is_full).count() > 0 {
             warnings.push(format!(
                 "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
@@ -188,7 +186,7 @@ fn collect_content_warnings(plan: &RestorePlan<'_>, outcome: Option<&RewriteOutc
         }
     }
     warnings.extend(contents.warnings());
-    for IncludedPrefixWithoutLiveKeys { prefix, versions } in &outcome.prefixes_without_live_keys {
+    for EmptyPrefix { prefix, versions } in &outcome.empty_prefixes {
         let prefix = quote_prefix(prefix);
         warnings.push(match versions {
             0 if outcome.counts.old_versions_dropped == 0 => format!("--prefix {prefix} matches no key"),
@@ -223,7 +221,7 @@ fn warn_about_old_versions(outcome: &RewriteOutcome) -> Option<String> {
 
 /// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all
 /// writes until a higher quota is set.
-fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
+fn warn_about_quota(database_size: u64) -> Option<String> {
     let quota = DEFAULT_QUOTA.cast_unsigned();
     (database_size > quota).then(|| {
         format!(
@@ -235,11 +233,11 @@ fn warn_if_above_default_quota(database_size: u64) -> Option<String> {
     })
 }
 
-fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
+fn describe_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
     let RestorePlan { inputs, snapshot, ref membership, .. } = *plan;
     let options = inputs.options;
     let snap_dir = options.data_dir.join("member").join("snap");
-    let (snap_name, _) = snap::encode_restored_snap_name_and_contents(membership);
+    let (snap_name, _) = snap::encode_snap(membership);
     let file = match inputs.source {
         Source::File { .. } | Source::Backup { .. } => snapshot,
         Source::BackupWithChanges(composite) => &composite.backup,
@@ -252,19 +250,19 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
         file.contents().current_revision()
     )];
     steps.extend(describe_origin(inputs.source));
-    steps.extend(plan.built.map(BuiltDatabaseFacts::describe_hash_comparison));
+    steps.extend(plan.built.map(BuiltDatabaseFacts::hash_step));
     steps.push(format!(
         "write {}: replace the {} members of the snapshot by the {} new ones",
         snap_dir.join("db").display(),
         snapshot.contents().members,
         membership.members.len()
     ));
-    steps.extend(describe_content_changes(plan, rewritten));
-    steps.extend(rewritten.map(describe_written_database));
+    steps.extend(describe_changes(plan, rewritten));
+    steps.extend(rewritten.map(describe_written));
     steps.push(format!("write {}", snap_dir.join(snap_name).display()));
     steps.push(format!(
         "write the WAL in {}: member {:x} of cluster {:x}",
-        options.wal_dir_or_default().display(),
+        options.wal_path().display(),
         membership.local_id,
         membership.cluster_id
     ));
@@ -272,9 +270,9 @@ fn describe_restore_steps(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutc
     if options.dry_run && inputs.destination.data_dir.has_content() {
         let old_dir = inputs.destination.data_dir.absolute_path();
         let copied = options.copy_entries.iter().filter(|name| old_dir.join(name).symlink_metadata().is_ok());
-        steps.extend(copied.map(|name| describe_copied_entry(name)));
+        steps.extend(copied.map(|name| describe_copy(name)));
         steps.push(match options.existing {
-            NonEmptyDataDirPolicy::Discard => "delete the old data directory".to_owned(),
+            OldDirPolicy::Discard => "delete the old data directory".to_owned(),
             _ => format!("keep the old data directory as {}.old-DATE", old_dir.display()),
         });
     }
@@ -298,19 +296,19 @@ fn describe_origin(source: &Source) -> Option<String> {
     ))
 }
 
-pub(super) fn describe_copied_entry(name: &str) -> String {
+pub(super) fn describe_copy(name: &str) -> String {
     format!("copy {name} from the old data directory")
 }
 
 /// Describes the steps of the restore that change the restored content, for example "drop all leases".
-fn describe_content_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
+fn describe_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
     let (rewrite, before) = (&plan.inputs.options.rewrite, plan.snapshot.contents());
-    let mut changes = rewritten.map_or_else(Vec::new, |outcome| describe_dropped_content(rewrite, outcome));
+    let mut changes = rewritten.map_or_else(Vec::new, |outcome| describe_dropped(rewrite, outcome));
     if rewrite.removals.disable_auth {
         let was = if before.auth_enabled { "users and roles stay" } else { "it was not enabled" };
         changes.push(format!("disable authentication ({was})"));
     }
-    if let Some(Revision { main, .. }) = before.unfinished_compaction_above_last_revision() {
+    if let Some(Revision { main, .. }) = before.pending_compaction() {
         changes.push(format!(
             "mark the compaction at revision {main} as finished: it removed the last entry, and without the mark \
              older etcd versions would start at a lower revision"
@@ -323,24 +321,21 @@ fn describe_content_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOu
 }
 
 /// Returns the steps of the restore report about dropped keys, dropped revisions and removed leases.
-fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) -> Vec<String> {
+fn describe_dropped(options: &RewriteOptions, outcome: &RewriteOutcome) -> Vec<String> {
     let counts = &outcome.counts;
     let mut steps = Vec::new();
     if let Some(revision) = options.revision {
-        steps.push(format!("go back to revision {revision} (dropped versions: {})", counts.later_versions_dropped));
+        steps.push(format!("go back to revision {revision} (dropped versions: {})", counts.dropped_later));
     }
     if options.has_key_filter() {
         let mut which = Vec::new();
         if !options.prefixes.is_empty() {
-            which.push(format!("keep keys that begin with {}", quote_prefixes_and_join_with_or(&options.prefixes)));
+            which.push(format!("keep keys that begin with {}", quote_prefixes(&options.prefixes)));
         }
         if !options.exclude_prefixes.is_empty() {
-            which.push(format!(
-                "drop keys that begin with {}",
-                quote_prefixes_and_join_with_or(&options.exclude_prefixes)
-            ));
+            which.push(format!("drop keys that begin with {}", quote_prefixes(&options.exclude_prefixes)));
         }
-        steps.push(format!("{} (dropped versions: {})", which.join(", "), counts.excluded_versions_dropped));
+        steps.push(format!("{} (dropped versions: {})", which.join(", "), counts.dropped_excluded));
     }
     if counts.old_versions_dropped > 0 {
         steps.push(format!("drop old versions of keys (dropped versions: {})", counts.old_versions_dropped));
@@ -348,14 +343,14 @@ fn describe_dropped_content(options: &RewriteOptions, outcome: &RewriteOutcome) 
     if options.removals.drop_leases {
         steps.push(format!(
             "drop all leases (leases: {}, versions with a lease: {})",
-            counts.leases_dropped, counts.versions_written_without_lease
+            counts.leases_dropped, counts.unleased
         ));
     }
     steps
 }
 
 /// Returns the step of the restore report about the content and the size of the new database.
-fn describe_written_database(outcome: &RewriteOutcome) -> String {
+fn describe_written(outcome: &RewriteOutcome) -> String {
     let (versions, keys, size) =
         (outcome.counts.key_versions_written, outcome.live_key_count(), format_size(outcome.size));
     format!("write a new database of {size} with {versions} versions and {keys} live keys")
@@ -367,8 +362,8 @@ mod tests {
 
     #[test]
     fn warns_above_default_quota() {
-        assert_eq!(warn_if_above_default_quota(2 << 30), None);
-        let warning = warn_if_above_default_quota(3 << 30).unwrap();
+        assert_eq!(warn_about_quota(2 << 30), None);
+        let warning = warn_about_quota(3 << 30).unwrap();
         assert!(
             warning.starts_with("the database has 3.2 GB, and etcd rejects writes above its default quota of 2.1 GB")
         );

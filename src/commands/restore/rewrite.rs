@@ -26,10 +26,10 @@ use std::path::Path;
 
 use bbolt::{AppendedEntry, Bucket, Database, DatabasePatch, Defect, EntryRef, FileSource, NewDatabaseWriter, ReadAt};
 
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::schema::{KeyValue, MetaBucketContents, Revision, RevisionKey, buckets};
-use crate::snapshot::verify::{DatabaseSummary, count_matching_live_keys};
+use crate::snapshot::verify::{DatabaseSummary, count_matching};
 
 use super::live_versions::LiveVersions;
 use super::options::RewriteOptions;
@@ -39,12 +39,12 @@ const REPORT_EVERY: u64 = 512 << 10;
 
 /// Expected size and checksum of a new database. They are checked when the new database is read back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ExpectedSizeAndHash {
+pub(super) struct WrittenDatabase {
     /// Size of the new database in bytes.
     size: u64,
     /// Checksum of the entries that were written, in the form of [`DatabaseSummary::hash`].
     hash: u32,
-    counts: WrittenAndDroppedCounts,
+    counts: RewriteCounts,
 }
 
 /// Describes the content of a new database, and how many entries of the snapshot were dropped.
@@ -55,9 +55,9 @@ pub(super) struct RewriteOutcome {
     /// Size of the new database in bytes.
     pub(super) size: u64,
     /// Numbers of entries that were written, dropped or changed.
-    pub(super) counts: WrittenAndDroppedCounts,
+    pub(super) counts: RewriteCounts,
     /// Values of `--prefix` that match no live key in the new database.
-    pub(super) prefixes_without_live_keys: Vec<IncludedPrefixWithoutLiveKeys>,
+    pub(super) empty_prefixes: Vec<EmptyPrefix>,
 }
 
 impl RewriteOutcome {
@@ -70,17 +70,17 @@ impl RewriteOutcome {
 /// Counts the entries that were written, dropped or changed. A "version" is one entry of the bucket `key`: a put or a
 /// deletion.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct WrittenAndDroppedCounts {
+pub(super) struct RewriteCounts {
     /// Number of versions that were dropped because their revision is higher than `--revision`.
-    pub(super) later_versions_dropped: u64,
+    pub(super) dropped_later: u64,
     /// Number of versions that were dropped because `--prefix` or `--exclude-prefix` excludes their key.
-    pub(super) excluded_versions_dropped: u64,
+    pub(super) dropped_excluded: u64,
     /// Number of versions that were dropped because of `--compact` with `--mark-compacted`.
     pub(super) old_versions_dropped: u64,
     /// Size in bytes of the old versions and deletions that were written in spite of `--compact`.
     pub(super) old_version_bytes: u64,
     /// Number of versions that were written without their lease (`--drop-leases`).
-    pub(super) versions_written_without_lease: u64,
+    pub(super) unleased: u64,
     /// Number of leases that were dropped.
     pub(super) leases_dropped: u64,
     /// Number of written versions of the keys of clients. The entries that only set the revision don't count.
@@ -88,22 +88,22 @@ pub(super) struct WrittenAndDroppedCounts {
     /// Number of all versions that were written.
     versions_written: u64,
     /// Statistics about the written versions, for each value of `--prefix` in order.
-    by_prefix: Vec<IncludedPrefixStats>,
+    by_prefix: Vec<PrefixCounts>,
 }
 
 /// The number of written versions of the keys that begin with one value of `--prefix`, and an example of a live key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct IncludedPrefixStats {
+struct PrefixCounts {
     versions: u64,
     /// An example of a live key with the prefix. `None` if no key was found, or if a later version deleted the example.
     /// In the second case, other live keys with the prefix may exist.
     live_key_example: Option<Vec<u8>>,
 }
 
-impl IncludedPrefixStats {
+impl PrefixCounts {
     /// Counts a version of `key`. Remembers `key` as the example of a live key if there is none, and forgets the
     /// example if this version deletes it.
-    fn record_key_version(&mut self, key: &[u8], is_tombstone: bool) {
+    fn add(&mut self, key: &[u8], is_tombstone: bool) {
         self.versions += 1;
         if !is_tombstone {
             self.live_key_example.get_or_insert_with(|| key.to_vec());
@@ -115,7 +115,7 @@ impl IncludedPrefixStats {
 
 /// A value of `--prefix` (not of `--exclude-prefix`) that matches no live key. It may match deleted keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct IncludedPrefixWithoutLiveKeys {
+pub(super) struct EmptyPrefix {
     pub(super) prefix: Vec<u8>,
     /// Number of old versions and deletions of keys that begin with the prefix. All these keys were already deleted at
     /// the restored revision.
@@ -123,7 +123,7 @@ pub(super) struct IncludedPrefixWithoutLiveKeys {
 }
 
 /// The inputs for writing a new database: the verified database, and the changes to its content.
-pub(super) struct DatabaseRewriteInputs<'j, R> {
+pub(super) struct RewriteInputs<'j, R> {
     /// The verified database of the snapshot, from which the entries are read.
     pub(super) database: &'j Database<R>,
     /// The [`DatabaseSummary::hash`] that was calculated when the snapshot was verified. If the hash is different now,
@@ -145,11 +145,11 @@ pub(super) struct DatabaseRewriteInputs<'j, R> {
 
 /// Writes a new database into `empty_file`, which must be empty.
 pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
-    inputs: &DatabaseRewriteInputs<'_, R>,
+    inputs: &RewriteInputs<'_, R>,
     empty_file: W,
     progress: &dyn Progress,
-) -> Result<ExpectedSizeAndHash> {
-    let DatabaseRewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
+) -> Result<WrittenDatabase> {
+    let RewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
     let live_versions = rewrite.compact.then(|| LiveVersions::read(inputs, progress)).transpose()?;
     let old_version_bytes =
         live_versions.as_ref().filter(|_| !inputs.is_history_compacted).map_or(0, |live| live.old_bytes);
@@ -158,10 +158,10 @@ pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
         only_versions: live_versions.filter(|_| inputs.is_history_compacted),
         progress,
         writer: NewDatabaseWriter::new(empty_file, database.meta().page_size),
-        counts: WrittenAndDroppedCounts {
-            by_prefix: vec![IncludedPrefixStats::default(); rewrite.prefixes.len()],
+        counts: RewriteCounts {
+            by_prefix: vec![PrefixCounts::default(); rewrite.prefixes.len()],
             old_version_bytes,
-            ..WrittenAndDroppedCounts::default()
+            ..RewriteCounts::default()
         },
         read_hash: 0,
         written_hash: 0,
@@ -169,38 +169,37 @@ pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
         bytes_read: 0,
         bytes_reported: 0,
     };
-    let total = database.size_up_to_high_water_mark();
+    let total = database.size();
     progress.report_progress(ProgressStage::Write, 0, Some(total))?;
-    let buckets = database.buckets().map_err(|error| convert_read_error(error, from))?;
+    let buckets = database.buckets().map_err(|error| read_error(error, from))?;
     let mut all: BTreeMap<&[u8], Option<&Bucket>> =
         changes.replace.keys().map(|name| (name.as_slice(), None)).collect();
     all.extend(buckets.iter().map(|bucket| (bucket.name(), Some(bucket))));
     for (name, bucket) in all {
-        rewriter.write_filtered_bucket(name, bucket)?;
+        rewriter.copy_bucket(name, bucket)?;
     }
     if rewriter.read_hash != inputs.hash {
         let message = "the database changed while it was read".to_owned();
-        return Err(corrupt_snapshot_error(from, Defect::new("database-changed", message)));
+        return Err(corrupt_error(from, Defect::new("database-changed", message)));
     }
     progress.report_progress(ProgressStage::Write, total, Some(total))?;
-    let (_, meta) =
-        rewriter.writer.write_remaining_pages_and_metas(database.meta().sequence).map_err(Error::io("writing", to))?;
+    let (_, meta) = rewriter.writer.finish(database.meta().sequence).map_err(Error::io("writing", to))?;
     let size = meta.high_water_mark.saturating_mul(meta.page_size.into());
-    Ok(ExpectedSizeAndHash { size, hash: rewriter.written_hash, counts: rewriter.counts })
+    Ok(WrittenDatabase { size, hash: rewriter.written_hash, counts: rewriter.counts })
 }
 
 /// Reads the new database after it was written, and returns a description of its content and its defects.
 ///
 /// Missing or wrong entries and free pages are defects. `path_in_errors` is the path of the new database in error
 /// messages.
-pub(super) fn read_back_and_check_database(
+pub(super) fn read_back(
     new_file: &File,
-    written: ExpectedSizeAndHash,
+    written: WrittenDatabase,
     options: &RewriteOptions,
     path_in_errors: &Path,
     progress: &dyn Progress,
 ) -> Result<(RewriteOutcome, Vec<Defect>)> {
-    let ExpectedSizeAndHash { size, hash, counts } = written;
+    let WrittenDatabase { size, hash, counts } = written;
     let new_file = new_file.try_clone().map_err(Error::io("reading", path_in_errors))?;
     let database = match Database::open(FileSource::new(new_file, size)) {
         Ok(database) => database,
@@ -209,8 +208,8 @@ pub(super) fn read_back_and_check_database(
             return Ok((RewriteOutcome { size, counts, ..RewriteOutcome::default() }, defects));
         }
     };
-    let (contents, page_usage, mut defects) = DatabaseSummary::read_and_check(&database, progress)
-        .map_err(|error| error.replace_io_error_path(path_in_errors))?;
+    let (contents, page_usage, mut defects) =
+        DatabaseSummary::read(&database, progress).map_err(|error| error.with_path(path_in_errors))?;
     if page_usage.pages_free != 0 {
         let message = format!("the new database has {} free pages", page_usage.pages_free);
         defects.push(Defect::new("rewrite-free-pages", message));
@@ -222,51 +221,49 @@ pub(super) fn read_back_and_check_database(
         );
         defects.push(Defect::new("rewrite-differs", message));
     }
-    let prefixes_without_live_keys = if defects.is_empty() {
-        find_prefixes_without_live_keys(&database, options, &counts, path_in_errors, progress)?
+    let empty_prefixes = if defects.is_empty() {
+        find_empty_prefixes(&database, options, &counts, path_in_errors, progress)?
     } else {
         Vec::new()
     };
-    Ok((RewriteOutcome { contents, size, counts, prefixes_without_live_keys }, defects))
+    Ok((RewriteOutcome { contents, size, counts, empty_prefixes }, defects))
 }
 
 /// Returns the values of `--prefix` that match no live key in the new database.
-fn find_prefixes_without_live_keys<R: ReadAt>(
+fn find_empty_prefixes<R: ReadAt>(
     new_database: &Database<R>,
     options: &RewriteOptions,
-    counts: &WrittenAndDroppedCounts,
+    counts: &RewriteCounts,
     path_in_errors: &Path,
     progress: &dyn Progress,
-) -> Result<Vec<IncludedPrefixWithoutLiveKeys>> {
-    let mut prefixes_without_live_keys = Vec::new();
+) -> Result<Vec<EmptyPrefix>> {
+    let mut empty_prefixes = Vec::new();
     for (prefix, stats) in options.prefixes.iter().zip(&counts.by_prefix) {
         let mut live = stats.live_key_example.is_some();
         if !live && stats.versions > 0 {
             let counted = |key: &[u8]| key.starts_with(prefix);
-            live = count_matching_live_keys(new_database, &counted, progress)
-                .map_err(|error| error.replace_io_error_path(path_in_errors))?
-                > 0;
+            live =
+                count_matching(new_database, &counted, progress).map_err(|error| error.with_path(path_in_errors))? > 0;
         }
         if !live {
-            prefixes_without_live_keys
-                .push(IncludedPrefixWithoutLiveKeys { prefix: prefix.clone(), versions: stats.versions });
+            empty_prefixes.push(EmptyPrefix { prefix: prefix.clone(), versions: stats.versions });
         }
     }
-    Ok(prefixes_without_live_keys)
+    Ok(empty_prefixes)
 }
 
 /// Returns the error for a defect that is found in a snapshot after its verification.
-fn corrupt_snapshot_error(snapshot_path: &Path, defect: Defect) -> Error {
+fn corrupt_error(snapshot_path: &Path, defect: Defect) -> Error {
     Error::Corrupt { path: snapshot_path.to_owned(), defects: vec![defect] }
 }
 
 struct DatabaseRewriter<'p, R, W> {
-    inputs: &'p DatabaseRewriteInputs<'p, R>,
+    inputs: &'p RewriteInputs<'p, R>,
     /// The versions to write, or `None` if old versions are written too.
     only_versions: Option<LiveVersions>,
     progress: &'p dyn Progress,
     writer: NewDatabaseWriter<W>,
-    counts: WrittenAndDroppedCounts,
+    counts: RewriteCounts,
     /// Checksum of the entries that were read so far, in the form of [`DatabaseSummary::hash`].
     read_hash: u32,
     /// Checksum of the entries that were written so far, in the same form.
@@ -281,10 +278,10 @@ struct DatabaseRewriter<'p, R, W> {
 impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
     /// Writes one bucket of the new database. Its entries come from the old database or from the patch. Old entries
     /// that the options exclude are not written.
-    fn write_filtered_bucket(&mut self, bucket_name: &[u8], old_bucket: Option<&Bucket>) -> Result<()> {
-        let DatabaseRewriteInputs { database, from, changes: patch, .. } = *self.inputs;
+    fn copy_bucket(&mut self, bucket_name: &[u8], old_bucket: Option<&Bucket>) -> Result<()> {
+        let RewriteInputs { database, from, changes: patch, .. } = *self.inputs;
         self.writer
-            .begin_bucket(bucket_name, old_bucket.map_or(0, Bucket::bucket_sequence))
+            .begin_bucket(bucket_name, old_bucket.map_or(0, Bucket::sequence))
             .map_err(Error::io("writing", self.inputs.to))?;
         self.written_hash = crc32c::crc32c_append(self.written_hash, bucket_name);
         let replaced = patch.replace.get(bucket_name);
@@ -294,9 +291,8 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
             let visit = &mut |element: EntryRef<'_>| {
                 self.read_hash =
                     crc32c::crc32c_append(crc32c::crc32c_append(self.read_hash, element.key), element.value);
-                let taken =
-                    if replaced.is_some() { Ok(()) } else { self.write_entry_if_selected(bucket_name, element) };
-                match taken.and_then(|()| self.count_bytes_and_report_progress(element)) {
+                let taken = if replaced.is_some() { Ok(()) } else { self.copy_entry(bucket_name, element) };
+                match taken.and_then(|()| self.advance(element)) {
                     Ok(()) => ControlFlow::Continue(()),
                     Err(error) => {
                         failed = Some(error);
@@ -304,50 +300,50 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
                     }
                 }
             };
-            database.for_each_entry(old_bucket, visit).map_err(|error| convert_read_error(error, from))?;
+            database.for_each_entry(old_bucket, visit).map_err(|error| read_error(error, from))?;
             failed.map_or(Ok(()), Err)?;
         }
         for (key, value) in replaced.into_iter().flatten() {
-            self.write_entry_and_update_hash(key, value)?;
+            self.write_entry(key, value)?;
         }
         let is_key = bucket_name == buckets::KEY;
         let append = patch.append.as_ref().filter(|append| append.bucket == bucket_name);
         if is_key && append.is_none() {
-            self.write_tombstone_if_revision_too_low()?;
+            self.pin_revision()?;
         }
         if let Some(AppendedEntry { key, value, .. }) = append {
             self.counts.versions_written += u64::from(is_key);
-            self.write_entry_and_update_hash(key, value)?;
+            self.write_entry(key, value)?;
         }
         Ok(())
     }
 
     /// Writes an entry of the old database to the new database, unless the options exclude it.
-    fn write_entry_if_selected(&mut self, bucket_name: &[u8], entry: EntryRef<'_>) -> Result<()> {
+    fn copy_entry(&mut self, bucket_name: &[u8], entry: EntryRef<'_>) -> Result<()> {
         match bucket_name {
-            buckets::KEY => self.write_key_version_if_selected(entry),
+            buckets::KEY => self.copy_version(entry),
             buckets::LEASE if self.inputs.rewrite.removals.drop_leases => {
                 self.counts.leases_dropped += 1;
                 Ok(())
             }
-            _ => self.write_entry_and_update_hash(entry.key, entry.value),
+            _ => self.write_entry(entry.key, entry.value),
         }
     }
 
-    fn write_key_version_if_selected(&mut self, entry: EntryRef<'_>) -> Result<()> {
-        let DatabaseRewriteInputs { from, rewrite, revision, .. } = *self.inputs;
+    fn copy_version(&mut self, entry: EntryRef<'_>) -> Result<()> {
+        let RewriteInputs { from, rewrite, revision, .. } = *self.inputs;
         let malformed = |message| {
             let defect = Defect::new("revision-malformed", message).on_page(entry.page).at_offset(entry.offset);
-            corrupt_snapshot_error(from, defect)
+            corrupt_error(from, defect)
         };
-        let at = RevisionKey::parse_database_key(entry.key).map_err(malformed)?;
+        let at = RevisionKey::parse(entry.key).map_err(malformed)?;
         if at.revision.main > revision {
-            self.counts.later_versions_dropped += 1;
+            self.counts.dropped_later += 1;
             return Ok(());
         }
         let kv = KeyValue::parse_message(entry.value).map_err(malformed)?;
-        if !rewrite.should_restore_key(kv.key) {
-            self.counts.excluded_versions_dropped += 1;
+        if !rewrite.includes(kv.key) {
+            self.counts.dropped_excluded += 1;
             return Ok(());
         }
         if self.only_versions.as_ref().is_some_and(|live| !live.contains(kv.key, at.revision)) {
@@ -356,48 +352,48 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
         }
         for (prefix, stats) in rewrite.prefixes.iter().zip(&mut self.counts.by_prefix) {
             if kv.key.starts_with(prefix) {
-                stats.record_key_version(kv.key, at.tombstone);
+                stats.add(kv.key, at.tombstone);
             }
         }
         self.counts.key_versions_written += u64::from(!kv.key.is_empty());
         self.last_written_revision = at.revision.main;
         self.counts.versions_written += 1;
         if rewrite.removals.drop_leases && kv.lease != 0 {
-            self.counts.versions_written_without_lease += 1;
+            self.counts.unleased += 1;
             let mut without_lease = Vec::with_capacity(entry.value.len());
             KeyValue { lease: 0, ..kv }.encode(&mut without_lease);
-            return self.write_entry_and_update_hash(entry.key, &without_lease);
+            return self.write_entry(entry.key, &without_lease);
         }
-        self.write_entry_and_update_hash(entry.key, entry.value)
+        self.write_entry(entry.key, entry.value)
     }
 
     /// Writes a deletion of the empty key at the restored revision, if etcd would otherwise start at a lower revision.
     ///
     /// etcd takes its start revision from the last entry and the last compaction. The last entry of the snapshot may
     /// have been dropped because of `--prefix`, for example.
-    fn write_tombstone_if_revision_too_low(&mut self) -> Result<()> {
+    fn pin_revision(&mut self) -> Result<()> {
         let mut meta = MetaBucketContents::default();
         for (key, value) in self.inputs.changes.replace.get(buckets::META).into_iter().flatten() {
             // A malformed entry of the bucket `meta` is no error here, because the later check of the new database
             // reports it.
-            let _ = meta.parse_and_set_field(key, value);
+            let _ = meta.set_field(key, value);
         }
-        if meta.lowest_start_revision_across_releases(self.last_written_revision) >= self.inputs.revision {
+        if meta.min_start_revision(self.last_written_revision) >= self.inputs.revision {
             return Ok(());
         }
         let key = RevisionKey { revision: Revision { main: self.inputs.revision, sub: 0 }, tombstone: true }.to_bytes();
         self.counts.versions_written += 1;
-        self.write_entry_and_update_hash(&key, &[])
+        self.write_entry(&key, &[])
     }
 
-    fn write_entry_and_update_hash(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    fn write_entry(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.writer.write_entry(key, value).map_err(Error::io("writing", self.inputs.to))?;
         self.written_hash = crc32c::crc32c_append(crc32c::crc32c_append(self.written_hash, key), value);
         Ok(())
     }
 
-    fn count_bytes_and_report_progress(&mut self, entry: EntryRef<'_>) -> Result<()> {
-        let total = self.inputs.database.size_up_to_high_water_mark();
+    fn advance(&mut self, entry: EntryRef<'_>) -> Result<()> {
+        let total = self.inputs.database.size();
         self.bytes_read = self.bytes_read.saturating_add((entry.key.len() + entry.value.len()) as u64).min(total);
         if self.bytes_read - self.bytes_reported >= REPORT_EVERY {
             self.bytes_reported = self.bytes_read;

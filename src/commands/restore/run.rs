@@ -2,19 +2,19 @@
 
 use super::database::{Database, stage_database, verify_database};
 use super::free_space::check_free_space;
-use super::inputs::{CheckedRestoreInputs, RestoreDestination};
-use super::options::{NonEmptyDataDirPolicy, RestoreOptions};
+use super::inputs::{RestoreDestination, RestoreInputs};
+use super::options::{OldDirPolicy, RestoreOptions};
 use super::plan::RestorePlan;
-use super::report::{RestoreReport, build_restore_report, describe_copied_entry};
+use super::report::{RestoreReport, build_report, describe_copy};
 use super::rewrite::RewriteOutcome;
 use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::timing::timed;
-use crate::member::{find_member_lock, verify_raft_files_and_membership};
+use crate::member::{find_member_lock, verify_member_files};
 use crate::repository::Source;
 use crate::snapshot::raft::{snap, wal};
-use crate::storage::disk::{OldDirDeletionError, StagedDir};
+use crate::storage::disk::{DeletionError, StagedDir};
 
 /// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
 /// `move_hooks` before and after the new directory is moved into place.
@@ -25,29 +25,29 @@ pub(super) fn restore_source(
     progress: &dyn Progress,
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
-    let inputs = CheckedRestoreInputs::check_that_source_is_kept(source, destination, options);
+    let inputs = RestoreInputs::new(source, destination, options);
     let inputs =
         timed!("checking the destination", inputs.and_then(|inputs| check_free_space(&inputs).map(|()| inputs)))?;
     if options.dry_run {
-        return timed!("the dry run", simulate_restore(&inputs, progress));
+        return timed!("the dry run", simulate(&inputs, progress));
     }
     let staged = timed!("creating the new directory", StagedMember::create(&inputs))?;
     let database = timed!("copying and verifying the snapshot", stage_database(&staged, progress))?;
-    let written = timed!("writing the member", write_member_files(staged, &database, progress))?;
-    let checked = timed!("verifying the new files", verify_new_member_files(written))?;
-    timed!("moving the directory into place", move_member_and_handle_old_dir(checked, move_hooks, progress))
+    let written = timed!("writing the member", write_member(staged, &database, progress))?;
+    let checked = timed!("verifying the new files", verify_member(written))?;
+    timed!("moving the directory into place", commit(checked, move_hooks, progress))
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
-fn simulate_restore(inputs: &CheckedRestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
+fn simulate(inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
     let database = verify_database(inputs, progress)?;
     let plan = RestorePlan::new(inputs, &database)?;
-    let rewritten = database.snapshot.result_if_database_unchanged(plan.simulate_rewrite_if_needed(progress))?;
-    Ok(build_restore_report(&plan, rewritten.as_ref()))
+    let rewritten = database.snapshot.confirm(plan.simulate(progress))?;
+    Ok(build_report(&plan, rewritten.as_ref()))
 }
 
 /// A new member whose files are written but not yet checked.
-struct UnverifiedStagedMember<'p> {
+struct WrittenMember<'p> {
     staged: StagedMember<'p>,
     plan: RestorePlan<'p>,
     /// Describes the new database, if options such as `--prefix` needed one.
@@ -55,56 +55,51 @@ struct UnverifiedStagedMember<'p> {
 }
 
 /// Replaces the members of the old cluster in the database, and writes the `.snap` file and the WAL.
-fn write_member_files<'p>(
+fn write_member<'p>(
     staged: StagedMember<'p>,
     database: &'p Database,
     progress: &dyn Progress,
-) -> Result<UnverifiedStagedMember<'p>> {
+) -> Result<WrittenMember<'p>> {
     let plan = RestorePlan::new(staged.inputs, database)?;
-    let snap_dir = staged.new_data_dir_proc_fd_path().join("member/snap");
-    let written = plan.patch_or_rewrite_database(&staged.database_file, &snap_dir.join("db"), progress);
-    let rewritten = database.snapshot.result_if_database_unchanged(written)?;
-    snap::write_restored_snap_file(&snap_dir, &plan.membership)?;
-    wal::write_restored_wal(&staged.wal_path, &plan.membership)?;
-    Ok(UnverifiedStagedMember { staged, plan, rewritten })
+    let snap_dir = staged.pinned_path().join("member/snap");
+    let written = plan.write_database(&staged.database_file, &snap_dir.join("db"), progress);
+    let rewritten = database.snapshot.confirm(written)?;
+    snap::write_snap(&snap_dir, &plan.membership)?;
+    wal::write_wal(&staged.wal_path, &plan.membership)?;
+    Ok(WrittenMember { staged, plan, rewritten })
 }
 
 /// A new member whose files are complete and were read back, with the report of the restore.
-struct VerifiedStagedMember<'d> {
+struct VerifiedMember<'d> {
     staged: StagedMember<'d>,
     report: RestoreReport,
 }
 
 /// Reads the files of the new member again. Returns an error if they differ from those that a restore writes.
-fn verify_new_member_files(written: UnverifiedStagedMember<'_>) -> Result<VerifiedStagedMember<'_>> {
-    let UnverifiedStagedMember { staged, plan, rewritten } = written;
-    let defects =
-        verify_raft_files_and_membership(&staged.new_data_dir_proc_fd_path(), &staged.wal_path, &plan.membership)?;
-    staged.inputs.fail_if_member_has_defects(defects)?;
-    Ok(VerifiedStagedMember { report: build_restore_report(&plan, rewritten.as_ref()), staged })
+fn verify_member(written: WrittenMember<'_>) -> Result<VerifiedMember<'_>> {
+    let WrittenMember { staged, plan, rewritten } = written;
+    let defects = verify_member_files(&staged.pinned_path(), &staged.wal_path, &plan.membership)?;
+    staged.inputs.reject_defects(defects)?;
+    Ok(VerifiedMember { report: build_report(&plan, rewritten.as_ref()), staged })
 }
 
 /// Moves the new member to the data directory, and keeps or deletes the old data directory.
-fn move_member_and_handle_old_dir(
-    checked: VerifiedStagedMember<'_>,
-    move_hooks: &dyn MoveHooks,
-    progress: &dyn Progress,
-) -> Result<RestoreReport> {
-    let VerifiedStagedMember { staged, mut report } = checked;
+fn commit(checked: VerifiedMember<'_>, move_hooks: &dyn MoveHooks, progress: &dyn Progress) -> Result<RestoreReport> {
+    let VerifiedMember { staged, mut report } = checked;
     let inputs = staged.inputs;
     let options = inputs.options;
     let size = report.rewritten.as_ref().map_or(report.database_size, |rewritten| rewritten.database_size);
     progress.report_progress(ProgressStage::Sync, 0, Some(size))?;
-    let copied = staged.prepare_dirs_for_move()?;
-    report.steps.extend(copied.iter().map(|name| describe_copied_entry(name)));
-    let should_continue = || progress.should_continue_after_report(ProgressStage::Sync, size, Some(size));
-    let new_dir = staged.move_dirs_into_place(move_hooks, &should_continue)?;
+    let copied = staged.prepare()?;
+    report.steps.extend(copied.iter().map(|name| describe_copy(name)));
+    let should_continue = || progress.proceed(ProgressStage::Sync, size, Some(size));
+    let new_dir = staged.commit(move_hooks, &should_continue)?;
 
     // The new directory is already at its destination, so the restore can't be cancelled any more. A cancellation only
     // stops the deletion of the old directory.
-    report.replaced = new_dir.renamed_old_dir_path();
-    if options.existing == NonEmptyDataDirPolicy::Discard {
-        delete_old_data_dir(&new_dir, &should_continue, &mut report);
+    report.replaced = new_dir.old_dir_path();
+    if options.existing == OldDirPolicy::Discard {
+        discard_old(&new_dir, &should_continue, &mut report);
     }
     if let Some(old_dir) = &report.replaced {
         report.steps.push(format!("keep the old data directory as {}", old_dir.display()));
@@ -118,24 +113,24 @@ fn move_member_and_handle_old_dir(
 
 /// Deletes the old data directory (`--discard-old`), and adds the result to `report`. If the deletion fails, `report`
 /// gets a warning, and the restore is still successful.
-fn delete_old_data_dir(new_dir: &StagedDir, should_continue: &dyn Fn() -> bool, report: &mut RestoreReport) {
+fn discard_old(new_dir: &StagedDir, should_continue: &dyn Fn() -> bool, report: &mut RestoreReport) {
     let Some(old_dir) = &report.replaced else { return };
     // The locks are checked again, because an etcd may have been started in the old data directory just before the new
     // directory replaced it.
     let deleted = if find_member_lock(old_dir, None).is_ok_and(|lock| lock.is_none()) {
-        new_dir.delete_old_dir(should_continue)
+        new_dir.delete_old(should_continue)
     } else {
         let reason = "an etcd uses it; stop that etcd before you delete it".to_owned();
-        Err(OldDirDeletionError { path: old_dir.clone(), is_partly_deleted: false, reason })
+        Err(DeletionError { path: old_dir.clone(), is_partly_deleted: false, reason })
     };
     match deleted {
         Ok(()) => report.steps.push("delete the old data directory".to_owned()),
-        Err(OldDirDeletionError { path, is_partly_deleted: true, reason }) => report.warnings.push(format!(
+        Err(DeletionError { path, is_partly_deleted: true, reason }) => report.warnings.push(format!(
             "the old data directory was only partly deleted: {reason}. The rest is in {}, and the next restore to this \
              data directory deletes it",
             path.display()
         )),
-        Err(OldDirDeletionError { path, reason, .. }) => {
+        Err(DeletionError { path, reason, .. }) => {
             report.warnings.push(format!("the old data directory was kept as {}: {reason}", path.display()));
             return;
         }
@@ -152,7 +147,7 @@ mod tests {
 
     use super::super::{NoMoveHooks, restore};
     use super::*;
-    use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::snapshot::compose::{KeyChange, make_snapshot};
     use crate::snapshot::raft::fixture::create_single_member_config;
     use crate::storage::Location;
 
@@ -165,7 +160,7 @@ mod tests {
     }
 
     impl Progress for CancelAfterSwap<'_> {
-        fn should_continue_after_report(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
+        fn proceed(&self, _: ProgressStage, _: u64, _: Option<u64>) -> bool {
             !self.data_dir.join("member/snap/db").exists()
                 || self.calls.fetch_add(1, Ordering::Relaxed) < self.accepted_calls
         }
@@ -173,15 +168,11 @@ mod tests {
 
     /// Restores over old data and cancels after the swap. Returns the report, the number of progress calls after the
     /// swap, and the names of the old and new directories.
-    fn restore_and_cancel(existing: NonEmptyDataDirPolicy, accepted_calls: u32) -> (RestoreReport, u32, Vec<String>) {
+    fn restore_and_cancel(existing: OldDirPolicy, accepted_calls: u32) -> (RestoreReport, u32, Vec<String>) {
         let dir = tempfile::tempdir().unwrap();
         let (snapshot, data_dir) = (dir.path().join("made.db"), dir.path().join("data"));
-        make_snapshot_and_get_last_revision(
-            &snapshot,
-            &[KeyChange { key: b"key".to_vec(), value: Some(b"value".to_vec()) }],
-        )
-        .unwrap();
-        if existing != NonEmptyDataDirPolicy::Refuse {
+        make_snapshot(&snapshot, &[KeyChange { key: b"key".to_vec(), value: Some(b"value".to_vec()) }]).unwrap();
+        if existing != OldDirPolicy::Refuse {
             fs::create_dir_all(data_dir.join("member/wal")).unwrap();
             fs::write(data_dir.join("member/wal/precious"), b"").unwrap();
         }
@@ -202,17 +193,17 @@ mod tests {
 
     #[test]
     fn cancellation_is_ignored_after_the_swap() {
-        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Refuse, 0);
+        let (report, calls, names) = restore_and_cancel(OldDirPolicy::Refuse, 0);
         assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned()]));
 
-        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Keep, 0);
+        let (report, calls, names) = restore_and_cancel(OldDirPolicy::Keep, 0);
         let kept = report.replaced.unwrap().file_name().unwrap().to_str().unwrap().to_owned();
         assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned(), kept]));
     }
 
     #[test]
     fn cancelling_before_the_deletion_keeps_the_old_directory() {
-        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Discard, 0);
+        let (report, calls, names) = restore_and_cancel(OldDirPolicy::Discard, 0);
 
         let kept = report.replaced.unwrap();
         let warning = format!("the old data directory was kept as {}: the deletion was cancelled", kept.display());
@@ -222,7 +213,7 @@ mod tests {
 
     #[test]
     fn cancelling_the_deletion_reports_the_path_of_the_rest() {
-        let (report, calls, names) = restore_and_cancel(NonEmptyDataDirPolicy::Discard, 2);
+        let (report, calls, names) = restore_and_cancel(OldDirPolicy::Discard, 2);
 
         assert_eq!((report.replaced, calls), (None, 3));
         let [warning] = &report.warnings[..] else { panic!("{:?}", report.warnings) };

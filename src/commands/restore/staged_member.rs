@@ -20,8 +20,8 @@ use crate::base::error::{Error, Result};
 use crate::snapshot::raft::wal;
 use crate::storage::disk::{StagedDir, sync_dir};
 
-use super::extras::copy_extra_files;
-use super::inputs::{CheckedRestoreInputs, DISABLED_SEGMENT, WalDestination};
+use super::extras::copy_extras;
+use super::inputs::{DISABLED_SEGMENT, RestoreInputs, WalDestination};
 
 /// Callbacks that a restore calls just before and just after the new data directory is moved to its destination.
 pub trait MoveHooks {
@@ -49,7 +49,7 @@ impl MoveHooks for NoMoveHooks {}
 
 /// The new data and WAL directories of a restored member, before they are moved into place.
 pub(super) struct StagedMember<'d> {
-    pub(super) inputs: &'d CheckedRestoreInputs<'d>,
+    pub(super) inputs: &'d RestoreInputs<'d>,
     data: StagedDir,
     /// The WAL directory, if it is outside of the data directory.
     separate_wal: Option<StagedDir>,
@@ -61,21 +61,21 @@ pub(super) struct StagedMember<'d> {
 
 impl<'d> StagedMember<'d> {
     /// Creates the new directories with an empty database, an empty WAL directory, and the mode 0700.
-    pub(super) fn create(inputs: &'d CheckedRestoreInputs<'d>) -> Result<Self> {
+    pub(super) fn create(inputs: &'d RestoreInputs<'d>) -> Result<Self> {
         let owner = inputs.options.owner;
         let data = StagedDir::create(inputs.destination.data_dir.clone(), owner)?;
-        let snap_dir = data.new_dir_proc_fd_path().join("member/snap");
-        create_private_dir_and_parents(&snap_dir)?;
+        let snap_dir = data.pinned_path().join("member/snap");
+        create_dirs(&snap_dir)?;
         let (separate_wal, wal_path) = match &inputs.destination.wal_dir {
-            WalDestination::InDataDir(path) => (None, data.new_dir_proc_fd_path().join(path)),
+            WalDestination::InDataDir(path) => (None, data.pinned_path().join(path)),
             WalDestination::Separate(wal_dir) => {
-                let owner = if wal_dir.is_destination_missing() { data.new_owner() } else { owner };
+                let owner = if wal_dir.is_missing() { data.new_owner() } else { owner };
                 let wal = StagedDir::create(wal_dir.clone(), owner)?;
-                let path = wal.new_dir_proc_fd_path();
+                let path = wal.pinned_path();
                 (Some(wal), path)
             }
         };
-        create_private_dir_and_parents(&wal_path)?;
+        create_dirs(&wal_path)?;
         let path = snap_dir.join("db");
         let database_file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
         let database_file = database_file.map_err(Error::io("creating", &path))?;
@@ -84,8 +84,8 @@ impl<'d> StagedMember<'d> {
 
     /// Returns a path of the new data directory that is valid before and after the move to the destination. Only this
     /// process can use the path.
-    pub(super) fn new_data_dir_proc_fd_path(&self) -> PathBuf {
-        self.data.new_dir_proc_fd_path()
+    pub(super) fn pinned_path(&self) -> PathBuf {
+        self.data.pinned_path()
     }
 
     /// Sets the owner of all new files and the mode of the new directories, and syncs them to disk. If the new WAL has
@@ -93,27 +93,23 @@ impl<'d> StagedMember<'d> {
     ///
     /// Then copies the extra files of the old data directory (`copy_entries`), and returns the names of those that
     /// exist.
-    pub(super) fn prepare_dirs_for_move(&self) -> Result<Vec<&str>> {
-        self.data.set_permissions_and_sync()?;
+    pub(super) fn prepare(&self) -> Result<Vec<&str>> {
+        self.data.seal()?;
         if let Some(wal) = &self.separate_wal {
-            disable_wal(&wal.new_dir_proc_fd_path())?;
-            wal.set_permissions_and_sync()?;
+            disable_wal(&wal.pinned_path())?;
+            wal.seal()?;
         }
-        let Some(old_dir) = self.data.dir_to_replace() else { return Ok(Vec::new()) };
+        let Some(old_dir) = self.data.old_dir() else { return Ok(Vec::new()) };
         // The extra files are copied after the owner of all other files was set, because some of them keep the owner of
         // the original.
         let names = &self.inputs.options.copy_entries;
-        copy_extra_files(old_dir, &self.new_data_dir_proc_fd_path(), names, self.data.new_owner())
+        copy_extras(old_dir, &self.pinned_path(), names, self.data.new_owner())
     }
 
     /// Moves the new data and WAL directories to their destinations. Returns the new data directory.
     ///
     /// `should_continue` is called once, before the first change at the destination. It returns false to cancel.
-    pub(super) fn move_dirs_into_place(
-        self,
-        move_hooks: &dyn MoveHooks,
-        should_continue: &dyn Fn() -> bool,
-    ) -> Result<StagedDir> {
+    pub(super) fn commit(self, move_hooks: &dyn MoveHooks, should_continue: &dyn Fn() -> bool) -> Result<StagedDir> {
         let Self { inputs, mut data, mut separate_wal, .. } = self;
         // Syncing the files may have taken minutes. So the restore checks again whether it was cancelled, and whether
         // an etcd was started in the old data directory.
@@ -121,18 +117,18 @@ impl<'d> StagedMember<'d> {
             return Err(Error::Interrupted);
         }
         move_hooks.on_before_move()?;
-        inputs.destination.fail_if_data_dir_in_use(inputs.options)?;
+        inputs.destination.check_unused(inputs.options)?;
         if let Some(wal) = &mut separate_wal {
-            wal.move_to_destination()?;
+            wal.commit()?;
             // The disabled WAL is kept even if this restore fails later. An earlier, killed restore may have left a
             // data directory, and only a disabled WAL prevents etcd from starting with that directory.
             wal.keep_new_dir();
-            wal.sync_parent_dirs()?;
+            wal.sync_parents()?;
         }
-        data.move_to_destination()?;
-        let wal_path = separate_wal.as_ref().map(StagedDir::new_dir_proc_fd_path);
+        data.commit()?;
+        let wal_path = separate_wal.as_ref().map(StagedDir::pinned_path);
         let finish = || {
-            data.sync_parent_dirs()?;
+            data.sync_parents()?;
             wal_path.iter().try_for_each(|path| enable_wal(path))?;
             move_hooks.on_after_move()
         };
@@ -140,7 +136,7 @@ impl<'d> StagedMember<'d> {
             // The new WAL is disabled again, so that etcd can't use it together with the old database. An error of this
             // rename is ignored, because the caller reports the first error.
             let _ = wal_path.iter().try_for_each(|path| disable_wal(path));
-            data.undo_move_to_destination()?;
+            data.roll_back()?;
             return Err(error);
         }
         data.keep_new_dir();
@@ -150,21 +146,21 @@ impl<'d> StagedMember<'d> {
 
 /// Disables the WAL in `wal_dir`, so that etcd refuses to start with the WAL.
 fn disable_wal(wal_dir: &Path) -> Result<()> {
-    rename_file_and_sync_dir(wal_dir, &wal::restored_wal_segment_name(), DISABLED_SEGMENT)
+    rename_durably(wal_dir, &wal::first_segment_name(), DISABLED_SEGMENT)
 }
 
 /// Enables a disabled WAL, so that etcd can start with the WAL.
 fn enable_wal(wal_dir: &Path) -> Result<()> {
-    rename_file_and_sync_dir(wal_dir, DISABLED_SEGMENT, &wal::restored_wal_segment_name())
+    rename_durably(wal_dir, DISABLED_SEGMENT, &wal::first_segment_name())
 }
 
-fn rename_file_and_sync_dir(dir: &Path, from: &str, to: &str) -> Result<()> {
+fn rename_durably(dir: &Path, from: &str, to: &str) -> Result<()> {
     let (from, to) = (dir.join(from), dir.join(to));
     fs::rename(&from, &to).map_err(Error::io("renaming", &from))?;
     sync_dir(dir)
 }
 
 /// Creates the directory `path` and its missing parent directories with the mode 0700.
-fn create_private_dir_and_parents(path: &Path) -> Result<()> {
+fn create_dirs(path: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io("creating", path))
 }

@@ -12,7 +12,7 @@ use std::thread::{Builder, Scope, ScopedJoinHandle};
 const MAX_QUEUED_BUFFERS: usize = 2;
 
 /// A thread that writes the buffers in its queue. It ends after an error, or when the queue is dropped.
-struct BufferWritingThread<'scope> {
+struct WriterThread<'scope> {
     queue: SyncSender<Vec<u8>>,
     thread: ScopedJoinHandle<'scope, io::Result<()>>,
 }
@@ -22,7 +22,7 @@ pub(super) struct BackgroundWriter<'scope, 'env> {
     file: &'env File,
     scope: &'scope Scope<'scope, 'env>,
     /// `None` if all bytes are written.
-    running: Option<BufferWritingThread<'scope>>,
+    running: Option<WriterThread<'scope>>,
 }
 
 impl<'scope, 'env> BackgroundWriter<'scope, 'env> {
@@ -37,7 +37,7 @@ impl Write for BackgroundWriter<'_, '_> {
             let ((queue, buffers), mut file) = (sync_channel::<Vec<u8>>(MAX_QUEUED_BUFFERS), self.file);
             let write_buffers = move || buffers.iter().try_for_each(|buffer| file.write_all(&buffer));
             let thread = Builder::new().name("dcos-etcd-write".to_owned()).spawn_scoped(self.scope, write_buffers)?;
-            self.running = Some(BufferWritingThread { queue, thread });
+            self.running = Some(WriterThread { queue, thread });
         }
         if self.running.as_ref().is_some_and(|running| running.queue.send(bytes.to_vec()).is_err()) {
             // The thread has ended with an error, which `flush` returns.
@@ -47,7 +47,7 @@ impl Write for BackgroundWriter<'_, '_> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let Some(BufferWritingThread { queue, thread }) = self.running.take() else { return Ok(()) };
+        let Some(WriterThread { queue, thread }) = self.running.take() else { return Ok(()) };
         drop(queue);
         thread.join().unwrap_or_else(|panic| resume_unwind(panic))
     }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bbolt::{EntryMap, ReadError};
 
 use super::change_file::RecordedRevision;
-use crate::base::facts::are_different_clusters;
+use crate::base::facts::clusters_differ;
 use crate::snapshot::schema::{KeyValue, buckets};
 use crate::snapshot::verify::VerifiedSnapshot;
 
@@ -16,23 +16,23 @@ pub(super) struct BackupComparison<'a> {
     /// Keys whose last compared change is not in the backup. A compaction removes a put only if its key was changed
     /// again before the compaction. So if this set is not empty after the last change, the backup belongs to another
     /// history.
-    keys_with_removed_change: BTreeSet<Vec<u8>>,
+    compacted_keys: BTreeSet<Vec<u8>>,
 }
 
 impl<'a> BackupComparison<'a> {
     pub(super) fn new(backup: &'a VerifiedSnapshot) -> Self {
-        Self { backup, keys_with_removed_change: BTreeSet::new() }
+        Self { backup, compacted_keys: BTreeSet::new() }
     }
 
     /// Compares the next recorded revision with the backup. Each revision must be passed once, in ascending order.
     /// Returns false if the backup has other changes at this revision, or if it lacks a change that is newer than its
     /// last compaction.
-    pub(super) fn compare_next_revision(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, ReadError> {
+    pub(super) fn compare(&mut self, recorded: &RecordedRevision<'_>) -> Result<bool, ReadError> {
         // Sub-revisions are not compared, because a restore with `--exclude-prefix` leaves holes between them.
-        let mut backup_values = self.read_entries_of_revision(recorded.revision)?.into_values().peekable();
+        let mut backup_values = self.entries_at(recorded.revision)?.into_values().peekable();
         let compact_revision = self.backup.contents().meta.compact_revision();
         let is_compacted = compact_revision.is_some_and(|compacted| recorded.revision <= compacted);
-        for (at, stored_value) in recorded.key_bucket_entries() {
+        for (at, stored_value) in recorded.entries() {
             let is_in_backup = backup_values.next_if(|value| value == stored_value).is_some();
             match (is_compacted, is_in_backup) {
                 (false, true) => continue,
@@ -41,16 +41,16 @@ impl<'a> BackupComparison<'a> {
             }
             let Ok(kv) = KeyValue::parse_message(stored_value) else { return Ok(false) };
             if is_in_backup || at.tombstone {
-                self.keys_with_removed_change.remove(kv.key);
+                self.compacted_keys.remove(kv.key);
             } else {
-                self.keys_with_removed_change.insert(kv.key.to_vec());
+                self.compacted_keys.insert(kv.key.to_vec());
             }
         }
         Ok(backup_values.next().is_none())
     }
 
     /// Reads the entries of bucket `key` that have the main revision `revision`.
-    fn read_entries_of_revision(&self, revision: i64) -> Result<EntryMap, ReadError> {
+    fn entries_at(&self, revision: i64) -> Result<EntryMap, ReadError> {
         let (database, mut entries) = (self.backup.database(), EntryMap::new());
         let Some(bucket) = database.bucket(buckets::KEY)? else { return Ok(entries) };
         // Each database key begins with its main revision.
@@ -71,7 +71,7 @@ impl<'a> BackupComparison<'a> {
     /// the old one, and differs only in its id.
     pub(super) fn has_same_history(&self, recorded_cluster_id: &str) -> bool {
         let backup_id = self.backup.manifest().map_or("", |manifest| &manifest.cluster_id);
-        self.keys_with_removed_change.is_empty() && !are_different_clusters(backup_id, recorded_cluster_id)
+        self.compacted_keys.is_empty() && !clusters_differ(backup_id, recorded_cluster_id)
     }
 }
 
@@ -110,14 +110,14 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), build_database(4096, &contents).unwrap()).unwrap();
         let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
-        VerifiedSnapshot::open_and_verify(&Location::local(file.path()), &options, &NoProgress).unwrap()
+        VerifiedSnapshot::open(&Location::local(file.path()), &options, &NoProgress).unwrap()
     }
 
     #[test]
     fn only_known_ids_show_another_cluster() {
-        assert!(are_different_clusters("a1", "b2"));
+        assert!(clusters_differ("a1", "b2"));
         for (a, b) in [("a1", "a1"), ("0", "a1"), ("a1", "0"), ("", "a1")] {
-            assert!(!are_different_clusters(a, b), "{a} {b}");
+            assert!(!clusters_differ(a, b), "{a} {b}");
         }
     }
 
@@ -132,7 +132,7 @@ mod tests {
             for (revision, stored_value) in (2..).zip([&encode_put(key, 2, 2, 1), &in_backup[0], &in_backup[1]]) {
                 let changes = vec![RecordedChange { is_deletion: false, stored_value }];
                 let recorded = RecordedRevision { revision, changes, encoded: &[] };
-                assert!(comparison.compare_next_revision(&recorded).unwrap());
+                assert!(comparison.compare(&recorded).unwrap());
             }
 
             assert_eq!(comparison.has_same_history("a1"), is_same_history);

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::base::facts::AuthStatus;
-use crate::snapshot::schema::proto::{append_varint, split_first_varint};
+use crate::snapshot::schema::proto::{append_varint, split_varint};
 use crate::snapshot::schema::{Revision, RevisionKey};
 
 /// Version of the file format. This release reads only this version.
@@ -71,7 +71,7 @@ pub struct ChangeFileHeader {
 impl ChangeFileHeader {
     /// Returns the last revision that was received at `unix_millis` or earlier, or the revision before the file.
     #[must_use]
-    pub fn find_last_revision_at(&self, unix_millis: u64) -> i64 {
+    pub fn revision_at(&self, unix_millis: u64) -> i64 {
         let last = self.arrivals.iter().rposition(|(_, arrival)| *arrival <= unix_millis);
         let next = self.arrivals.get(last.map_or(0, |last| last + 1));
         match last.and_then(|last| self.arrivals.get(last)) {
@@ -83,12 +83,12 @@ impl ChangeFileHeader {
 
     /// Returns whether a revision may have been written at `unix_millis` or earlier, although it was received later.
     #[must_use]
-    pub fn can_have_been_written_by(&self, unix_millis: u64, revision: i64) -> bool {
+    pub fn may_exist_at(&self, unix_millis: u64, revision: i64) -> bool {
         self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
     /// Stores that revisions were received late. `late.first` must not be below the start of the last stored range.
-    pub fn add_late_revisions(&mut self, late: LateRevisions) {
+    pub fn add_late(&mut self, late: LateRevisions) {
         match self.late.last_mut() {
             Some(stored) if stored.written_after == late.written_after && late.first <= stored.last + 1 => {
                 stored.last = stored.last.max(late.last);
@@ -100,10 +100,10 @@ impl ChangeFileHeader {
     /// Adds the TTLs that apply up to `revision` to those of earlier files.
     pub(super) fn collect_ttls(&self, revision: i64, ttls: &mut BTreeMap<i64, i64>) {
         if self.lease_steps.is_empty() {
-            add_lease_ttls(ttls, &self.leases);
+            merge_ttls(ttls, &self.leases);
         }
         for (_, step) in self.lease_steps.iter().filter(|(first, _)| *first <= revision) {
-            add_lease_ttls(ttls, step);
+            merge_ttls(ttls, step);
         }
     }
 
@@ -121,7 +121,7 @@ impl ChangeFileHeader {
         self.late.dedup();
         let mut step = next.leases.clone();
         step.retain(|id, ttl| self.leases.get(id) != Some(ttl));
-        add_lease_ttls(&mut self.leases, &step);
+        merge_ttls(&mut self.leases, &step);
         self.lease_steps.extend((!step.is_empty()).then_some((next.first_revision, step)));
         self.auth.extend(&next.auth);
         self.auth.dedup_by_key(|(_, status)| *status);
@@ -134,7 +134,7 @@ impl ChangeFileHeader {
 
 /// Copies the TTLs of leases from `new_ttls` to `known_ttls`. A new TTL of 0 means that the lease has expired, and does
 /// not replace a known TTL.
-fn add_lease_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTreeMap<i64, i64>) {
+fn merge_ttls(known_ttls: &mut BTreeMap<i64, i64>, new_ttls: &BTreeMap<i64, i64>) {
     for (id, ttl) in new_ttls {
         let known = known_ttls.entry(*id).or_default();
         if *ttl > 0 {
@@ -206,7 +206,7 @@ pub struct RecordedRevision<'a> {
 
 impl<'a> RecordedRevision<'a> {
     /// Returns the key and the value that etcd stores in bucket `key` for each change.
-    pub(super) fn key_bucket_entries(&self) -> impl Iterator<Item = (RevisionKey, &'a [u8])> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (RevisionKey, &'a [u8])> {
         (0..).zip(&self.changes).map(|(sub, change)| {
             let revision = Revision { main: self.revision, sub };
             (RevisionKey { revision, tombstone: change.is_deletion }, change.stored_value)
@@ -214,7 +214,7 @@ impl<'a> RecordedRevision<'a> {
     }
 }
 
-/// Encodes all changes of one revision for [`ChangeFile::append_encoded_revision`].
+/// Encodes all changes of one revision for [`ChangeFile::append`].
 pub fn encode_revision<'a>(changes: impl IntoIterator<Item = RecordedChange<'a>>) -> Vec<u8> {
     let mut encoded = vec![0; LENGTH_PREFIX_LEN];
     for RecordedChange { is_deletion, stored_value } in changes {
@@ -234,8 +234,8 @@ pub(super) fn decode_revision(revision: i64, encoded: &[u8]) -> Result<RecordedR
     let mut rest = encoded.get(LENGTH_PREFIX_LEN..).filter(|rest| !rest.is_empty()).ok_or("it has no changes")?;
     let mut changes = Vec::new();
     while !rest.is_empty() {
-        let (kind, after_kind) = split_first_varint(rest)?;
-        let (len, after_len) = split_first_varint(after_kind)?;
+        let (kind, after_kind) = split_varint(rest)?;
+        let (len, after_len) = split_varint(after_kind)?;
         let len = usize::try_from(len).map_err(|_| "a value is too long")?;
         let (stored_value, after_value) = after_len.split_at_checked(len).ok_or("a value is cut short")?;
         let is_deletion = match kind {
@@ -264,14 +264,14 @@ impl ChangeFile {
     }
 
     /// Appends the next revision, which [`encode_revision`] has encoded.
-    pub fn append_encoded_revision(&mut self, encoded: &[u8]) {
+    pub fn append(&mut self, encoded: &[u8]) {
         self.header.last_revision += 1;
         self.encoded_revisions.extend_from_slice(encoded);
     }
 
     /// Returns the length of the changes in bytes, without compression.
     #[must_use]
-    pub fn encoded_changes_len(&self) -> usize {
+    pub fn encoded_len(&self) -> usize {
         self.encoded_revisions.len()
     }
 }
@@ -285,8 +285,7 @@ mod tests {
         let arrivals = vec![(5, 1000), (8, 1200), (9, 3000)];
         let header = ChangeFileHeader { first_revision: 5, last_revision: 11, arrivals, ..ChangeFileHeader::default() };
 
-        let found =
-            [999, 1000, 1099, 1100, 1200, 1300, 2999, 3050, 9000].map(|time| header.find_last_revision_at(time));
+        let found = [999, 1000, 1099, 1100, 1200, 1300, 2999, 3050, 9000].map(|time| header.revision_at(time));
 
         assert_eq!(found, [4, 5, 5, 7, 8, 8, 8, 9, 11]);
     }
@@ -312,7 +311,7 @@ mod tests {
         let mut header = ChangeFileHeader::default();
 
         for late in [(5, 9, 1000), (5, 9, 1000), (10, 10, 1000), (12, 12, 1000), (13, 13, 2000)] {
-            header.add_late_revisions(make_late(late));
+            header.add_late(make_late(late));
         }
 
         assert_eq!(header.late, [(5, 10, 1000), (12, 12, 1000), (13, 13, 2000)].map(make_late));

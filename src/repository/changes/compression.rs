@@ -41,12 +41,12 @@ const MAX_TIME: u64 = 253_402_300_799_999;
 impl ChangeFile {
     /// Returns the bytes of the stored file.
     pub fn compress(&self) -> io::Result<Vec<u8>> {
-        encode_change_file(&self.header, &[&zstd::bulk::compress(&self.encoded_revisions, ZSTD_LEVEL)?])
+        encode_file(&self.header, &[&zstd::bulk::compress(&self.encoded_revisions, ZSTD_LEVEL)?])
     }
 }
 
 /// Returns the bytes of a stored file. `frame_parts` are the parts of the zstd frame with the revisions.
-fn encode_change_file(header: &ChangeFileHeader, frame_parts: &[&[u8]]) -> io::Result<Vec<u8>> {
+fn encode_file(header: &ChangeFileHeader, frame_parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     let mut hasher = blake3::Hasher::new();
     for part in frame_parts {
         hasher.update(part);
@@ -63,7 +63,7 @@ fn encode_change_file(header: &ChangeFileHeader, frame_parts: &[&[u8]]) -> io::R
 pub struct MergedChangeFile {
     header: ChangeFileHeader,
     encoder: Encoder<'static, Vec<u8>>,
-    encoded_changes_len: usize,
+    encoded_len: usize,
 }
 
 impl MergedChangeFile {
@@ -73,7 +73,7 @@ impl MergedChangeFile {
         encoder.long_distance_matching(true)?;
         encoder.window_log(ZSTD_WINDOW_LOG)?;
         let header = ChangeFile::new(first.header.cluster_id.clone(), first.header.first_revision).header;
-        let mut merged = Self { header, encoder, encoded_changes_len: 0 };
+        let mut merged = Self { header, encoder, encoded_len: 0 };
         merged.append_file(first)?;
         Ok(merged)
     }
@@ -81,33 +81,33 @@ impl MergedChangeFile {
     /// Appends the changes in `next`. Its first revision must follow the last revision of the merged file.
     pub fn append_file(&mut self, next: &ChangeFile) -> io::Result<()> {
         self.header.append_header(&next.header);
-        self.encoded_changes_len += next.encoded_changes_len();
+        self.encoded_len += next.encoded_len();
         self.encoder.write_all(&next.encoded_revisions)?;
         self.encoder.flush()
     }
 
     /// Returns the length of the changes in bytes, without compression.
     #[must_use]
-    pub fn encoded_changes_len(&self) -> usize {
-        self.encoded_changes_len
+    pub fn encoded_len(&self) -> usize {
+        self.encoded_len
     }
 
     /// Returns the length of the compressed changes in bytes.
     #[must_use]
-    pub fn compressed_changes_len(&self) -> usize {
+    pub fn compressed_len(&self) -> usize {
         self.encoder.get_ref().len()
     }
 
     /// Returns the bytes of a stored file with all changes so far.
     pub fn to_bytes(&self) -> io::Result<Vec<u8>> {
         // Only the copy of the frame is ended, so that more changes can be appended.
-        encode_change_file(&self.header, &[self.encoder.get_ref(), &ZSTD_FRAME_END])
+        encode_file(&self.header, &[self.encoder.get_ref(), &ZSTD_FRAME_END])
     }
 }
 
 /// A stored change file that was read and checked. Its revisions are still compressed.
 #[derive(Debug)]
-pub struct CompressedChangeFile {
+pub struct CompressedFile {
     /// Description of the changes.
     pub header: ChangeFileHeader,
     path: PathBuf,
@@ -116,19 +116,19 @@ pub struct CompressedChangeFile {
     revisions_offset: usize,
 }
 
-impl CompressedChangeFile {
+impl CompressedFile {
     /// Parses the header of a stored file, and compares the hash of its revisions. `path` is used in error messages.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the file is damaged, has an unknown format, or is not a change file.
-    pub fn parse_and_check(path: &Path, content: Vec<u8>) -> Result<Self> {
+    pub fn parse(path: &Path, content: Vec<u8>) -> Result<Self> {
         let (mut rest, mut line) = (content.as_slice(), Vec::new());
         Decoder::with_buffer(&mut rest)
             .and_then(|decoder| decoder.single_frame().take(MAX_PART_LEN).read_to_end(&mut line))
-            .map_err(|error| corrupt_file_error(path, format!("it can't be decompressed: {error}")))?;
-        let header = parse_header(&line).map_err(|reason| corrupt_file_error(path, reason))?;
+            .map_err(|error| corrupt_error(path, format!("it can't be decompressed: {error}")))?;
+        let header = parse_header(&line).map_err(|reason| corrupt_error(path, reason))?;
         if blake3::hash(rest).to_hex().as_str() != header.blake3 {
-            return Err(corrupt_file_error(path, "its changes do not have the hash in its header"));
+            return Err(corrupt_error(path, "its changes do not have the hash in its header"));
         }
         Ok(Self { header, path: path.to_owned(), revisions_offset: content.len() - rest.len(), content })
     }
@@ -147,12 +147,12 @@ impl CompressedChangeFile {
         last_revision: i64,
         visit: impl FnMut(&RecordedRevision<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.visit_revisions_with_context(&mut DCtx::create(), last_revision, visit)
+        self.visit_revisions_with(&mut DCtx::create(), last_revision, visit)
     }
 
     /// Does the same as [`visit_revisions`](Self::visit_revisions). It is faster to use one `zstd_context` for many
     /// files, because its buffer has 32 MiB.
-    pub(super) fn visit_revisions_with_context(
+    pub(super) fn visit_revisions_with(
         &self,
         zstd_context: &mut DCtx<'static>,
         last_revision: i64,
@@ -163,20 +163,19 @@ impl CompressedChangeFile {
         decoder.window_log_max(ZSTD_WINDOW_LOG).map_err(Error::io("reading", &self.path))?;
         let (mut reader, mut encoded) = (BufReader::with_capacity(128 << 10, decoder), Vec::new());
         for revision in self.header.first_revision..=self.header.last_revision.min(last_revision) {
-            let damaged =
-                |reason: &str| corrupt_file_error(&self.path, format!("revision {revision} is damaged: {reason}"));
-            read_encoded_revision(&mut reader, &mut encoded).map_err(|error| damaged(&error.to_string()))?;
+            let damaged = |reason: &str| corrupt_error(&self.path, format!("revision {revision} is damaged: {reason}"));
+            read_revision(&mut reader, &mut encoded).map_err(|error| damaged(&error.to_string()))?;
             visit(&decode_revision(revision, &encoded).map_err(damaged)?)?;
         }
         if last_revision >= self.header.last_revision && !reader.fill_buf().is_ok_and(<[u8]>::is_empty) {
-            return Err(corrupt_file_error(&self.path, "it has data after its last revision"));
+            return Err(corrupt_error(&self.path, "it has data after its last revision"));
         }
         Ok(())
     }
 }
 
 /// Replaces the content of `encoded` with the next revision in `reader`.
-fn read_encoded_revision(reader: &mut impl Read, encoded: &mut Vec<u8>) -> io::Result<()> {
+fn read_revision(reader: &mut impl Read, encoded: &mut Vec<u8>) -> io::Result<()> {
     let mut prefix = [0; LENGTH_PREFIX_LEN];
     reader.read_exact(&mut prefix)?;
     let len = u64::from(u32::from_le_bytes(prefix));
@@ -218,7 +217,7 @@ fn parse_header(line: &[u8]) -> std::result::Result<ChangeFileHeader, String> {
 }
 
 /// Creates the error for a damaged change file.
-pub(super) fn corrupt_file_error(path: &Path, message: impl Into<String>) -> Error {
+pub(super) fn corrupt_error(path: &Path, message: impl Into<String>) -> Error {
     Error::Corrupt { path: path.to_owned(), defects: vec![Defect::new("change-file", message)] }
 }
 
@@ -238,13 +237,13 @@ mod tests {
             let changes = changes
                 .iter()
                 .map(|(is_deletion, stored_value)| RecordedChange { is_deletion: *is_deletion, stored_value });
-            file.append_encoded_revision(&encode_revision(changes));
+            file.append(&encode_revision(changes));
         }
         file
     }
 
     fn read(content: Vec<u8>) -> Result<(ChangeFileHeader, Vec<ChangesOfRevision>)> {
-        let file = CompressedChangeFile::parse_and_check(Path::new("changes.zst"), content)?;
+        let file = CompressedFile::parse(Path::new("changes.zst"), content)?;
         let mut revisions = Vec::new();
         file.visit_revisions(i64::MAX, |found| {
             assert_eq!(found.revision, file.header.first_revision + i64::try_from(revisions.len()).unwrap());

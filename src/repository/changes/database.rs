@@ -17,7 +17,7 @@ use super::change_file::MemberHash;
 use super::file_list::ChangeFileName;
 use super::key_states::LiveKeyTracker;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
-use crate::base::error::{CHANGES_MISSING, Error, Result, convert_read_error};
+use crate::base::error::{CHANGES_MISSING, Error, Result, read_error};
 use crate::base::facts::AuthStatus;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
@@ -100,7 +100,7 @@ impl AuthChange {
 impl BuiltDatabaseFacts {
     /// Describes the comparison with the hash of the cluster, as a step of a restore.
     #[must_use]
-    pub fn describe_hash_comparison(&self) -> String {
+    pub fn hash_step(&self) -> String {
         match self.hashed_revision {
             Some(revision) => format!("compare the keys up to revision {revision} with the hash from the cluster"),
             None => "check that no change is missing; no hash from the cluster applies to this revision".to_owned(),
@@ -139,7 +139,7 @@ type EntryVisitor<'a> = dyn FnMut(&EntryWithSource<'_>) -> Result<()> + 'a;
 
 /// Values from the headers of the change files, which are needed to write and check a new database.
 #[derive(Default)]
-struct ChangeHeaderSummary {
+struct HeaderSummary {
     /// Recorded times to live of leases.
     lease_ttls: BTreeMap<i64, i64>,
     /// Hashes that members of the cluster have computed, oldest first.
@@ -158,7 +158,7 @@ impl BackupWithChanges<'_> {
     /// [`Error::Corrupt`] if a check fails. If the changes do not belong to the backup, its defect has the code
     /// [`OTHER_HISTORY`].
     pub fn write_database(&self, empty_file: &File, progress: &dyn Progress) -> Result<BuiltDatabaseFacts> {
-        let compact_revision = self.find_last_compaction()?;
+        let compact_revision = self.last_compaction()?;
         let is_compaction_in_backup = self.backup.contents().meta.compact_revision() == Some(compact_revision);
         let new_compaction = if is_compaction_in_backup { 0 } else { compact_revision };
         let mut states = LiveKeyTracker::new(new_compaction);
@@ -169,7 +169,7 @@ impl BackupWithChanges<'_> {
         let (headers, leases_without_ttl) = thread::scope(|scope| {
             self.write_buckets(new_compaction, states, BackgroundWriter::new(empty_file, scope), progress)
         })?;
-        let hash = headers.find_newest_comparable_hash(compact_revision, self.revision);
+        let hash = headers.newest_hash(compact_revision, self.revision);
         if let Some(expected) = hash {
             self.compare_hash(expected, empty_file, progress)?;
         }
@@ -179,7 +179,7 @@ impl BackupWithChanges<'_> {
     }
 
     fn backup_auth(&self) -> Result<AuthStatus> {
-        let entries = self.read_backup_entries(buckets::AUTH)?;
+        let entries = self.backup_entries(buckets::AUTH)?;
         let revision = entries.get(buckets::AUTH_REVISION).and_then(|value| value.as_slice().try_into().ok());
         Ok(AuthStatus { enabled: self.backup.contents().auth_enabled, revision: revision.map(u64::from_be_bytes) })
     }
@@ -190,12 +190,12 @@ impl BackupWithChanges<'_> {
     ///
     /// # Errors
     /// The errors of [`write_database`](Self::write_database).
-    pub fn check_that_backup_contains_changes(&self, progress: &dyn Progress) -> Result<()> {
-        self.check_and_visit_changes_after_backup(self.revision, progress, &mut |_| Ok(())).map(drop)
+    pub fn check_history(&self, progress: &dyn Progress) -> Result<()> {
+        self.visit_changes(self.revision, progress, &mut |_| Ok(())).map(drop)
     }
 
     /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.
-    fn find_last_compaction(&self) -> Result<i64> {
+    fn last_compaction(&self) -> Result<i64> {
         let meta = &self.backup.contents().meta;
         let in_backup = meta.compact_revision().unwrap_or_default();
         let Some(last_file) = self.change_files.last() else { return Ok(in_backup) };
@@ -205,7 +205,7 @@ impl BackupWithChanges<'_> {
         let newest_found = header.compactions.iter().map(|found| found.revision).fold(1, i64::max);
         if header.has_all_compactions && in_backup > newest_found {
             let message = format!("it was compacted at revision {in_backup}, but the cluster with the changes was not");
-            return Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)));
+            return Err(self.corrupt_backup(Defect::new(OTHER_HISTORY, message)));
         }
         if self.keep_history {
             return Ok(in_backup);
@@ -225,26 +225,21 @@ impl BackupWithChanges<'_> {
         last_revision: i64,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
-    ) -> Result<ChangeHeaderSummary> {
-        self.visit_backup_entries(last_revision, progress, visit)?;
+    ) -> Result<HeaderSummary> {
+        self.visit_backup(last_revision, progress, visit)?;
         if last_revision <= self.backup.contents().current_revision() {
-            return Ok(ChangeHeaderSummary::default());
+            return Ok(HeaderSummary::default());
         }
-        self.check_and_visit_changes_after_backup(last_revision, progress, visit)
+        self.visit_changes(last_revision, progress, visit)
     }
 
-    fn visit_backup_entries(
-        &self,
-        last_revision: i64,
-        progress: &dyn Progress,
-        visit: &mut EntryVisitor<'_>,
-    ) -> Result<()> {
+    fn visit_backup(&self, last_revision: i64, progress: &dyn Progress, visit: &mut EntryVisitor<'_>) -> Result<()> {
         let database = self.backup.database();
-        let total = database.size_up_to_high_water_mark();
+        let total = database.size();
         let (mut done, mut next_report, mut failed) = (0, 0, None);
         let mut visit_entry = |entry: EntryRef<'_>| -> Result<ControlFlow<()>> {
-            let at = RevisionKey::parse_database_key(entry.key)
-                .map_err(|message| self.corrupt_backup_error(Defect::new("revision-malformed", message)))?;
+            let at = RevisionKey::parse(entry.key)
+                .map_err(|message| self.corrupt_backup(Defect::new("revision-malformed", message)))?;
             if at.revision.main > last_revision {
                 return Ok(ControlFlow::Break(()));
             }
@@ -256,25 +251,25 @@ impl BackupWithChanges<'_> {
             }
             Ok(ControlFlow::Continue(()))
         };
-        let Some(bucket) = self.find_backup_bucket(buckets::KEY)? else { return Ok(()) };
+        let Some(bucket) = self.backup_bucket(buckets::KEY)? else { return Ok(()) };
         let visited = database.for_each_entry(&bucket, &mut |entry| {
             visit_entry(entry).unwrap_or_else(|error| {
                 failed = Some(error);
                 ControlFlow::Break(())
             })
         });
-        visited.map_err(|error| self.backup_read_error(error))?;
+        visited.map_err(|error| self.read_error(error))?;
         failed.map_or(Ok(()), Err)
     }
 
     /// Calls `visit` for all changes after the backup, up to `last_revision`. Checks that no revision is missing, and
     /// that the last revisions of the backup are the same in the change files.
-    fn check_and_visit_changes_after_backup(
+    fn visit_changes(
         &self,
         last_revision: i64,
         progress: &dyn Progress,
         visit: &mut EntryVisitor<'_>,
-    ) -> Result<ChangeHeaderSummary> {
+    ) -> Result<HeaderSummary> {
         let backup_revision = self.backup.contents().current_revision();
         let last_compared = backup_revision.min(last_revision);
         let first_compared = last_compared + 1 - COMPARED_REVISIONS;
@@ -284,13 +279,13 @@ impl BackupWithChanges<'_> {
             let (first, last) = (backup_revision + 1, next_revision - 1);
             let message =
                 format!("it ends at revision {backup_revision}, and the changes {first} to {last} are missing");
-            return Err(self.corrupt_backup_error(Defect::new(CHANGES_MISSING, message)));
+            return Err(self.corrupt_backup(Defect::new(CHANGES_MISSING, message)));
         }
         let needed_files = self.change_files.partition_point(|file| file.first_revision <= last_revision);
         let needed_files = self.change_files.get(..needed_files).unwrap_or_default();
         let (mut read_bytes, mut zstd_context) = (0, DCtx::create());
-        let mut headers = ChangeHeaderSummary::default();
-        self.change_log.read_files_ahead(needed_files, self.identities, &mut |name, file| {
+        let mut headers = HeaderSummary::default();
+        self.change_log.for_each_file(needed_files, self.identities, &mut |name, file| {
             read_bytes += file.compressed_len();
             progress.report_progress(ProgressStage::Read, read_bytes, None)?;
             file.header.collect_ttls(last_revision, &mut headers.lease_ttls);
@@ -298,7 +293,7 @@ impl BackupWithChanges<'_> {
                 headers.auth = file.header.auth_at(last_revision).or(headers.auth);
             }
             headers.hashes.extend_from_slice(&file.header.hashes);
-            file.visit_revisions_with_context(&mut zstd_context, last_revision, |recorded| {
+            file.visit_revisions_with(&mut zstd_context, last_revision, |recorded| {
                 let revision = recorded.revision;
                 if revision != next_revision {
                     let message = format!("the changes of revision {next_revision} are missing before it");
@@ -313,10 +308,10 @@ impl BackupWithChanges<'_> {
                     self.corrupt_error(Some(name), Defect::new(OTHER_HISTORY, message))
                 };
                 if revision > backup_revision {
-                    for (at, stored_value) in recorded.key_bucket_entries() {
+                    for (at, stored_value) in recorded.entries() {
                         visit(&EntryWithSource { at, stored_value, change_file: Some(name) })?;
                     }
-                } else if !comparison.compare_next_revision(recorded).map_err(|error| self.backup_read_error(error))? {
+                } else if !comparison.compare(recorded).map_err(|error| self.read_error(error))? {
                     return Err(other_history("the backup has another change with this revision"));
                 }
                 if revision >= last_compared && !comparison.has_same_history(&file.header.cluster_id) {
@@ -327,7 +322,7 @@ impl BackupWithChanges<'_> {
         })?;
         if next_revision <= last_revision {
             let message = format!("the changes of revision {next_revision} and later ones are missing");
-            return Err(self.corrupt_backup_error(Defect::new(CHANGES_MISSING, message)));
+            return Err(self.corrupt_backup(Defect::new(CHANGES_MISSING, message)));
         }
         Ok(headers)
     }
@@ -341,10 +336,10 @@ impl BackupWithChanges<'_> {
         };
         let kv = KeyValue::parse_message(stored_value).map_err(|reason| corrupt("value-malformed", &reason))?;
         if change_file.is_none() {
-            states.add_backup_entry_without_check(at, &kv);
+            states.add_unchecked(at, &kv);
             return Ok(());
         }
-        states.check_and_add_entry(at, &kv).map_err(|reason| corrupt(OTHER_HISTORY, reason))
+        states.add(at, &kv).map_err(|reason| corrupt(OTHER_HISTORY, reason))
     }
 
     /// Writes all buckets of the new database. `states` already contains the entries up to `new_compaction`. Later
@@ -356,14 +351,14 @@ impl BackupWithChanges<'_> {
         mut states: LiveKeyTracker,
         output: impl Write + Seek,
         progress: &dyn Progress,
-    ) -> Result<(ChangeHeaderSummary, Vec<i64>)> {
+    ) -> Result<(HeaderSummary, Vec<i64>)> {
         let write_error = |error| Error::io("writing the database of", self.backup.path())(error);
         let database = self.backup.database();
         let mut writer = NewDatabaseWriter::new(output, database.meta().page_size);
-        let buckets = database.buckets().map_err(|error| self.backup_read_error(error))?;
+        let buckets = database.buckets().map_err(|error| self.read_error(error))?;
         let mut names: BTreeSet<&[u8]> = buckets.iter().map(Bucket::name).collect();
         names.extend([buckets::LEASE, buckets::META]);
-        let (mut headers, mut leases_without_ttl) = (ChangeHeaderSummary::default(), Vec::new());
+        let (mut headers, mut leases_without_ttl) = (HeaderSummary::default(), Vec::new());
         for name in names {
             writer.begin_bucket(name, 0).map_err(write_error)?;
             if name == buckets::KEY {
@@ -373,19 +368,18 @@ impl BackupWithChanges<'_> {
                         self.add_entry(&mut states, entry)?;
                     }
                     entry_count += 1;
-                    if states.is_kept_by_compaction(entry_count - 1) {
+                    if states.is_kept(entry_count - 1) {
                         writer.write_entry(&entry.at.to_bytes(), entry.stored_value).map_err(write_error)?;
                     }
                     Ok(())
                 })?;
                 continue;
             }
-            let mut entries = self.read_backup_entries(name)?;
+            let mut entries = self.backup_entries(name)?;
             match name {
                 // This bucket comes after bucket `key`, so all leases of live keys are known.
                 buckets::LEASE => {
-                    leases_without_ttl =
-                        add_or_update_leases(&mut entries, &states.leases_of_live_keys(), &headers.lease_ttls);
+                    leases_without_ttl = merge_leases(&mut entries, &states.leases(), &headers.lease_ttls);
                 }
                 buckets::META => set_compact_revision(&mut entries, new_compaction),
                 _ => {}
@@ -394,27 +388,27 @@ impl BackupWithChanges<'_> {
                 writer.write_entry(key, value).map_err(write_error)?;
             }
         }
-        writer.write_remaining_pages_and_metas(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)?;
+        writer.finish(0).and_then(|(mut output, _)| output.flush()).map_err(write_error)?;
         Ok((headers, leases_without_ttl))
     }
 
-    fn find_backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
-        self.backup.database().bucket(name).map_err(|error| self.backup_read_error(error))
+    fn backup_bucket(&self, name: &[u8]) -> Result<Option<Bucket>> {
+        self.backup.database().bucket(name).map_err(|error| self.read_error(error))
     }
 
     /// Reads all entries of a small bucket of the backup.
-    fn read_backup_entries(&self, bucket_name: &[u8]) -> Result<EntryMap> {
-        let Some(bucket) = self.find_backup_bucket(bucket_name)? else { return Ok(EntryMap::new()) };
-        let entries = self.backup.database().entries(&bucket).map_err(|error| self.backup_read_error(error))?;
+    fn backup_entries(&self, bucket_name: &[u8]) -> Result<EntryMap> {
+        let Some(bucket) = self.backup_bucket(bucket_name)? else { return Ok(EntryMap::new()) };
+        let entries = self.backup.database().entries(&bucket).map_err(|error| self.read_error(error))?;
         Ok(entries.into_iter().collect())
     }
 
     /// Compares the new database with the hash that a member of the cluster has computed.
     fn compare_hash(&self, expected: &MemberHash, new_file: &File, progress: &dyn Progress) -> Result<()> {
         let MemberHash { revision, compact_revision, hash, etcd_version } = expected;
-        let variant = EtcdVersion::parse_version(etcd_version).map(HashKvVariant::select_hash_kv_variant);
+        let variant = EtcdVersion::parse(etcd_version).map(HashKvVariant::for_version);
         let reader = SnapshotReader::from_file(new_file, "the database with the recorded changes".as_ref(), progress)?;
-        let found = reader.compute_hash_kv(Some(*revision), variant.unwrap_or_default(), progress)?;
+        let found = reader.hash_kv(Some(*revision), variant.unwrap_or_default(), progress)?;
         if found.hash == *hash {
             return Ok(());
         }
@@ -423,29 +417,28 @@ impl BackupWithChanges<'_> {
              recorded changes give {}",
             found.hash
         );
-        Err(self.corrupt_backup_error(Defect::new(OTHER_HISTORY, message)))
+        Err(self.corrupt_backup(Defect::new(OTHER_HISTORY, message)))
     }
 
-    fn backup_read_error(&self, error: ReadError) -> Error {
-        convert_read_error(error, self.backup.path())
+    fn read_error(&self, error: ReadError) -> Error {
+        read_error(error, self.backup.path())
     }
 
-    fn corrupt_backup_error(&self, defect: Defect) -> Error {
+    fn corrupt_backup(&self, defect: Defect) -> Error {
         self.corrupt_error(None, defect)
     }
 
     /// Creates the error for a defect in a change file, or in the backup for `None`.
     fn corrupt_error(&self, change_file: Option<&ChangeFileName>, defect: Defect) -> Error {
-        let path =
-            change_file.map_or_else(|| self.backup.path().to_owned(), |name| self.change_log.path_or_url_of(name));
+        let path = change_file.map_or_else(|| self.backup.path().to_owned(), |name| self.change_log.path_of(name));
         Error::Corrupt { path, defects: vec![defect] }
     }
 }
 
-impl ChangeHeaderSummary {
+impl HeaderSummary {
     /// Returns the newest hash that can be compared with a database at `last_revision`. `compact_revision` is the
     /// revision of the last compaction in this database, or 0 if there was none.
-    fn find_newest_comparable_hash(&self, compact_revision: i64, last_revision: i64) -> Option<&MemberHash> {
+    fn newest_hash(&self, compact_revision: i64, last_revision: i64) -> Option<&MemberHash> {
         let is_comparable = |hash: &&MemberHash| {
             hash.compact_revision.max(0) == compact_revision
                 && (compact_revision + 1..=last_revision).contains(&hash.revision)
@@ -456,13 +449,13 @@ impl ChangeHeaderSummary {
 
 /// Adds a lease to `stored_leases` if a live key uses it and the backup lacks it. If the backup has the lease, its TTL
 /// is replaced by the recorded TTL, if there is one. Returns the ids of the leases whose TTL is in neither.
-fn add_or_update_leases(
+fn merge_leases(
     stored_leases: &mut EntryMap,
-    lease_ids_of_live_keys: &BTreeSet<i64>,
+    live_leases: &BTreeSet<i64>,
     recorded_ttls: &BTreeMap<i64, i64>,
 ) -> Vec<i64> {
     let mut ids_without_ttl = Vec::new();
-    for &id in lease_ids_of_live_keys {
+    for &id in live_leases {
         let key = id.to_be_bytes().to_vec();
         let ttl = match recorded_ttls.get(&id).copied() {
             Some(ttl @ 1..) => ttl,

@@ -12,7 +12,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::base::clock::{format_file_name_timestamp, parse_file_name_timestamp};
+use crate::base::clock::{format_stamp, parse_stamp};
 use crate::base::hex::random_u64;
 use crate::storage::encryption;
 
@@ -64,7 +64,7 @@ impl From<GapReason> for ChangeFileId {
 /// Parses a revision in the name of a file. Returns `None` if it is negative, or so close to `i64::MAX` that computing
 /// later revisions could overflow.
 #[must_use]
-pub fn parse_revision_in_file_name(text: &str) -> Option<i64> {
+pub fn parse_name_revision(text: &str) -> Option<i64> {
     text.parse::<i64>().ok().filter(|revision| (0..i64::MAX - 1000).contains(revision))
 }
 
@@ -89,7 +89,7 @@ pub struct ChangeFileName {
 
 impl fmt::Display for ChangeFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [first_arrival, last_arrival] = [self.first_arrival, self.last_arrival].map(format_file_name_timestamp);
+        let [first_arrival, last_arrival] = [self.first_arrival, self.last_arrival].map(format_stamp);
         let (ChangeFileId(previous_id), ChangeFileId(id)) = (self.previous_id, self.id);
         let (first_revision, last_revision) = (self.first_revision, self.last_revision);
         write!(f, "{first_arrival}-{last_arrival}.r{first_revision}-r{last_revision}.{previous_id:016x}-{id:016x}")?;
@@ -105,11 +105,11 @@ impl ChangeFileName {
         let mut parts = name.splitn(4, '.');
         let mut next_pair = || parts.next()?.split_once('-');
         let (arrivals, revisions, ids) = (next_pair()?, next_pair()?, next_pair()?);
-        let parse_revision = |text: &str| parse_revision_in_file_name(text.strip_prefix('r')?);
+        let parse_revision = |text: &str| parse_name_revision(text.strip_prefix('r')?);
         let parse_id = |text| u64::from_str_radix(text, 16).ok().map(ChangeFileId);
         let parsed = Self {
-            last_arrival: parse_file_name_timestamp(arrivals.1)?,
-            first_arrival: parse_file_name_timestamp(arrivals.0)?,
+            last_arrival: parse_stamp(arrivals.1)?,
+            first_arrival: parse_stamp(arrivals.0)?,
             first_revision: parse_revision(revisions.0)?,
             last_revision: parse_revision(revisions.1)?,
             previous_id: parse_id(ids.0)?,
@@ -127,7 +127,7 @@ impl ChangeFileName {
 
     /// Returns whether the file contains a revision.
     #[must_use]
-    pub fn contains_revision(&self, revision: i64) -> bool {
+    pub fn contains(&self, revision: i64) -> bool {
         (self.first_revision..=self.last_revision).contains(&revision)
     }
 }
@@ -162,7 +162,7 @@ impl FromIterator<ChangeFileName> for ChangeFileList {
         for (mut small, first_merged_revision) in last_small_files {
             list.superseded_files.push(small);
             // A small file stays if a second recorder continues it, because the merged file does not end there.
-            while let Some(previous) = list.find_previous_file(&small)
+            while let Some(previous) = list.previous(&small)
                 && previous.first_revision >= first_merged_revision
                 && !continued_twice.contains(&previous.id)
             {
@@ -199,16 +199,16 @@ impl ChangeFileList {
     /// Returns the file with the most recently received change. A file always counts as newer than the file that it
     /// continues, even if it has an earlier time because the clock was set back.
     #[must_use]
-    pub fn find_newest_file(&self) -> Option<ChangeFileName> {
-        let next_files = self.find_next_files();
+    pub fn newest(&self) -> Option<ChangeFileName> {
+        let next_files = self.successors();
         std::iter::successors(self.files.values().copied().max(), |file| next_files.get(&file.id).copied()).last()
     }
 
     /// Returns a map from the id of a change file to the file that continues it. If several files continue the same
     /// one, the map contains the newest.
-    fn find_next_files(&self) -> HashMap<ChangeFileId, ChangeFileName> {
+    fn successors(&self) -> HashMap<ChangeFileId, ChangeFileName> {
         let mut next_files = HashMap::new();
-        for file in self.files.values().filter(|file| self.find_previous_file(file).is_some()) {
+        for file in self.files.values().filter(|file| self.previous(file).is_some()) {
             let newest = next_files.entry(file.previous_id).or_insert(*file);
             *newest = (*newest).max(*file);
         }
@@ -217,26 +217,26 @@ impl ChangeFileList {
 
     /// Returns why `first_file` is the first file of a sequence.
     #[must_use]
-    pub fn find_reason_for_gap_before(&self, first_file: &ChangeFileName) -> GapReason {
+    pub fn gap_before(&self, first_file: &ChangeFileName) -> GapReason {
         use GapReason::{
             ClusterRestored, Compacted, FilesDeleted, RecorderStarted, ServerSkippedRevisions, TooFarBehind,
         };
         // Two recorders can continue the same file.
-        if self.find_previous_file(first_file).is_some() {
+        if self.previous(first_file).is_some() {
             return RecorderStarted;
         }
         let reasons = [RecorderStarted, ClusterRestored, Compacted, TooFarBehind, ServerSkippedRevisions];
         reasons.into_iter().find(|reason| first_file.previous_id == (*reason).into()).unwrap_or(FilesDeleted)
     }
 
-    fn find_previous_file(&self, file: &ChangeFileName) -> Option<ChangeFileName> {
+    fn previous(&self, file: &ChangeFileName) -> Option<ChangeFileName> {
         let previous = self.files.get(&file.previous_id)?;
         (previous.last_revision + 1 == file.first_revision).then_some(*previous)
     }
 
     /// Returns `last_file` and the files before it, newest first. Ends at the first gap between their revisions.
-    pub fn list_files_back_to_gap(&self, last_file: ChangeFileName) -> impl Iterator<Item = ChangeFileName> {
-        std::iter::successors(Some(last_file), |file| self.find_previous_file(file))
+    pub fn ancestors(&self, last_file: ChangeFileName) -> impl Iterator<Item = ChangeFileName> {
+        std::iter::successors(Some(last_file), |file| self.previous(file))
     }
 
     /// Splits all files into sequences without a gap between their revisions. Both the sequences and the files in each
@@ -244,13 +244,13 @@ impl ChangeFileList {
     ///
     /// After a restore of the cluster, the files since the restore are a sequence of their own.
     #[must_use]
-    pub fn split_at_gaps_newest_first(&self) -> Vec<Vec<ChangeFileName>> {
-        let next_files = self.find_next_files();
+    pub fn recordings(&self) -> Vec<Vec<ChangeFileName>> {
+        let next_files = self.successors();
         let mut last_files: Vec<_> = self.files.values().filter(|file| !next_files.contains_key(&file.id)).collect();
         last_files.sort_unstable();
         let mut visited = HashSet::new();
         let find_sequence = |last_file: &ChangeFileName| -> Vec<ChangeFileName> {
-            self.list_files_back_to_gap(*last_file).take_while(|file| visited.insert(file.id)).collect()
+            self.ancestors(*last_file).take_while(|file| visited.insert(file.id)).collect()
         };
         last_files.into_iter().rev().map(find_sequence).collect()
     }
@@ -293,19 +293,16 @@ mod tests {
         let list: ChangeFileList = files.into_iter().collect();
 
         let find = |revision| {
-            let newest = *list.iter().filter(|file| file.contains_revision(revision)).max()?;
-            Some(list.list_files_back_to_gap(newest).collect())
+            let newest = *list.iter().filter(|file| file.contains(revision)).max()?;
+            Some(list.ancestors(newest).collect())
         };
 
         assert_eq!(find(7), Some(vec![files[3], files[0]]));
         assert_eq!(find(9), Some(vec![files[2], files[1], files[0]]));
         assert_eq!(find(25), Some(vec![files[4]]));
         assert_eq!(find(12), None);
-        assert_eq!(list.find_newest_file(), Some(files[4]));
-        assert_eq!(
-            list.split_at_gaps_newest_first(),
-            [vec![files[4]], vec![files[3], files[0]], vec![files[2], files[1]]]
-        );
+        assert_eq!(list.newest(), Some(files[4]));
+        assert_eq!(list.recordings(), [vec![files[4]], vec![files[3], files[0]], vec![files[2], files[1]]]);
     }
 
     #[test]
@@ -313,8 +310,8 @@ mod tests {
         let files = [name(2, 5, 0, 8), name(6, 8, 8, 9), name(9, 9, 9, 3), name(10, 12, 3, 4)];
         let list: ChangeFileList = files.into_iter().collect();
 
-        assert_eq!(list.find_newest_file(), Some(files[3]));
-        assert_eq!(list.split_at_gaps_newest_first(), [[files[3], files[2], files[1], files[0]]]);
+        assert_eq!(list.newest(), Some(files[3]));
+        assert_eq!(list.recordings(), [[files[3], files[2], files[1], files[0]]]);
     }
 
     #[test]
@@ -325,7 +322,7 @@ mod tests {
 
         let list: ChangeFileList = [small[0], small[1], small[2], merged, other].into_iter().collect();
 
-        assert_eq!(list.list_files_back_to_gap(other).collect::<Vec<_>>(), [other, small[0]]);
+        assert_eq!(list.ancestors(other).collect::<Vec<_>>(), [other, small[0]]);
         assert_eq!(list.superseded_files().copied().collect::<Vec<_>>(), small[1..]);
     }
 
@@ -338,7 +335,7 @@ mod tests {
         {
             let list: ChangeFileList = files.into_iter().collect();
 
-            assert_eq!(list.split_at_gaps_newest_first(), [vec![small[3], merged, small[0]]]);
+            assert_eq!(list.recordings(), [vec![small[3], merged, small[0]]]);
             assert_eq!(list.superseded_files().copied().collect::<Vec<_>>(), small[1..3]);
         }
     }
@@ -353,7 +350,7 @@ mod tests {
             for _ in &files.clone() {
                 files.rotate_left(1);
                 let list: ChangeFileList = files.iter().copied().collect();
-                assert_eq!(list.split_at_gaps_newest_first(), [[small[4], merged[1]]]);
+                assert_eq!(list.recordings(), [[small[4], merged[1]]]);
                 assert!(list.superseded_files().eq(&superseded[deleted..]), "{deleted}: {list:?}");
             }
             files.retain(|file| Some(file) != superseded.get(deleted));

@@ -39,14 +39,14 @@ impl LiveKeyTracker {
 
     /// Adds the next entry of a backup. Entries before it may be missing because of a compaction, so it is not compared
     /// with them.
-    pub(super) fn add_backup_entry_without_check(&mut self, at: RevisionKey, kv: &KeyValue<'_>) {
-        self.add_entry_and_get_previous_version(at, kv);
+    pub(super) fn add_unchecked(&mut self, at: RevisionKey, kv: &KeyValue<'_>) {
+        self.replace(at, kv);
     }
 
     /// Adds the next entry after a backup. Returns a description of the error if it does not follow from the entries
     /// before it, because a change is missing or comes from another cluster.
-    pub(super) fn check_and_add_entry(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Result<(), &'static str> {
-        let before = self.add_entry_and_get_previous_version(at, kv);
+    pub(super) fn add(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Result<(), &'static str> {
+        let before = self.replace(at, kv);
         let is_first_version = kv.version == 1 && kv.create_revision == at.revision.main;
         match before {
             None if at.tombstone => Err("it deletes a key that does not exist"),
@@ -63,7 +63,7 @@ impl LiveKeyTracker {
     }
 
     /// Adds an entry. Returns the version of its key before the entry, or `None` if the key was not live.
-    fn add_entry_and_get_previous_version(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Option<LiveVersion> {
+    fn replace(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Option<LiveVersion> {
         let entry_number = self.entry_count;
         self.entry_count += 1;
         if entry_number.is_multiple_of(64) {
@@ -94,13 +94,13 @@ impl LiveKeyTracker {
 
     /// Returns whether an entry remains after the compaction. The entries are numbered in the order in which they were
     /// added, starting with 0.
-    pub(super) fn is_kept_by_compaction(&self, entry_number: u64) -> bool {
+    pub(super) fn is_kept(&self, entry_number: u64) -> bool {
         let word = usize::try_from(entry_number / 64).ok().and_then(|word| self.remaining.get(word));
         word.is_some_and(|word| word & 1 << (entry_number % 64) != 0)
     }
 
     /// Returns the ids of the leases of all live keys.
-    pub(super) fn leases_of_live_keys(&self) -> BTreeSet<i64> {
+    pub(super) fn leases(&self) -> BTreeSet<i64> {
         self.live.values().map(|version| version.lease).filter(|lease| *lease != 0).collect()
     }
 }
@@ -124,8 +124,8 @@ mod tests {
     #[test]
     fn finds_the_entries_that_remain_after_a_compaction() {
         let mut states = LiveKeyTracker::new(5);
-        states.add_backup_entry_without_check(at(2, false), &put(b"a", 2, 2, 1));
-        states.add_backup_entry_without_check(at(3, false), &put(b"b", 3, 3, 1));
+        states.add_unchecked(at(2, false), &put(b"a", 2, 2, 1));
+        states.add_unchecked(at(3, false), &put(b"b", 3, 3, 1));
         for (at, kv) in [
             (at(4, false), put(b"a", 2, 4, 2)),
             (at(5, true), DELETION),
@@ -133,13 +133,13 @@ mod tests {
             (at(7, false), put(b"a", 7, 7, 1)),
             (at(8, true), DELETION),
         ] {
-            states.check_and_add_entry(at, &kv).unwrap();
+            states.add(at, &kv).unwrap();
         }
 
-        let remaining: Vec<u64> = (0..9).filter(|entry| states.is_kept_by_compaction(*entry)).collect();
+        let remaining: Vec<u64> = (0..9).filter(|entry| states.is_kept(*entry)).collect();
 
         assert_eq!(remaining, [1, 4, 5, 6]);
-        assert_eq!(Vec::from_iter(states.leases_of_live_keys()), [2]);
+        assert_eq!(Vec::from_iter(states.leases()), [2]);
     }
 
     #[test]
@@ -152,8 +152,8 @@ mod tests {
             (at(9, false), put(b"a", 2, 8, 2)),
         ] {
             let mut states = LiveKeyTracker::new(0);
-            states.add_backup_entry_without_check(self::at(2, false), &put(b"a", 2, 2, 1));
-            assert!(states.check_and_add_entry(at, &kv).is_err(), "{kv:?}");
+            states.add_unchecked(self::at(2, false), &put(b"a", 2, 2, 1));
+            assert!(states.add(at, &kv).is_err(), "{kv:?}");
         }
     }
 }

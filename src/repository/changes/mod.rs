@@ -39,16 +39,16 @@ pub use self::change_file::{
     ARRIVAL_STEP, ChangeFile, ChangeFileHeader, LateRevisions, MemberHash, RecordedChange, RecordedCompaction,
     RecordedRevision, encode_revision,
 };
-use self::compression::corrupt_file_error;
-pub use self::compression::{CompressedChangeFile, MergedChangeFile};
+use self::compression::corrupt_error;
+pub use self::compression::{CompressedFile, MergedChangeFile};
 pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
-pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_revision_in_file_name};
+pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_name_revision};
 pub use crate::base::error::OTHER_HISTORY;
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
-use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
+use crate::base::threads::{cancel_flag, set_cancel_flag};
 use crate::repository::log_rejection;
-use crate::storage::encryption::{DecryptedSource, Identities, OptionallyEncryptedWriter, Recipients};
+use crate::storage::encryption::{DecryptedSource, Identities, MaybeEncrypted, Recipients};
 use crate::storage::{Dir, ListedFile, Location};
 
 /// Directory of the change files in a repository.
@@ -94,8 +94,8 @@ impl ListedChangeFile {
         if self.size >= MIN_FILE_SIZE {
             return Ok(());
         }
-        let path = ChangeLog::open(repository).path_or_url_of(&self.name);
-        Err(corrupt_file_error(&path, format!("it has only {} bytes", self.size)))
+        let path = ChangeLog::open(repository).path_of(&self.name);
+        Err(corrupt_error(&path, format!("it has only {} bytes", self.size)))
     }
 }
 
@@ -134,7 +134,7 @@ impl ChangeLog {
 
     /// Returns the path or URL of a change file.
     #[must_use]
-    pub fn path_or_url_of(&self, name: &ChangeFileName) -> PathBuf {
+    pub fn path_of(&self, name: &ChangeFileName) -> PathBuf {
         self.dir.join(&name.to_string()).to_path()
     }
 
@@ -143,18 +143,14 @@ impl ChangeLog {
     /// # Errors
     /// [`Error::Corrupt`] if the file is damaged, or if its name is wrong; [`Error::NoKey`] if no identity
     /// can decrypt it; [`Error::Io`].
-    pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedChangeFile> {
+    pub fn read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<CompressedFile> {
         self.parse_file(name, self.read_stored(name)?, identities).inspect_err(log_rejection)
     }
 
     /// Does the same as [`Self::read_file`], but returns `None` if the file was deleted.
-    pub fn read_file_if_exists(
-        &self,
-        name: &ChangeFileName,
-        identities: &Identities,
-    ) -> Result<Option<CompressedChangeFile>> {
+    pub fn try_read_file(&self, name: &ChangeFileName, identities: &Identities) -> Result<Option<CompressedFile>> {
         self.dir
-            .read_if_exists(&name.to_string())?
+            .try_read(&name.to_string())?
             .map(|content| self.parse_file(name, content, identities).inspect_err(log_rejection))
             .transpose()
     }
@@ -164,43 +160,38 @@ impl ChangeLog {
         self.dir.read(&name.to_string())
     }
 
-    fn parse_file(
-        &self,
-        name: &ChangeFileName,
-        content: Vec<u8>,
-        identities: &Identities,
-    ) -> Result<CompressedChangeFile> {
-        let (path, len) = (self.path_or_url_of(name), content.len());
-        let file = decrypt_if_encrypted(content, &path, identities)
-            .and_then(|content| CompressedChangeFile::parse_and_check(&path, content))
+    fn parse_file(&self, name: &ChangeFileName, content: Vec<u8>, identities: &Identities) -> Result<CompressedFile> {
+        let (path, len) = (self.path_of(name), content.len());
+        let file = plaintext(content, &path, identities)
+            .and_then(|content| CompressedFile::parse(&path, content))
             .or_else(|error| self.dir.confirm_len(&name.to_string(), len).and(Err(error)))?;
         let (first, last) = (file.header.first_revision, file.header.last_revision);
         if (first, last) != (name.first_revision, name.last_revision) {
             let message = format!("it contains the revisions {first} to {last}, so it was renamed");
-            return Err(corrupt_file_error(&path, message));
+            return Err(corrupt_error(&path, message));
         }
         Ok(file)
     }
 
     /// Calls `visit` for each file in the order of `names`, while another thread reads the next file. Stops after the
     /// first error.
-    fn read_files_ahead(
+    fn for_each_file(
         &self,
         names: &[ChangeFileName],
         identities: &Identities,
-        visit: &mut dyn FnMut(&ChangeFileName, &CompressedChangeFile) -> Result<()>,
+        visit: &mut dyn FnMut(&ChangeFileName, &CompressedFile) -> Result<()>,
     ) -> Result<()> {
         let Some(first_name) = names.first() else { return Ok(()) };
         thread::scope(|scope| {
             let (sender, files) = sync_channel(0);
-            let cancel_flag = cancel_flag_of_this_thread();
+            let cancel_flag = cancel_flag();
             let read_files = move || {
-                use_cancel_flag_for_this_thread(cancel_flag);
+                set_cancel_flag(cancel_flag);
                 // Sending fails after an error of `visit`. Then no more files are needed.
                 let _ = names.iter().try_for_each(|name| sender.send(self.read_file(name, identities)).map_err(drop));
             };
             let started = thread::Builder::new().name("dcos-etcd-read".to_owned()).spawn_scoped(scope, read_files);
-            started.map_err(Error::io("starting a thread to read", &self.path_or_url_of(first_name)))?;
+            started.map_err(Error::io("starting a thread to read", &self.path_of(first_name)))?;
             names.iter().zip(files).try_for_each(|(name, file)| visit(name, &file?))
         })
     }
@@ -209,7 +200,7 @@ impl ChangeLog {
     pub fn write_status(&self, status: RecordingStatus) -> Result<()> {
         let write_error = Error::io("writing", &self.dir.join(STATUS_FILE).to_path());
         let text = serde_json::to_vec(&status).map_err(|error| write_error(error.into()))?;
-        self.dir.create_or_replace(STATUS_FILE, &text)
+        self.dir.write(STATUS_FILE, &text)
     }
 
     /// Reads the status of the recorder. Returns `None` if there is none. If the file is damaged, `saved_until` is 0
@@ -220,7 +211,7 @@ impl ChangeLog {
 
     /// Deletes a change file. Does nothing if it does not exist.
     pub fn delete_file(&self, name: &ChangeFileName) -> Result<()> {
-        self.dir.delete_if_exists(&name.to_string())
+        self.dir.delete(&name.to_string())
     }
 
     /// Writes a compressed change file, which appears only when it is complete. Returns the stored bytes.
@@ -231,20 +222,20 @@ impl ChangeLog {
         recipients: &Recipients,
     ) -> Result<Cow<'a, [u8]>> {
         let encrypt = || {
-            let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), recipients)?;
+            let mut writer = MaybeEncrypted::new(Vec::new(), recipients)?;
             writer.write_all(compressed)?;
-            writer.finish_file()
+            writer.finish()
         };
         // A file that is not encrypted is not copied, because it can be large.
         let content = if recipients.is_empty() {
             Cow::Borrowed(compressed)
         } else {
-            Cow::Owned(encrypt().map_err(Error::io("writing", &self.path_or_url_of(name)))?)
+            Cow::Owned(encrypt().map_err(Error::io("writing", &self.path_of(name)))?)
         };
         let name = name.to_string();
         match self.dir.create(&name, &content) {
             // A failed attempt has left a local file, which may be incomplete or not synced.
-            Err(Error::ArchiveExists { .. }) => self.dir.create_or_replace(&name, &content)?,
+            Err(Error::ArchiveExists { .. }) => self.dir.write(&name, &content)?,
             created => created?,
         }
         Ok(content)
@@ -252,14 +243,14 @@ impl ChangeLog {
 }
 
 /// Decrypts the content of a change file. If it is not encrypted, returns it without a copy, because it can be large.
-fn decrypt_if_encrypted(content: Vec<u8>, path: &Path, identities: &Identities) -> Result<Vec<u8>> {
+fn plaintext(content: Vec<u8>, path: &Path, identities: &Identities) -> Result<Vec<u8>> {
     let content = Arc::new(content);
     let source: Arc<dyn ReadAt> = Arc::<Vec<u8>>::clone(&content);
-    let Some(decrypted) = DecryptedSource::open_if_encrypted(path, &source, identities)? else {
+    let Some(decrypted) = DecryptedSource::try_open(path, &source, identities)? else {
         drop(source);
         return Ok(Arc::unwrap_or_clone(content));
     };
     let mut compressed = vec![0; usize::try_from(decrypted.len()).unwrap_or_default()];
-    decrypted.read_exact_at(&mut compressed, 0).map_err(|error| convert_read_error(error, path))?;
+    decrypted.read_exact_at(&mut compressed, 0).map_err(|error| read_error(error, path))?;
     Ok(compressed)
 }

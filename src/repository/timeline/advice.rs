@@ -185,7 +185,7 @@ impl Timeline {
     pub(super) fn warn_about_unread_history(&self, way: Way<'_>, query: Query) -> Option<String> {
         let file = self.flawed_files().rfind(|(file, flaw)| {
             let is_newer = file.last_arrival >= self.time_of(way, query.revision).min(self.start_of(way));
-            file.contains_revision(query.revision)
+            file.contains(query.revision)
                 && query.includes(file.first_arrival)
                 && (is_newer || !flaw.is_damage())
                 && !way.recording.is_some_and(|recording| recording.has_copy_of(file))
@@ -258,9 +258,9 @@ impl Timeline {
             let mut recordings = self.recordings.iter();
             recordings.any(|one| one.first.previous_id == file.id && revision <= one.last.last_revision)
         };
-        let file = self.flawed_files().rfind(|(file, _)| {
-            file.contains_revision(revision) || (file.last_revision < revision && is_continued(file))
-        });
+        let file = self
+            .flawed_files()
+            .rfind(|(file, _)| file.contains(revision) || (file.last_revision < revision && is_continued(file)));
         let backup = || self.backups.iter().find_map(|backup| backup.flaw.as_ref());
         file.map(|(_, flaw)| flaw)
             .or_else(backup)
@@ -294,7 +294,7 @@ impl Timeline {
             Error::FutureRevision { revision, current_revision: newest.max(recorded).unwrap_or(0).min(revision - 1) };
         if let Some(at) = query.at.filter(|_| histories.is_empty() && newest.max(recorded) < Some(revision))
             && self.resolve(Query::new(revision, None)).is_some()
-                | self.files.keys().any(|file| file.first_arrival > at && file.contains_revision(revision))
+                | self.files.keys().any(|file| file.first_arrival > at && file.contains(revision))
         {
             let message =
                 format!("revision {revision} is later than --at {}: pass only one of them", format_rfc3339(at));

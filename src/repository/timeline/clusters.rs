@@ -40,7 +40,7 @@ impl Timeline {
     /// Returns the last backup before the newest cluster, if this cluster is new and still waits for a member with one
     /// of these peer URLs.
     #[must_use]
-    pub fn origin_of_waiting_cluster(&self, peer_urls: &[String]) -> Option<Origin> {
+    pub fn waiting_origin(&self, peer_urls: &[String]) -> Option<Origin> {
         let newest = self.backups.len().checked_sub(1)?;
         let manifest = self.manifest_file(newest)?;
         // A member announces its client URLs when it starts.

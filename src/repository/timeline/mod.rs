@@ -222,7 +222,7 @@ impl Timeline {
     }
 
     /// Lets advice name the repository together with its flags.
-    pub fn name_repository_in_advice(&mut self) {
+    pub fn name_in_advice(&mut self) {
         self.names_repository = true;
     }
 
@@ -334,7 +334,7 @@ impl Timeline {
     /// Returns whether the name of any change file has a revision.
     #[must_use]
     pub fn has_file_with(&self, revision: i64) -> bool {
-        self.files.keys().any(|file| file.contains_revision(revision))
+        self.files.keys().any(|file| file.contains(revision))
     }
 
     /// Returns the error of a manifest or a change file that was refused, although it may be good.

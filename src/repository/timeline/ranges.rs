@@ -111,7 +111,7 @@ impl Timeline {
                 last_revision: recording.last.last_revision,
                 started_at: recording.first_own.first_arrival,
                 ended_at: recording.last.last_arrival,
-                start_reason: self.chains.find_reason_for_gap_before(&recording.first_own),
+                start_reason: self.chains.gap_before(&recording.first_own),
                 backup_names: bases.into_iter().map(|backup| self.stored(backup).name.clone()).collect(),
             }
         };
@@ -133,7 +133,7 @@ impl Timeline {
         for range in merge(pieces.chain(self.idle_range()).collect()) {
             if let Some(before) = previous.as_ref().filter(|before| before.ended_at <= range.started_at) {
                 let (first, last) = (before.last_revision + 1, range.first_revision - 1);
-                let is_damaged = self.flawed_files().any(|(file, _)| file.contains_revision(last));
+                let is_damaged = self.flawed_files().any(|(file, _)| file.contains(last));
                 let reason = if first <= last && is_damaged { Break::FileDamaged } else { range.reason };
                 let is_restored = reason == Break::Start(GapReason::ClusterRestored);
                 let revisions = (first <= last && !is_restored).then_some((first, last));
@@ -216,8 +216,7 @@ impl Timeline {
             let base = self.backups_within(recording).into_iter().find(|one| self.fit(*one, recording) != Fit::No);
             recording.file_with(revision).is_some() && base.is_none_or(|base| self.stored(base).revision <= revision)
         };
-        self.recordings.iter().any(has_revision)
-            || self.flawed_files().any(|(file, _)| file.contains_revision(revision))
+        self.recordings.iter().any(has_revision) || self.flawed_files().any(|(file, _)| file.contains(revision))
     }
 
     /// Returns the last second for which a recording has all changes. The cluster can be idle after its last change.

@@ -42,13 +42,13 @@ impl Recording {
     pub(super) fn find_all(chains: &ChangeFileList) -> Vec<Self> {
         let link = |own: &Vec<ChangeFileName>| {
             let (last, first_own) = (*own.first()?, *own.last()?);
-            let mut files: Vec<_> = chains.list_files_back_to_gap(last).collect();
+            let mut files: Vec<_> = chains.ancestors(last).collect();
             files.reverse();
             let first = *files.first()?;
-            let reason = chains.find_reason_for_gap_before(&first);
+            let reason = chains.gap_before(&first);
             Some(Self { files, first, last, first_own, reason, read_file: None, first_backup: None })
         };
-        chains.split_at_gaps_newest_first().iter().rev().filter_map(link).collect()
+        chains.recordings().iter().rev().filter_map(link).collect()
     }
 
     /// Returns the highest revision that the cluster can have had when the recording began.
@@ -58,7 +58,7 @@ impl Recording {
 
     pub(super) fn file_with(&self, revision: i64) -> Option<&ChangeFileName> {
         let position = self.files.partition_point(|file| file.last_revision < revision);
-        self.files.get(position).filter(|file| file.contains_revision(revision))
+        self.files.get(position).filter(|file| file.contains(revision))
     }
 
     /// Returns whether the recording has all revisions of a file, and has received the last one at the same time.
@@ -152,7 +152,7 @@ impl Timeline {
         // The next header shows whether the next revision came late.
         files.next().map(|next| self.header(next));
         let header = self.header(file);
-        Some(header.map_or(file.last_revision, |facts| facts.0.find_last_revision_at(at.saturating_mul(1000))))
+        Some(header.map_or(file.last_revision, |facts| facts.0.revision_at(at.saturating_mul(1000))))
     }
 
     /// Returns the time in milliseconds after which a revision was written, if it was received late.

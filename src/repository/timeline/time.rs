@@ -292,7 +292,7 @@ impl Timeline {
                 .written_after(&file, wanted)
                 .is_some_and(|time| time <= at.saturating_mul(1000) && (was_recording || time > 0));
             if is_missing || is_late {
-                let mut flaws = self.flawed_files().filter(|(flawed, _)| flawed.contains_revision(wanted));
+                let mut flaws = self.flawed_files().filter(|(flawed, _)| flawed.contains(wanted));
                 return Err(self.refuse_time(known.revision, at, flaws.next().map(|(_, flaw)| flaw)));
             }
             if file.first_revision == wanted {

@@ -49,12 +49,12 @@ pub(super) struct BlockDecompressor {
 ///
 /// Other tools ignore the footer: it is an empty gzip member or a skippable zstd frame.
 pub(super) fn encode_footer(codec: Codec, manifest_offset: u64, manifest_hash: &blake3::Hash) -> Vec<u8> {
-    let (start, end) = footer_start_and_end(codec);
+    let (start, end) = footer_frame(codec);
     [start, &manifest_offset.to_le_bytes(), manifest_hash.as_bytes(), end].concat()
 }
 
 /// Returns the constant bytes at the start and at the end of a footer. The data of the footer is between them.
-fn footer_start_and_end(codec: Codec) -> (&'static [u8], &'static [u8]) {
+fn footer_frame(codec: Codec) -> (&'static [u8], &'static [u8]) {
     match codec {
         Codec::Gzip => (&GZIP_FOOTER_START, &GZIP_FOOTER_END),
         Codec::Zstd | Codec::None => (&ZSTD_FOOTER_START, &[]),
@@ -66,11 +66,8 @@ fn footer_start_and_end(codec: Codec) -> (&'static [u8], &'static [u8]) {
 ///
 /// # Errors
 /// An error with a [`Defect`] inside if the end of the archive is damaged, and I/O errors.
-pub(super) fn find_manifest_and_index_by_footer(
-    source: &dyn ReadAt,
-    codec: Codec,
-) -> io::Result<Option<(Manifest, BlockIndex)>> {
-    let (start, end) = footer_start_and_end(codec);
+pub(super) fn read_index(source: &dyn ReadAt, codec: Codec) -> io::Result<Option<(Manifest, BlockIndex)>> {
+    let (start, end) = footer_frame(codec);
     let footer_len = start.len() + FOOTER_DATA_LEN + end.len();
     let Some(footer_offset) = source.len().checked_sub(footer_len as u64).filter(|_| codec != Codec::None) else {
         return Ok(None);
@@ -88,38 +85,32 @@ pub(super) fn find_manifest_and_index_by_footer(
     if blake3::hash(&section).as_bytes() != hash {
         return Err(damaged("the end of the archive is damaged: the manifest has another hash"));
     }
-    let (manifest, table) = parse_manifest_section(codec, &section)?;
+    let (manifest, table) = parse_section(codec, &section)?;
     let index = BlockIndex { codec, table };
-    if !index.has_valid_offsets_and_lengths(manifest_offset)
-        || read_range(source, 0..index.first_block_offset())? != index.bytes_before_first_block()
-    {
+    if !index.is_plausible(manifest_offset) || read_range(source, 0..index.first_offset())? != index.preamble() {
         return Err(damaged("the list of blocks in the manifest does not match the archive"));
     }
     Ok(Some((manifest, index)))
 }
 
-fn parse_manifest_section(codec: Codec, compressed_section: &[u8]) -> Result<(Manifest, BlockTable), Defect> {
+fn parse_section(codec: Codec, compressed_section: &[u8]) -> Result<(Manifest, BlockTable), Defect> {
     let mut tar: Box<dyn Read + '_> = match codec {
         Codec::Gzip => Box::new(DeflateDecoder::new(compressed_section)),
-        Codec::Zstd => {
-            Box::new(zstd::Decoder::with_buffer(compressed_section).map_err(|error| damaged_manifest_defect(&error))?)
-        }
+        Codec::Zstd => Box::new(zstd::Decoder::with_buffer(compressed_section).map_err(|error| bad_manifest(&error))?),
         Codec::None => Box::new(compressed_section),
     };
     let mut header = [0; TAR_BLOCK];
-    tar.read_exact(&mut header).map_err(|error| damaged_manifest_defect(&error))?;
-    let header = tar_header::parse_tar_header(&header).map_err(|message| Defect::new("tar-header", message))?;
+    tar.read_exact(&mut header).map_err(|error| bad_manifest(&error))?;
+    let header = tar_header::parse_header(&header).map_err(|message| Defect::new("tar-header", message))?;
     if header.name != MANIFEST_ENTRY.as_bytes() {
         return Err(Defect::new("archive-end", "the last entry of the archive is not the manifest"));
     }
     let mut text = Vec::new();
-    tar.take(header.size.min(manifest::MAX_LEN))
-        .read_to_end(&mut text)
-        .map_err(|error| damaged_manifest_defect(&error))?;
+    tar.take(header.size.min(manifest::MAX_LEN)).read_to_end(&mut text).map_err(|error| bad_manifest(&error))?;
     Ok((manifest::parse_manifest(&text)?, manifest::parse_block_table(&text)?))
 }
 
-fn damaged_manifest_defect(error: &io::Error) -> Defect {
+fn bad_manifest(error: &io::Error) -> Defect {
     Defect::new("archive-end", format!("the manifest can't be decompressed: {error}"))
 }
 
@@ -147,25 +138,25 @@ impl BlockIndex {
 
     /// Returns the numbers of the blocks that contain the key revision table.
     pub(super) fn key_revision_blocks(&self) -> Range<usize> {
-        let tar_header = usize::try_from(self.count_compressed_blocks(self.snapshot_len())).unwrap_or(usize::MAX);
+        let tar_header = usize::try_from(self.blocks_for(self.snapshot_len())).unwrap_or(usize::MAX);
         tar_header.saturating_add(1)..self.block_count()
     }
 
     /// Returns the number of the block that contains the byte at `table_offset` of the key revision table.
-    pub(super) fn find_key_revision_block(&self, table_offset: u64) -> usize {
+    pub(super) fn table_block(&self, table_offset: u64) -> usize {
         let blocks_before = usize::try_from(table_offset / self.table.size).unwrap_or(usize::MAX);
         self.key_revision_blocks().start.saturating_add(blocks_before)
     }
 
     /// Returns the number of the block that contains the byte at `snapshot_offset`, and the snapshot offset at which
     /// this block starts.
-    pub(super) fn locate_snapshot_block(&self, snapshot_offset: u64) -> (usize, u64) {
+    pub(super) fn locate(&self, snapshot_offset: u64) -> (usize, u64) {
         let before = snapshot_offset / self.table.size;
         (usize::try_from(before).unwrap_or(usize::MAX).saturating_add(1), before * self.table.size)
     }
 
     /// Returns how many bytes of the key revision table are stored in block `block_number`.
-    pub(super) fn key_revisions_len_in_block(&self, block_number: usize) -> usize {
+    pub(super) fn table_len_in(&self, block_number: usize) -> usize {
         let blocks_before = block_number.saturating_sub(self.key_revision_blocks().start) as u64;
         let rest = self.key_revision_table_bytes().saturating_sub(blocks_before.saturating_mul(self.table.size));
         usize::try_from(rest.min(self.table.size)).unwrap_or_default()
@@ -173,14 +164,14 @@ impl BlockIndex {
 
     /// Returns the offset in the snapshot at which a block starts. Returns `None` if the block contains no part of the
     /// snapshot.
-    pub(super) fn snapshot_offset_of_block(&self, block_number: usize) -> Option<u64> {
+    pub(super) fn snapshot_offset(&self, block_number: usize) -> Option<u64> {
         let number = block_number as u64;
-        let snapshot_blocks = 1..self.count_compressed_blocks(self.snapshot_len());
+        let snapshot_blocks = 1..self.blocks_for(self.snapshot_len());
         snapshot_blocks.contains(&number).then(|| (number - 1) * self.table.size)
     }
 
     /// Returns the compressed length of a block in bytes.
-    pub(super) fn compressed_block_len(&self, block_number: usize) -> u64 {
+    pub(super) fn compressed_len(&self, block_number: usize) -> u64 {
         let offset = |number: usize| self.table.offsets.get(number).copied().unwrap_or_default();
         offset(block_number + 1).saturating_sub(offset(block_number))
     }
@@ -189,7 +180,7 @@ impl BlockIndex {
     ///
     /// # Errors
     /// An error with a [`Defect`] inside if the block is damaged, and I/O errors.
-    pub(super) fn read_and_check_block(
+    pub(super) fn read_block(
         &self,
         source: &dyn ReadAt,
         block_number: usize,
@@ -197,9 +188,9 @@ impl BlockIndex {
         output: &mut Vec<u8>,
     ) -> io::Result<()> {
         let start = self.table.offsets.get(block_number).copied().unwrap_or(u64::MAX);
-        decompressor.compressed.resize(usize::try_from(self.compressed_block_len(block_number)).unwrap_or_default(), 0);
+        decompressor.compressed.resize(usize::try_from(self.compressed_len(block_number)).unwrap_or_default(), 0);
         source.read_exact_at(&mut decompressor.compressed, start)?;
-        let decompressed = decompressor.decompress_block(self.codec, self.uncompressed_block_len(block_number), output);
+        let decompressed = decompressor.decompress(self.codec, self.raw_len(block_number), output);
         let expected_hash = self.table.blake3.get(block_number);
         if decompressed.is_some() && expected_hash.is_some_and(|hash| **hash == *blake3::hash(output).to_hex()) {
             return Ok(());
@@ -208,8 +199,8 @@ impl BlockIndex {
         Err(Defect::new("block-damaged", message).at_offset(start).into())
     }
 
-    fn uncompressed_block_len(&self, block_number: usize) -> usize {
-        let (number, snapshot_blocks) = (block_number as u64, self.count_compressed_blocks(self.snapshot_len()));
+    fn raw_len(&self, block_number: usize) -> usize {
+        let (number, snapshot_blocks) = (block_number as u64, self.blocks_for(self.snapshot_len()));
         let (entry_len, number_in_entry) = match number.checked_sub(snapshot_blocks) {
             None => (self.snapshot_len(), number),
             Some(number) => (self.key_revision_table_bytes(), number),
@@ -226,32 +217,32 @@ impl BlockIndex {
 
     /// Returns the number of compressed blocks of a tar entry: one block for the tar header, plus the blocks for the
     /// content. The content is padded to a multiple of 512 bytes.
-    fn count_compressed_blocks(&self, entry_len: u64) -> u64 {
+    fn blocks_for(&self, entry_len: u64) -> u64 {
         1 + entry_len.next_multiple_of(TAR_BLOCK_U64).div_ceil(self.table.size)
     }
 
-    fn first_block_offset(&self) -> u64 {
-        self.bytes_before_first_block().len() as u64
+    fn first_offset(&self) -> u64 {
+        self.preamble().len() as u64
     }
 
     /// Returns the bytes of the archive before its first block: the gzip header, or nothing in a zstd archive.
-    fn bytes_before_first_block(&self) -> &'static [u8] {
+    fn preamble(&self) -> &'static [u8] {
         if self.codec == Codec::Gzip { &GZIP_HEADER } else { &[] }
     }
 
     /// Returns whether the offsets and lengths of all blocks are possible for this archive. A forged manifest can have
     /// any numbers.
-    fn has_valid_offsets_and_lengths(&self, manifest_offset: u64) -> bool {
+    fn is_plausible(&self, manifest_offset: u64) -> bool {
         let BlockTable { snapshot_size, key_revisions_size, size, offsets, blake3 } = &self.table;
         let max_compressed_len = 2 * MAX_BLOCK_LEN;
         (TAR_BLOCK_U64..=MAX_BLOCK_LEN).contains(size)
             && i64::try_from(*snapshot_size).is_ok()
             && *key_revisions_size <= key_revisions::MAX_LEN
             && blake3.len() as u64
-                == self.count_compressed_blocks(*snapshot_size)
-                    + if *key_revisions_size > 0 { self.count_compressed_blocks(*key_revisions_size) } else { 0 }
+                == self.blocks_for(*snapshot_size)
+                    + if *key_revisions_size > 0 { self.blocks_for(*key_revisions_size) } else { 0 }
             && offsets.len() == blake3.len() + 1
-            && offsets.first() == Some(&self.first_block_offset())
+            && offsets.first() == Some(&self.first_offset())
             && offsets.last() == Some(&manifest_offset)
             && offsets.is_sorted_by(|a, b| a < b && b - a <= max_compressed_len)
     }
@@ -260,7 +251,7 @@ impl BlockIndex {
 impl BlockDecompressor {
     /// Decompresses `self.compressed` into `output`. Returns `None` if the compressed data is damaged, or if its
     /// uncompressed length is not `expected_len`.
-    fn decompress_block(&mut self, codec: Codec, expected_len: usize, output: &mut Vec<u8>) -> Option<()> {
+    fn decompress(&mut self, codec: Codec, expected_len: usize, output: &mut Vec<u8>) -> Option<()> {
         output.resize(expected_len, 0);
         let len = match codec {
             Codec::None => return None,

@@ -9,7 +9,7 @@ use flate2::bufread::GzDecoder;
 use super::format::Codec;
 use super::layout::{TAR_BLOCK, ZSTD_MAGIC};
 use super::tar_header::TarBlock;
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 
 /// Size of the read buffer, in bytes.
@@ -22,7 +22,7 @@ pub(super) struct DecompressedReader<'a> {
     pub(super) path: &'a Path,
     decompressor: CodecReader<'a>,
     /// Number of decompressed bytes that were read.
-    decompressed_position: u64,
+    position: u64,
     file_len: u64,
     progress: &'a dyn Progress,
 }
@@ -34,15 +34,15 @@ impl<'a> DecompressedReader<'a> {
         let known = first_bytes.len().min(usize::try_from(source.len()).unwrap_or(usize::MAX));
         source
             .read_exact_at(first_bytes.get_mut(..known).unwrap_or_default(), 0)
-            .map_err(|error| convert_read_error(error, path))?;
-        let codec = Codec::detect_codec(&first_bytes);
-        let reader = BufReader::with_capacity(BUFFER_LEN, SequentialSourceReader { source, offset: 0 });
+            .map_err(|error| read_error(error, path))?;
+        let codec = Codec::detect(&first_bytes);
+        let reader = BufReader::with_capacity(BUFFER_LEN, SourceReader { source, offset: 0 });
         let decompressor = match codec {
             Codec::None => CodecReader::None(reader),
             Codec::Gzip => CodecReader::Gzip(Box::new(Some(GzDecoder::new(reader)))),
             Codec::Zstd => CodecReader::Zstd(zstd::Decoder::with_buffer(reader).map_err(Error::io("reading", path))?),
         };
-        Ok(Self { codec, path, decompressor, decompressed_position: 0, file_len: source.len(), progress })
+        Ok(Self { codec, path, decompressor, position: 0, file_len: source.len(), progress })
     }
 
     /// Returns the first `max_len` decompressed bytes. If the start of the file is damaged, returns the bytes before
@@ -53,61 +53,59 @@ impl<'a> DecompressedReader<'a> {
     pub(super) fn read_head(mut self, max_len: usize) -> Result<(Vec<u8>, Option<Error>)> {
         let mut head = Vec::new();
         let copied = io::copy(&mut self.decompressor.by_ref().take(max_len as u64), &mut head);
-        match copied.err().map(|error| self.convert_decompressor_error(error)) {
+        match copied.err().map(|error| self.convert_error(error)) {
             Some(error @ Error::Io { .. }) => Err(error),
             damage => Ok((head, damage)),
         }
     }
 
     /// Returns the position in the decompressed content, which is the number of decompressed bytes that were read.
-    pub(super) fn decompressed_position(&self) -> u64 {
-        self.decompressed_position
+    pub(super) fn position(&self) -> u64 {
+        self.position
     }
 
     /// Reads decompressed bytes until `buf` is full or the file ends. Returns the number of bytes that were read.
-    pub(super) fn read_until_full_or_end(&mut self, buf: &mut [u8]) -> Result<usize> {
+    pub(super) fn fill(&mut self, buf: &mut [u8]) -> Result<usize> {
         let mut filled = 0;
         while let Some(free) = buf.get_mut(filled..).filter(|free| !free.is_empty()) {
             match self.decompressor.read(free) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
-                Err(error) => return Err(self.convert_decompressor_error(error)),
+                Err(error) => return Err(self.convert_error(error)),
             }
         }
-        self.decompressed_position += filled as u64;
-        self.progress.report_progress(ProgressStage::Read, self.decompressor.offset_in_file(), Some(self.file_len))?;
+        self.position += filled as u64;
+        self.progress.report_progress(ProgressStage::Read, self.decompressor.file_offset(), Some(self.file_len))?;
         Ok(filled)
     }
 
     /// Reads the next 512-byte tar block. Returns `None` at the end of the file.
     pub(super) fn read_tar_block(&mut self) -> Result<Option<TarBlock>> {
-        let start = self.decompressed_position;
+        let start = self.position;
         let mut block = [0; TAR_BLOCK];
-        match self.read_until_full_or_end(&mut block)? {
+        match self.fill(&mut block)? {
             0 => Ok(None),
             TAR_BLOCK => Ok(Some(block)),
-            _ => Err(self.new_corrupt_error("truncated", "the tar ends in the middle of a block", start)),
+            _ => Err(self.corrupt_error("truncated", "the tar ends in the middle of a block", start)),
         }
     }
 
     /// Creates an [`Error::Corrupt`] with the path of the file and one defect at `offset`.
-    pub(super) fn new_corrupt_error(&self, code: &'static str, message: impl Into<String>, offset: u64) -> Error {
+    pub(super) fn corrupt_error(&self, code: &'static str, message: impl Into<String>, offset: u64) -> Error {
         let defects = vec![Defect::new(code, message).at_offset(offset)];
         Error::Corrupt { path: self.path.to_owned(), defects }
     }
 
     /// Converts an error of the decompressor to [`Error::Corrupt`] if the compressed data is damaged, and to
     /// [`Error::Io`] if the file can't be read.
-    fn convert_decompressor_error(&self, error: io::Error) -> Error {
-        let offset = self.decompressor.offset_in_file();
+    fn convert_error(&self, error: io::Error) -> Error {
+        let offset = self.decompressor.file_offset();
         match error.downcast() {
-            Ok(SourceError(error)) => convert_read_error(error, self.path),
+            Ok(SourceError(error)) => read_error(error, self.path),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                self.new_corrupt_error("truncated", "the file ends in the middle of the compressed data", offset)
+                self.corrupt_error("truncated", "the file ends in the middle of the compressed data", offset)
             }
-            Err(error) => {
-                self.new_corrupt_error("compression", format!("the compressed data is damaged: {error}"), offset)
-            }
+            Err(error) => self.corrupt_error("compression", format!("the compressed data is damaged: {error}"), offset),
         }
     }
 }
@@ -121,7 +119,7 @@ enum CodecReader<'a> {
 
 impl CodecReader<'_> {
     /// Returns the number of bytes that were consumed from the compressed file.
-    fn offset_in_file(&self) -> u64 {
+    fn file_offset(&self) -> u64 {
         let reader = match self {
             Self::None(reader) => Some(reader),
             Self::Gzip(decoder) => decoder.as_ref().as_ref().map(GzDecoder::get_ref),
@@ -139,7 +137,7 @@ impl Read for CodecReader<'_> {
             Self::Gzip(slot) => loop {
                 let Some(decoder) = slot.as_mut() else { return Ok(0) };
                 let count = decoder.read(buf)?;
-                if count > 0 || buf.is_empty() || skip_zeros_and_detect_eof(decoder.get_mut())? {
+                if count > 0 || buf.is_empty() || skip_padding(decoder.get_mut())? {
                     return Ok(count);
                 }
                 **slot = slot.take().map(|decoder| GzDecoder::new(decoder.into_inner()));
@@ -151,7 +149,7 @@ impl Read for CodecReader<'_> {
 /// Skips zero bytes after a gzip member, and returns whether the file ends there. Tapes and some copy tools add zero
 /// bytes to the end of a file, and `gzip` ignores them too. Returns false if another gzip member follows directly. Data
 /// after zero bytes is an error.
-fn skip_zeros_and_detect_eof(reader: &mut impl BufRead) -> io::Result<bool> {
+fn skip_padding(reader: &mut impl BufRead) -> io::Result<bool> {
     let mut skipped = false;
     loop {
         let next = reader.fill_buf()?;
@@ -173,15 +171,15 @@ fn skip_zeros_and_detect_eof(reader: &mut impl BufRead) -> io::Result<bool> {
 #[error("{0}")]
 struct SourceError(io::Error);
 
-type BufferedSource<'a> = BufReader<SequentialSourceReader<'a>>;
+type BufferedSource<'a> = BufReader<SourceReader<'a>>;
 
 /// Reads the bytes of a file from start to end, without decompressing them. All its errors contain a [`SourceError`].
-struct SequentialSourceReader<'a> {
+struct SourceReader<'a> {
     source: &'a dyn ReadAt,
     offset: u64,
 }
 
-impl Read for SequentialSourceReader<'_> {
+impl Read for SourceReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let rest = usize::try_from(self.source.len().saturating_sub(self.offset)).unwrap_or(usize::MAX);
         let count = rest.min(buf.len());

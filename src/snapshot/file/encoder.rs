@@ -54,14 +54,14 @@ impl<W: Write> BlockEncoder<W> {
             has_failed: false,
         };
         if codec == Codec::Gzip {
-            encoder.write_compressed_bytes(&GZIP_HEADER)?;
+            encoder.write_out(&GZIP_HEADER)?;
         }
         encoder.written_blocks.offsets.push(encoder.written_len);
         Ok(encoder)
     }
 
     /// Adds uncompressed bytes to the current block. Worker threads compress every full block.
-    pub(super) fn append_bytes_to_compress(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn append(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let (now, rest) = bytes.split_at(bytes.len().min(BLOCK_LEN - self.block.len()));
             self.block.extend_from_slice(now);
@@ -75,37 +75,37 @@ impl<W: Write> BlockEncoder<W> {
 
     /// Ends the current block early. The next byte starts a new block.
     pub(super) fn end_block(&mut self) -> io::Result<()> {
-        if self.block.is_empty() { Ok(()) } else { self.queue_current_block(false) }
+        if self.block.is_empty() { Ok(()) } else { self.queue_block(false) }
     }
 
     /// Compresses and writes all blocks, including the last incomplete block. Returns the positions and hashes of all
     /// blocks.
-    pub(super) fn write_all_blocks_and_get_table(&mut self) -> io::Result<&BlockTable> {
+    pub(super) fn flush_blocks(&mut self) -> io::Result<&BlockTable> {
         self.end_block()?;
-        self.write_all_queued_blocks()?;
+        self.drain()?;
         Ok(&self.written_blocks)
     }
 
     /// Starts the last part of the archive, which contains the manifest. The hash of this part is written to the
     /// footer.
-    pub(super) fn start_manifest_section(&mut self) -> io::Result<()> {
-        self.write_all_blocks_and_get_table()?;
+    pub(super) fn begin_manifest(&mut self) -> io::Result<()> {
+        self.flush_blocks()?;
         self.manifest_section = Some((self.written_len, blake3::Hasher::new()));
         Ok(())
     }
 
     /// Writes the remaining blocks, the end of the compressed stream, and the footer. Returns the output `W`.
-    pub(super) fn finish_stream_and_write_footer(mut self) -> io::Result<W> {
+    pub(super) fn finish(mut self) -> io::Result<W> {
         if self.codec == Codec::Gzip {
-            self.queue_current_block(true)?;
-            self.write_all_queued_blocks()?;
+            self.queue_block(true)?;
+            self.drain()?;
             let trailer = [self.crc.sum().to_le_bytes(), self.crc.amount().to_le_bytes()].concat();
-            self.write_compressed_bytes(&trailer)?;
+            self.write_out(&trailer)?;
         } else {
-            self.write_all_blocks_and_get_table()?;
+            self.flush_blocks()?;
         }
         if let Some((offset, hasher)) = self.manifest_section.take().filter(|_| self.codec != Codec::None) {
-            self.write_compressed_bytes(&encode_footer(self.codec, offset, &hasher.finalize()))?;
+            self.write_out(&encode_footer(self.codec, offset, &hasher.finalize()))?;
         }
         self.out.flush()?;
         Ok(self.out)
@@ -113,9 +113,9 @@ impl<W: Write> BlockEncoder<W> {
 
     /// Queues the current block for compression and begins a new block. If the queue is full, the oldest block is
     /// written first.
-    fn queue_current_block(&mut self, is_last: bool) -> io::Result<()> {
+    fn queue_block(&mut self, is_last: bool) -> io::Result<()> {
         if self.pool.is_queue_full() {
-            self.write_oldest_block_if_any()?;
+            self.write_oldest()?;
         }
         let next = self.free_buffers.pop().unwrap_or_else(|| Vec::with_capacity(BLOCK_LEN));
         let raw = std::mem::replace(&mut self.block, next);
@@ -123,18 +123,18 @@ impl<W: Write> BlockEncoder<W> {
         self.pool.queue_block(raw, packed, is_last)
     }
 
-    fn write_all_queued_blocks(&mut self) -> io::Result<()> {
-        while self.write_oldest_block_if_any()? {}
+    fn drain(&mut self) -> io::Result<()> {
+        while self.write_oldest()? {}
         Ok(())
     }
 
     /// Waits for the oldest block that worker threads compress, and writes the block. Returns false if no block is left
     /// to write.
-    fn write_oldest_block_if_any(&mut self) -> io::Result<bool> {
-        let Some(packed) = self.pool.wait_for_oldest_block() else { return Ok(false) };
+    fn write_oldest(&mut self) -> io::Result<bool> {
+        let Some(packed) = self.pool.pop_oldest() else { return Ok(false) };
         // After a failed compression no later block may be written, because the archive would have a gap.
         let packed = packed.inspect_err(|_| self.has_failed = true)?;
-        self.write_compressed_bytes(&packed.bytes)?;
+        self.write_out(&packed.bytes)?;
         self.crc.combine(&packed.crc);
         self.written_blocks.offsets.push(self.written_len);
         self.written_blocks.blake3.push(packed.blake3.to_hex().to_string());
@@ -145,7 +145,7 @@ impl<W: Write> BlockEncoder<W> {
         Ok(true)
     }
 
-    fn write_compressed_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn write_out(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.has_failed {
             return Err(io::Error::other("the archive is incomplete, because an earlier write failed"));
         }

@@ -23,7 +23,7 @@ pub enum Codec {
 impl Codec {
     /// Returns the name of the compression: `none`, `gzip` or `zstd`.
     #[must_use]
-    pub fn codec_name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Gzip => "gzip",
@@ -32,7 +32,7 @@ impl Codec {
     }
 
     /// Detects the compression format by the first bytes of a file.
-    pub(super) fn detect_codec(first_bytes: &[u8]) -> Self {
+    pub(super) fn detect(first_bytes: &[u8]) -> Self {
         if first_bytes.starts_with(&GZIP_MAGIC) {
             return Self::Gzip;
         }
@@ -89,7 +89,7 @@ impl SnapshotFileFormat {
     /// [`Error::InvalidArgument`] for all other texts.
     pub fn from_kind(kind: &str) -> Result<Self> {
         let format = Self::from_path(Path::new(&format!(".{kind}")));
-        if format.extension_without_dot() != kind {
+        if format.extension() != kind {
             return Err(Error::invalid_argument(format!("kind: {kind:?} is not tar.zst, tar.gz, tar or db")));
         }
         Ok(format)
@@ -104,7 +104,7 @@ impl SnapshotFileFormat {
         ];
         let name = lowercase_name(path);
         let promised = OTHER_FORMATS.iter().find(|extension| name.ends_with(&format!(".{extension}")))?;
-        let kind = self.extension_without_dot();
+        let kind = self.extension();
         Some(format!(
             "the name ends with .{promised}, but the file is a .{kind} file: dcos-etcdctl reads it, but programs for \
              .{promised} files do not. Use a name that ends with .{kind}"
@@ -113,7 +113,7 @@ impl SnapshotFileFormat {
 
     /// Returns the usual file extension of the format, for example `tar.gz`.
     #[must_use]
-    pub fn extension_without_dot(self) -> &'static str {
+    pub fn extension(self) -> &'static str {
         match (self.is_tar, self.codec) {
             (true, Codec::None) => "tar",
             (true, Codec::Gzip) => "tar.gz",
@@ -126,7 +126,7 @@ impl SnapshotFileFormat {
 
     /// Returns whether new files of this format get a list of their blocks, so that a reader can use single blocks.
     #[must_use]
-    pub fn is_written_with_block_index(self) -> bool {
+    pub fn is_indexed(self) -> bool {
         self.is_tar && self.codec != Codec::None
     }
 
@@ -135,22 +135,22 @@ impl SnapshotFileFormat {
     ///
     /// `decompressed_start` must have more than [`MAX_PAGE_SIZE`] bytes, so that it contains the start of the second
     /// meta page of a database. If the decompressed file is shorter, `decompressed_start` must be the whole file.
-    pub(super) fn detect_format(codec: Codec, decompressed_start: &[u8]) -> std::result::Result<Self, String> {
+    pub(super) fn detect(codec: Codec, decompressed_start: &[u8]) -> std::result::Result<Self, String> {
         // Even if the tar header is damaged, a tar archive is not mistaken for a database file: the database starts at
         // offset 512 of the tar archive, where a database file has no meta page.
-        let is_tar = is_start_of_tar(decompressed_start);
-        if is_tar || is_start_of_database(decompressed_start) {
+        let is_tar = is_tar(decompressed_start);
+        if is_tar || is_database(decompressed_start) {
             return Ok(Self { codec, is_tar });
         }
-        let content = describe_unknown_content(decompressed_start);
+        let content = describe_content(decompressed_start);
         Err(match codec {
             Codec::None => content.to_owned(),
-            Codec::Gzip | Codec::Zstd => format!("decompressed with {}, {content}", codec.codec_name()),
+            Codec::Gzip | Codec::Zstd => format!("decompressed with {}, {content}", codec.name()),
         })
     }
 }
 
-fn is_start_of_tar(decompressed_start: &[u8]) -> bool {
+fn is_tar(decompressed_start: &[u8]) -> bool {
     match decompressed_start.first_chunk::<TAR_BLOCK>() {
         Some(block) => has_tar_magic(block) || has_valid_checksum(block),
         // The file is shorter than a tar header. If it starts with the name of the snapshot entry, it is a truncated
@@ -163,7 +163,7 @@ fn is_start_of_tar(decompressed_start: &[u8]) -> bool {
 ///
 /// If the first meta page is damaged, the page size is unknown. So the second meta page is searched at the offset of
 /// every allowed page size.
-fn is_start_of_database(decompressed_start: &[u8]) -> bool {
+fn is_database(decompressed_start: &[u8]) -> bool {
     let sizes =
         std::iter::successors(Some(MIN_PAGE_SIZE), |size| Some(size * 2)).take_while(|size| *size <= MAX_PAGE_SIZE);
     let mut pages = std::iter::once(0).chain(sizes);
@@ -173,7 +173,7 @@ fn is_start_of_database(decompressed_start: &[u8]) -> bool {
 }
 
 /// Describes a file that is neither a tar archive nor a database, for an error message.
-fn describe_unknown_content(decompressed_start: &[u8]) -> &'static str {
+fn describe_content(decompressed_start: &[u8]) -> &'static str {
     const KNOWN: [(&[u8], &str); 9] = [
         (b"PK\x03\x04", "it is a zip archive"),
         (b"BZh", "it is compressed with bzip2, which is not supported"),
@@ -224,7 +224,7 @@ mod tests {
             ("backup-10.0.0.1", "tar.gz"),
         ] {
             let format = SnapshotFileFormat::from_path(Path::new(name));
-            assert_eq!(format.extension_without_dot(), extension, "{name}");
+            assert_eq!(format.extension(), extension, "{name}");
             assert_eq!(format.warn_about_name(Path::new(name)), None);
             assert_eq!(SnapshotFileFormat::from_kind(extension).unwrap(), format);
         }
@@ -240,22 +240,22 @@ mod tests {
         for page in [0, 1024, 4096, 16384, 65536] {
             let mut bytes = vec![0xaa; 2 * MAX_PAGE_SIZE];
             bytes[page + 16..][..4].copy_from_slice(&META_MAGIC);
-            assert_eq!(DATABASE, SnapshotFileFormat::detect_format(Codec::None, &bytes), "page at {page}");
+            assert_eq!(DATABASE, SnapshotFileFormat::detect(Codec::None, &bytes), "page at {page}");
         }
         let mut off = vec![0; 8192];
         off[512 + 16..][..4].copy_from_slice(&META_MAGIC);
-        assert!(SnapshotFileFormat::detect_format(Codec::None, &off).is_err());
+        assert!(SnapshotFileFormat::detect(Codec::None, &off).is_err());
     }
 
     #[test]
     fn detects_a_tar_by_checksum_or_magic() {
-        let block = super::super::tar_header::render_tar_header(SNAPSHOT_ENTRY, 10, 0).unwrap();
+        let block = super::super::tar_header::render_header(SNAPSHOT_ENTRY, 10, 0).unwrap();
         let mut damaged = block;
         damaged[0] = b'x';
         let mut old = tar::Header::new_old();
         old.set_cksum();
         for start in [&block[..], &damaged, old.as_bytes(), &block[..100]] {
-            assert!(SnapshotFileFormat::detect_format(Codec::Gzip, start).unwrap().is_tar);
+            assert!(SnapshotFileFormat::detect(Codec::Gzip, start).unwrap().is_tar);
         }
     }
 
@@ -268,11 +268,8 @@ mod tests {
             (&[0; 4096], "it starts with zeros, like an empty tar archive or a file that was never written"),
             (&[1; 4096], "it is neither a tar archive nor a bbolt database"),
         ] {
-            assert_eq!(Err(clause.to_owned()), SnapshotFileFormat::detect_format(Codec::None, bytes));
+            assert_eq!(Err(clause.to_owned()), SnapshotFileFormat::detect(Codec::None, bytes));
         }
-        assert_eq!(
-            Err("decompressed with gzip, it is empty".to_owned()),
-            SnapshotFileFormat::detect_format(Codec::Gzip, b"")
-        );
+        assert_eq!(Err("decompressed with gzip, it is empty".to_owned()), SnapshotFileFormat::detect(Codec::Gzip, b""));
     }
 }

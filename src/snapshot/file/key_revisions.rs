@@ -4,7 +4,7 @@
 //! The entries of a snapshot are sorted by revision and not by key. With this table, a reader finds a single key
 //! without reading the whole snapshot. The table is the tar entry `key_revisions.bin` of an archive.
 
-/// Length of a [`KeyHashAndRevision`] in the table, in bytes.
+/// Length of a [`KeyRevision`] in the table, in bytes.
 pub(super) const RECORD_LEN: usize = 16;
 
 /// Maximum number of records of the key revision table that are kept in memory during a backup (64 MiB).
@@ -15,12 +15,12 @@ pub(super) const MAX_LEN: u64 = (MAX_RECORDS * RECORD_LEN) as u64;
 
 /// Hash of a key, and the main revision of one of its entries. Records are ordered by hash and then by revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct KeyHashAndRevision {
+pub(super) struct KeyRevision {
     pub(super) key_hash: u64,
     pub(super) main_revision: i64,
 }
 
-impl KeyHashAndRevision {
+impl KeyRevision {
     /// Returns the record as it is stored in the table.
     pub(super) fn to_bytes(self) -> [u8; RECORD_LEN] {
         let mut record = [0; RECORD_LEN];
@@ -52,7 +52,7 @@ pub(super) fn hash_key(key: &[u8]) -> u64 {
 #[derive(Debug)]
 pub struct KeyRevisionCollector {
     /// Records of the received entries. A key can occur several times until the records are sorted.
-    records: Vec<KeyHashAndRevision>,
+    records: Vec<KeyRevision>,
     max_records: usize,
     /// True if older revisions were removed while the snapshot was received.
     has_removed_revisions: bool,
@@ -70,7 +70,7 @@ impl KeyRevisionCollector {
     /// Adds an entry of `key` that was written at `main_revision`.
     pub fn add_entry(&mut self, key: &[u8], main_revision: i64) {
         if self.records.len() == self.max_records {
-            self.sort_and_drop_old_revisions(i64::MAX);
+            self.compact(i64::MAX);
             self.has_removed_revisions = true;
             // If more than three quarters of the records remain, the list would soon be full again, and sorting it so
             // often takes too long. So the archive gets no table.
@@ -80,23 +80,23 @@ impl KeyRevisionCollector {
             }
         }
         if !self.has_too_many_keys {
-            self.records.push(KeyHashAndRevision { key_hash: hash_key(key), main_revision });
+            self.records.push(KeyRevision { key_hash: hash_key(key), main_revision });
         }
     }
 
     /// Returns the records of the table, sorted by hash and revision. `keep_all_after_revision` must be the revision of
     /// etcd when the backup started. For each key, the table lists every revision after the start of the backup, and
     /// the last revision up to the start. The list is empty if there were too many keys.
-    pub(super) fn into_sorted_records(mut self, keep_all_after_revision: i64) -> Vec<KeyHashAndRevision> {
+    pub(super) fn into_records(mut self, keep_all_after_revision: i64) -> Vec<KeyRevision> {
         // If records were already dropped to save memory, a key may lack its last revision before the start of the
         // backup. In that case, the table gets only the highest revision of each key.
-        self.sort_and_drop_old_revisions(if self.has_removed_revisions { i64::MAX } else { keep_all_after_revision });
+        self.compact(if self.has_removed_revisions { i64::MAX } else { keep_all_after_revision });
         self.records
     }
 
     /// Sorts the records. For each key, keeps every revision after `keep_all_after_revision`, and the last revision up
     /// to `keep_all_after_revision`.
-    fn sort_and_drop_old_revisions(&mut self, keep_all_after_revision: i64) {
+    fn compact(&mut self, keep_all_after_revision: i64) {
         self.records.sort_unstable();
         self.records.dedup_by(|next, kept| {
             let is_kept_record_too_old =
@@ -126,7 +126,7 @@ mod tests {
             }
         }
 
-        let records = collector.into_sorted_records(50);
+        let records = collector.into_records(50);
 
         assert!(records.is_sorted());
         assert_eq!(records.iter().map(|record| record.main_revision).collect::<Vec<_>>(), [90; 4]);
@@ -141,7 +141,7 @@ mod tests {
                 collector.add_entry(b"a", revision);
             }
 
-            let records = collector.into_sorted_records(start_revision);
+            let records = collector.into_records(start_revision);
 
             assert_eq!(records.iter().map(|record| record.main_revision).collect::<Vec<_>>(), kept);
         }
@@ -153,16 +153,16 @@ mod tests {
         for key in 0..20_u8 {
             collector.add_entry(&[key], 2);
         }
-        assert_eq!(collector.into_sorted_records(0), []);
+        assert_eq!(collector.into_records(0), []);
     }
 
     #[test]
     fn records_have_the_documented_format() {
-        let record = KeyHashAndRevision { key_hash: hash_key(b"a"), main_revision: 258 };
+        let record = KeyRevision { key_hash: hash_key(b"a"), main_revision: 258 };
         let bytes = record.to_bytes();
 
         assert_eq!(bytes[..8], blake3::hash(b"a").as_bytes()[..8]);
         assert_eq!(bytes[8..], [0, 0, 0, 0, 0, 0, 1, 2]);
-        assert_eq!(KeyHashAndRevision::from_bytes(&bytes), record);
+        assert_eq!(KeyRevision::from_bytes(&bytes), record);
     }
 }

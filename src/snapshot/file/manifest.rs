@@ -68,7 +68,7 @@ pub(super) struct BlockTable {
 
 /// Only the field `format_version` of `manifest.json`.
 #[derive(Deserialize)]
-struct ManifestVersionOnly {
+struct ManifestVersion {
     format_version: u32,
 }
 
@@ -93,15 +93,15 @@ pub(super) fn render_manifest(manifest: &Manifest, block_table: &BlockTable) -> 
 /// Parses `manifest.json`. Unknown fields are ignored, because a later release may add fields without a new format
 /// version.
 pub(super) fn parse_manifest(bytes: &[u8]) -> Result<Manifest, Defect> {
-    let ManifestVersionOnly { format_version } = parse_manifest_json(bytes)?;
+    let ManifestVersion { format_version } = parse_json(bytes)?;
     if !(1..=FORMAT_VERSION).contains(&format_version) {
         let message = format!(
             "manifest.json has format version {format_version}, but this release reads only up to {FORMAT_VERSION}"
         );
         return Err(Defect::new("manifest-version", message));
     }
-    let manifest: Manifest = parse_manifest_json(bytes)?;
-    if !is_utc_timestamp(&manifest.created_at) {
+    let manifest: Manifest = parse_json(bytes)?;
+    if !is_utc_time(&manifest.created_at) {
         let message = format!(
             "created_at in manifest.json is {:?}, not a time such as 2026-11-22T23:00:00Z",
             manifest.created_at
@@ -113,17 +113,17 @@ pub(super) fn parse_manifest(bytes: &[u8]) -> Result<Manifest, Defect> {
 
 /// Parses the block table in `manifest.json`.
 pub(super) fn parse_block_table(bytes: &[u8]) -> Result<BlockTable, Defect> {
-    parse_manifest_json(bytes).map(|ManifestBlocksOnly { blocks }| blocks)
+    parse_json(bytes).map(|ManifestBlocksOnly { blocks }| blocks)
 }
 
-fn parse_manifest_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Defect> {
+fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Defect> {
     serde_json::from_slice(bytes)
         .map_err(|error| Defect::new("manifest-syntax", format!("manifest.json is not valid: {error}")))
 }
 
 /// Returns whether `text` is a UTC time such as `2026-11-22T23:00:00Z`. Up to six decimal places are allowed, as in
 /// Python's `datetime`.
-fn is_utc_timestamp(text: &str) -> bool {
+fn is_utc_time(text: &str) -> bool {
     let is_valid = |time: DateTime<_>| time.year() > 0 && time.timestamp_subsec_micros() < 1_000_000;
     DateTime::parse_from_rfc3339(text).is_ok_and(is_valid)
         && text.as_bytes().get(10) == Some(&b'T')
@@ -193,7 +193,7 @@ pub(super) mod tests {
         for text in
             ["2026-11-22T23:00:00Z", "2024-02-29T00:00:00Z", "2000-02-29T23:59:59.5Z", "9999-12-31T23:59:59.123456Z"]
         {
-            assert!(is_utc_timestamp(text), "{text}");
+            assert!(is_utc_time(text), "{text}");
         }
     }
 

@@ -36,7 +36,7 @@
 //! - The memory is limited, even if a file contains wrong lengths: 8 threads with a block of up to 4 MiB each, a zstd
 //!   window of 128 MiB, 1 MiB of PAX records, a manifest of 64 MiB, and 32 MiB of cached blocks for random access.
 //! - An archive without its footer is read like an archive of another tool. Then the SHA-256 of the database shows
-//!   whether the database is damaged. The caller shows the warning [`SnapshotFileInfo::warn_if_footer_is_missing`].
+//!   whether the database is damaged. The caller shows the warning [`SnapshotFileInfo::footer_warning`].
 
 mod blocks;
 mod decompressed_reader;
@@ -60,6 +60,6 @@ pub use key_revisions::KeyRevisionCollector;
 pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use manifest::{FORMAT_VERSION, Manifest};
 pub use random_access::RandomAccessArchive;
-pub use snapshot_file::{SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
+pub use snapshot_file::{SnapshotFile, SnapshotFileInfo, read_info};
 pub(crate) use write_detector::WriteDetector;
 pub use writer::ArchiveWriter;

@@ -14,7 +14,7 @@ use miniz_oxide::deflate::core::{
 use zstd::bulk::Compressor;
 
 use super::format::Codec;
-use crate::base::threads::start_named_thread;
+use crate::base::threads::spawn_named;
 
 /// Compression level of miniz_oxide for gzip.
 ///
@@ -38,11 +38,11 @@ struct CompressionJob {
     /// Empty buffer for the compressed block. It is reused from an earlier block.
     packed: Vec<u8>,
     is_last: bool,
-    reply: SyncSender<io::Result<CompressedAndRawBlock>>,
+    reply: SyncSender<io::Result<CompressedBlock>>,
 }
 
 /// A compressed block, and the uncompressed block in `raw`, whose buffer can be reused.
-pub(super) struct CompressedAndRawBlock {
+pub(super) struct CompressedBlock {
     pub(super) raw: Vec<u8>,
     pub(super) bytes: Vec<u8>,
     /// CRC-32 of the uncompressed block. Computed only for gzip.
@@ -54,7 +54,7 @@ pub(super) struct CompressedAndRawBlock {
 /// Thread pool that compresses blocks.
 pub(super) struct CompressionPool {
     jobs: Option<SyncSender<CompressionJob>>,
-    pending: VecDeque<Receiver<io::Result<CompressedAndRawBlock>>>,
+    pending: VecDeque<Receiver<io::Result<CompressedBlock>>>,
     workers: Vec<JoinHandle<()>>,
     /// Maximum number of blocks that are compressed at the same time. The maximum limits the memory.
     limit: usize,
@@ -63,18 +63,18 @@ pub(super) struct CompressionPool {
 impl CompressionPool {
     /// Starts one compression thread for each CPU, up to [`MAX_THREADS`].
     pub(super) fn new(codec: Codec) -> io::Result<Self> {
-        Self::start_compression_threads(codec, thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS))
+        Self::start(codec, thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS))
     }
 
     /// Starts `max_threads` compression threads, or fewer if the system refuses to start all of them. Returns an error
     /// if no thread can be started.
-    pub(super) fn start_compression_threads(codec: Codec, max_threads: usize) -> io::Result<Self> {
+    pub(super) fn start(codec: Codec, max_threads: usize) -> io::Result<Self> {
         let (jobs, queue) = sync_channel(2 * max_threads);
         let queue = Arc::new(Mutex::new(queue));
         let mut workers = Vec::new();
         for _ in 0..max_threads {
             let queue = Arc::clone(&queue);
-            match start_named_thread("dcos-etcd-pack", move || run_compression_worker(&queue, codec)) {
+            match spawn_named("dcos-etcd-pack", move || run_worker(&queue, codec)) {
                 Ok(worker) => workers.push(worker),
                 Err(error) if workers.is_empty() => return Err(error),
                 Err(_) => break,
@@ -84,8 +84,8 @@ impl CompressionPool {
         Ok(Self { jobs: Some(jobs), pending: VecDeque::new(), workers, limit })
     }
 
-    /// Returns whether the queue is full. Then [`CompressionPool::wait_for_oldest_block`] must be called before the
-    /// next [`CompressionPool::queue_block`].
+    /// Returns whether the queue is full. Then [`CompressionPool::pop_oldest`] must be called before the next
+    /// [`CompressionPool::queue_block`].
     pub(super) fn is_queue_full(&self) -> bool {
         self.pending.len() >= self.limit
     }
@@ -93,17 +93,16 @@ impl CompressionPool {
     /// Queues a block for compression. `output_buffer` is a reused buffer for the compressed block.
     pub(super) fn queue_block(&mut self, raw: Vec<u8>, output_buffer: Vec<u8>, is_last: bool) -> io::Result<()> {
         let (reply, result) = sync_channel(1);
-        let jobs = self.jobs.as_ref().ok_or_else(compression_thread_error)?;
-        jobs.send(CompressionJob { raw, packed: output_buffer, is_last, reply })
-            .map_err(|_| compression_thread_error())?;
+        let jobs = self.jobs.as_ref().ok_or_else(thread_error)?;
+        jobs.send(CompressionJob { raw, packed: output_buffer, is_last, reply }).map_err(|_| thread_error())?;
         self.pending.push_back(result);
         Ok(())
     }
 
     /// Waits until the oldest queued block is compressed, and returns this block. Returns `None` if the queue is empty.
-    pub(super) fn wait_for_oldest_block(&mut self) -> Option<io::Result<CompressedAndRawBlock>> {
+    pub(super) fn pop_oldest(&mut self) -> Option<io::Result<CompressedBlock>> {
         // If a compression thread has panicked, the result is an error, so the caller does not wait forever.
-        self.pending.pop_front().map(|result| result.recv().unwrap_or_else(|_| Err(compression_thread_error())))
+        self.pending.pop_front().map(|result| result.recv().unwrap_or_else(|_| Err(thread_error())))
     }
 }
 
@@ -117,11 +116,11 @@ impl Drop for CompressionPool {
     }
 }
 
-fn compression_thread_error() -> io::Error {
+fn thread_error() -> io::Error {
     io::Error::other("a compression thread ended unexpectedly")
 }
 
-fn run_compression_worker(queue: &Mutex<Receiver<CompressionJob>>, codec: Codec) {
+fn run_worker(queue: &Mutex<Receiver<CompressionJob>>, codec: Codec) {
     let mut zstd = None;
     loop {
         let job = match queue.lock() {
@@ -132,7 +131,7 @@ fn run_compression_worker(queue: &Mutex<Receiver<CompressionJob>>, codec: Codec)
         packed.clear();
         let crc = match codec {
             Codec::Gzip => deflate_block(&raw, &mut packed, is_last),
-            Codec::Zstd => compress_zstd_frame(&mut zstd, &raw, &mut packed).map(|()| Crc::new()),
+            Codec::Zstd => zstd_block(&mut zstd, &raw, &mut packed).map(|()| Crc::new()),
             Codec::None => {
                 packed.extend_from_slice(&raw);
                 Ok(Crc::new())
@@ -140,7 +139,7 @@ fn run_compression_worker(queue: &Mutex<Receiver<CompressionJob>>, codec: Codec)
         };
         let blake3 = blake3::hash(&raw);
         // Sending the result fails only if the caller has cancelled the operation. So the error is ignored.
-        let _ = reply.send(crc.map(|crc| CompressedAndRawBlock { raw, bytes: packed, crc, blake3 }));
+        let _ = reply.send(crc.map(|crc| CompressedBlock { raw, bytes: packed, crc, blake3 }));
     }
 }
 
@@ -173,7 +172,7 @@ fn deflate_block(block: &[u8], output_buffer: &mut Vec<u8>, is_last_block: bool)
 }
 
 /// Compresses a block into one zstd frame. The frame contains the uncompressed length and a checksum.
-fn compress_zstd_frame(
+fn zstd_block(
     compressor: &mut Option<Compressor<'static>>,
     block: &[u8],
     output_buffer: &mut Vec<u8>,
@@ -197,26 +196,26 @@ mod tests {
 
     #[test]
     fn reports_dead_threads_instead_of_blocking() {
-        let mut pool = CompressionPool::start_compression_threads(Codec::Gzip, 1).unwrap();
+        let mut pool = CompressionPool::start(Codec::Gzip, 1).unwrap();
         let (jobs, queue) = sync_channel(1);
         pool.jobs = Some(jobs);
         pool.queue_block(vec![1], Vec::new(), false).unwrap();
         drop(queue);
 
-        assert!(pool.wait_for_oldest_block().unwrap().is_err());
+        assert!(pool.pop_oldest().unwrap().is_err());
         assert!(pool.queue_block(vec![1], Vec::new(), false).is_err());
-        assert!(pool.wait_for_oldest_block().is_none());
+        assert!(pool.pop_oldest().is_none());
     }
 
     #[test]
     fn returns_blocks_in_order() {
-        let mut pool = CompressionPool::start_compression_threads(Codec::Zstd, 3).unwrap();
+        let mut pool = CompressionPool::start(Codec::Zstd, 3).unwrap();
         for i in 0..6_u8 {
             pool.queue_block(vec![i; 1 + (usize::from(5 - i) << 16)], Vec::new(), false).unwrap();
         }
         assert!(pool.is_queue_full());
         for i in 0..6_u8 {
-            assert_eq!(i, pool.wait_for_oldest_block().unwrap().unwrap().raw[0]);
+            assert_eq!(i, pool.pop_oldest().unwrap().unwrap().raw[0]);
         }
     }
 }

@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bbolt::ReadAt;
 
 use super::blocks::{BlockDecompressor, BlockIndex};
-use super::key_revisions::{KeyHashAndRevision, RECORD_LEN, hash_key};
+use super::key_revisions::{KeyRevision, RECORD_LEN, hash_key};
 use super::layout::{HASH_LEN, has_hash_trailer};
 
 /// Maximum size in bytes of all cached uncompressed blocks. At least one block is always cached.
 const MAX_CACHED_BYTES: usize = 32 << 20;
 
 /// Reading is slow if more than this many bytes were decompressed for each requested byte.
-const MAX_DECOMPRESSED_PER_REQUESTED: u64 = 4;
+const MAX_AMPLIFICATION: u64 = 4;
 
 /// Number of bytes that may be decompressed in addition, so that a few small reads don't count as slow.
 const DECOMPRESSED_BYTES_MARGIN: u64 = 64 << 20;
@@ -46,8 +46,8 @@ impl RandomAccessArchive {
 
     /// Returns whether the reads so far have decompressed much more data than they have used.
     #[must_use]
-    pub fn is_reading_slow(&self) -> bool {
-        let allowed = self.requested_bytes.load(Ordering::Relaxed).saturating_mul(MAX_DECOMPRESSED_PER_REQUESTED);
+    pub fn is_slow(&self) -> bool {
+        let allowed = self.requested_bytes.load(Ordering::Relaxed).saturating_mul(MAX_AMPLIFICATION);
         self.decompressed_bytes.load(Ordering::Relaxed) > allowed.saturating_add(DECOMPRESSED_BYTES_MARGIN)
     }
 
@@ -66,26 +66,26 @@ impl RandomAccessArchive {
     ///
     /// # Errors
     /// An error with a [`Defect`](bbolt::Defect) inside if the table is damaged, and I/O errors.
-    pub fn find_possible_newest_revisions(&self, key: &[u8]) -> io::Result<Vec<i64>> {
+    pub fn candidate_revisions(&self, key: &[u8]) -> io::Result<Vec<i64>> {
         let (key_hash, table_len) = (hash_key(key), self.index.key_revision_table_bytes());
         let mut candidates = self.index.key_revision_blocks();
         // The table is sorted by hash, and hashes are evenly distributed. So the position of a hash in the table can be
         // estimated from its value.
         let expected_offset = (u128::from(key_hash) * u128::from(table_len)) >> u64::BITS;
         let expected_offset = u64::try_from(expected_offset).unwrap_or_default();
-        let mut block_number = self.index.find_key_revision_block(expected_offset);
+        let mut block_number = self.index.table_block(expected_offset);
         let mut revisions = Vec::new();
         while candidates.contains(&block_number) {
-            let block = self.read_block_through_cache(block_number)?;
-            let records = block.get(..self.index.key_revisions_len_in_block(block_number)).unwrap_or_default();
+            let block = self.block(block_number)?;
+            let records = block.get(..self.index.table_len_in(block_number)).unwrap_or_default();
             let (records, _) = records.as_chunks::<RECORD_LEN>();
-            let first = records.partition_point(|record| KeyHashAndRevision::from_bytes(record).key_hash < key_hash);
+            let first = records.partition_point(|record| KeyRevision::from_bytes(record).key_hash < key_hash);
             if first == 0 && block_number > candidates.start {
                 // The first record of the key may be in an earlier block.
                 block_number -= 1;
                 continue;
             }
-            for record in records.iter().skip(first).map(KeyHashAndRevision::from_bytes) {
+            for record in records.iter().skip(first).map(KeyRevision::from_bytes) {
                 if record.key_hash != key_hash {
                     return Ok(revisions);
                 }
@@ -98,12 +98,12 @@ impl RandomAccessArchive {
     }
 
     /// Returns an uncompressed block from the cache, or decompresses the block and caches it.
-    fn read_block_through_cache(&self, block_number: usize) -> io::Result<Arc<Vec<u8>>> {
-        if let Some(block) = self.get_cached_block(block_number) {
+    fn block(&self, block_number: usize) -> io::Result<Arc<Vec<u8>>> {
+        if let Some(block) = self.cached(block_number) {
             return Ok(block);
         }
         let mut block = Vec::new();
-        self.index.read_and_check_block(&*self.source, block_number, &mut BlockDecompressor::default(), &mut block)?;
+        self.index.read_block(&*self.source, block_number, &mut BlockDecompressor::default(), &mut block)?;
         self.decompressed_bytes.fetch_add(block.len() as u64, Ordering::Relaxed);
         let block = Arc::new(block);
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -116,7 +116,7 @@ impl RandomAccessArchive {
     }
 
     /// Returns a block if it is in the cache, and marks it as the most recently used one.
-    fn get_cached_block(&self, block_number: usize) -> Option<Arc<Vec<u8>>> {
+    fn cached(&self, block_number: usize) -> Option<Arc<Vec<u8>>> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let found = cache.iter().rposition(|(number, _)| *number == block_number)?;
         let entry = cache.remove(found)?;
@@ -138,8 +138,8 @@ impl ReadAt for RandomAccessArchive {
         }
         self.requested_bytes.fetch_add(buf.len() as u64, Ordering::Relaxed);
         while !buf.is_empty() {
-            let (block_number, block_start) = self.index.locate_snapshot_block(offset);
-            let block = self.read_block_through_cache(block_number)?;
+            let (block_number, block_start) = self.index.locate(offset);
+            let block = self.block(block_number)?;
             let start = usize::try_from(offset - block_start).map_err(io::Error::other)?;
             let found = block.get(start..).filter(|found| !found.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
             offset += buf.write(found)? as u64;

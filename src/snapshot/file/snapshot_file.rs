@@ -10,24 +10,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, Builder};
 
-use bbolt::{Defect, FileSource, ReadAt, read_newest_valid_meta};
+use bbolt::{Defect, FileSource, ReadAt, newest_meta};
 
-use super::blocks::{BlockDecompressor, BlockIndex, find_manifest_and_index_by_footer};
+use super::blocks::{BlockDecompressor, BlockIndex, read_index};
 use super::decompressed_reader::DecompressedReader;
 use super::format::{Codec, SnapshotFileFormat};
 use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
 use super::manifest::Manifest;
 use super::random_access::RandomAccessArchive;
-use super::tar_reader::{self, EntrySink, SnapshotLenAndManifest};
+use super::tar_reader::{self, EntrySink, Extracted};
 use super::write_detector::WriteDetector;
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::size::format_size;
-use crate::base::threads::{cancel_flag_of_this_thread, use_cancel_flag_for_this_thread};
+use crate::base::threads::{cancel_flag, set_cancel_flag};
 use crate::storage::Location;
 #[cfg(feature = "client")]
 use crate::storage::cloud::ObjectSource;
-use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
+use crate::storage::disk::open_trusted;
 use crate::storage::encryption::{DecryptedSource, Identities};
 
 /// Number of decompressed bytes that are read to detect the format of a file.
@@ -79,7 +79,7 @@ impl SnapshotFileInfo {
     /// Returns a warning if a compressed archive has lost its footer. Every compressed archive with manifest version 2
     /// or later is written with a footer.
     #[must_use]
-    pub fn warn_if_footer_is_missing(&self) -> Option<&'static str> {
+    pub fn footer_warning(&self) -> Option<&'static str> {
         let wrote_footer = self.manifest.as_ref().is_some_and(|manifest| manifest.format_version >= 2);
         (wrote_footer && self.format.codec != Codec::None && self.sha256.is_none()).then_some(
             "the end of the archive is damaged, or another program has compressed the archive again; the snapshot is \
@@ -105,12 +105,12 @@ impl SnapshotFile {
         let path = &location.to_path();
         #[cfg(feature = "client")]
         if let Some(object) = location.as_remote() {
-            return Self::open_source(path, Arc::new(ObjectSource::open_for_reading(object)?), identities);
+            return Self::open_source(path, Arc::new(ObjectSource::open(object)?), identities);
         }
         // The state is read before the file is opened, because a write can change the length of the file.
-        let write_detector = WriteDetector::remember_file_state(path);
+        let write_detector = WriteDetector::new(path);
         // The error of this call comes first, because it says what the path is instead of a file.
-        let file = open_regular_file(path)?;
+        let file = open_file(path)?;
         Ok(Self { write_detector: write_detector?, ..Self::from_file(&file, path, identities)? })
     }
 
@@ -128,32 +128,31 @@ impl SnapshotFile {
 
     pub(super) fn open_source(path: &Path, source: Arc<dyn ReadAt>, identities: &Identities) -> Result<Self> {
         let file_len = source.len();
-        let source = match DecryptedSource::open_if_encrypted(path, &source, identities)? {
+        let source = match DecryptedSource::try_open(path, &source, identities)? {
             Some(decrypted) => Arc::new(decrypted),
             None => source,
         };
         let reader = DecompressedReader::new(&*source, path, &NoProgress)?;
         let codec = reader.codec;
         let (head, damage) = reader.read_head(HEAD_LEN)?;
-        let format = SnapshotFileFormat::detect_format(codec, &head)
+        let format = SnapshotFileFormat::detect(codec, &head)
             .map_err(|reason| damage.unwrap_or(Error::NotASnapshot { path: path.to_owned(), reason }))?;
         let blocks = if format.is_tar {
-            find_manifest_and_index_by_footer(&*source, format.codec)
-                .map_err(|error| convert_read_error(error, path))?
+            read_index(&*source, format.codec).map_err(|error| read_error(error, path))?
         } else {
             None
         };
-        let announced_snapshot_len = if format.is_tar { tar_reader::read_announced_snapshot_len(&head) } else { None };
+        let announced_snapshot_len = if format.is_tar { tar_reader::announced_len(&head) } else { None };
         if let Some(snapshot_len) = announced_snapshot_len {
-            let database_len = read_database_len(head.get(TAR_BLOCK..).unwrap_or_default());
+            let database_len = needed_len(head.get(TAR_BLOCK..).unwrap_or_default());
             // If the start of the archive is truncated or can't be decompressed, the extraction reports this later.
             if database_len.is_some() || head.len() == HEAD_LEN {
-                fail_if_snapshot_is_too_long(path, snapshot_len, database_len)?;
+                check_len(path, snapshot_len, database_len)?;
             }
         }
         let snapshot_len = announced_snapshot_len.unwrap_or_else(|| match format.codec {
             Codec::None => source.len(),
-            Codec::Gzip | Codec::Zstd => read_database_len(&head).unwrap_or_default().max(source.len()),
+            Codec::Gzip | Codec::Zstd => needed_len(&head).unwrap_or_default().max(source.len()),
         });
         Ok(Self {
             path: path.to_owned(),
@@ -187,13 +186,13 @@ impl SnapshotFile {
     /// Returns the length of the uncompressed snapshot in bytes. For a compressed database that is not in a tar
     /// archive, returns only a lower limit, because the length is unknown until the file is decompressed.
     #[must_use]
-    pub fn snapshot_len_or_lower_limit(&self) -> u64 {
+    pub fn min_snapshot_len(&self) -> u64 {
         self.snapshot_len
     }
 
     /// Opens the archive for random access. Returns `None` if the file has no block index.
     #[must_use]
-    pub fn open_for_random_access(&self) -> Option<RandomAccessArchive> {
+    pub fn random_access(&self) -> Option<RandomAccessArchive> {
         let (_, index) = self.blocks.as_ref()?;
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
     }
@@ -201,11 +200,11 @@ impl SnapshotFile {
     /// Compares each block with its hash, without writing a file. Returns false if the file has no block hashes.
     pub fn check_blocks(&self, progress: &dyn Progress) -> Result<bool> {
         let Some((_, index)) = &self.blocks else { return Ok(false) };
-        let source = &*self.source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
+        let source = &*self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
         let (mut decompressor, mut block, mut done) = (BlockDecompressor::default(), Vec::new(), 0);
         for number in 0..index.block_count() {
-            let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
-            read.map_err(|error| convert_read_error(error, &self.path))?;
+            let read = index.read_block(source, number, &mut decompressor, &mut block);
+            read.map_err(|error| read_error(error, &self.path))?;
             done = index.snapshot_len().min(done + block.len() as u64);
             progress.report_progress(ProgressStage::Read, done, Some(index.snapshot_len()))?;
         }
@@ -222,21 +221,21 @@ impl SnapshotFile {
     /// # Errors
     /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the compression, the tar or a block is damaged;
     /// [`Error::Interrupted`]; [`Error::Io`].
-    pub fn extract_database(
+    pub fn extract(
         &self,
         target: &File,
         hashable_len: &Sender<u64>,
         progress: &dyn Progress,
     ) -> Result<SnapshotFileInfo> {
-        let source = &*self.source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
-        let SnapshotLenAndManifest { snapshot_len, manifest } = match &self.blocks {
+        let source = &*self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
+        let Extracted { snapshot_len, manifest } = match &self.blocks {
             Some((manifest, index)) => {
-                self.extract_blocks_in_parallel(source, index, target, progress)?;
-                SnapshotLenAndManifest { snapshot_len: index.snapshot_len(), manifest: Some(manifest.clone()) }
+                self.extract_parallel(source, index, target, progress)?;
+                Extracted { snapshot_len: index.snapshot_len(), manifest: Some(manifest.clone()) }
             }
-            None => self.extract_snapshot_sequentially(source, target, hashable_len, progress)?,
+            None => self.extract_stream(source, target, hashable_len, progress)?,
         };
-        let (database_len, trailer) = read_database_len_and_sha256(target, snapshot_len)
+        let (database_len, trailer) = read_trailer(target, snapshot_len)
             .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
             .map_err(Error::io("writing the database of", &self.path))?;
         // The backup has verified etcd's SHA-256, and has computed the block hashes from the verified bytes. So if all
@@ -251,12 +250,12 @@ impl SnapshotFile {
     /// Returns the open file if it is an uncompressed database on this machine, which can be read in place. Returns
     /// `None` for all other files, whose database must be extracted first.
     #[must_use]
-    pub fn local_uncompressed_database_file(&self) -> Option<&File> {
+    pub fn plain_file(&self) -> Option<&File> {
         self.database_file.as_ref()
     }
 
     /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot.
-    fn extract_blocks_in_parallel(
+    fn extract_parallel(
         &self,
         source: &dyn ReadAt,
         index: &BlockIndex,
@@ -268,10 +267,10 @@ impl SnapshotFile {
         let (sender, compressed_block_lens) = channel();
         let finished = thread::scope(|scope| {
             for number in 0..threads {
-                let (sender, cancel_flag) = (sender.clone(), cancel_flag_of_this_thread());
+                let (sender, cancel_flag) = (sender.clone(), cancel_flag());
                 let extract = move || {
-                    use_cancel_flag_for_this_thread(cancel_flag);
-                    extract_next_blocks(source, &self.path, index, next_block, target, &sender);
+                    set_cancel_flag(cancel_flag);
+                    extract_blocks(source, &self.path, index, next_block, target, &sender);
                 };
                 let started = Builder::new().name("dcos-etcd-unpack".to_owned()).spawn_scoped(scope, extract);
                 // If the system refuses to start all threads, fewer threads extract the blocks.
@@ -299,22 +298,22 @@ impl SnapshotFile {
     }
 
     /// Extracts the snapshot while the file is read from start to end.
-    fn extract_snapshot_sequentially(
+    fn extract_stream(
         &self,
         source: &dyn ReadAt,
         target: &File,
         hashable_len: &Sender<u64>,
         progress: &dyn Progress,
-    ) -> Result<SnapshotLenAndManifest> {
+    ) -> Result<Extracted> {
         let mut reader = DecompressedReader::new(source, &self.path, progress)?;
         let (mut written, mut database_len) = (0, None);
         let sink: &mut EntrySink<'_> = &mut |bytes| {
             if written == 0 {
-                database_len = read_database_len(bytes);
+                database_len = needed_len(bytes);
             }
             // The length of a compressed database, or a length in a PAX header, was unknown when the file was opened.
             if self.format.codec != Codec::None {
-                fail_if_snapshot_is_too_long(&self.path, written, database_len)?;
+                check_len(&self.path, written, database_len)?;
             }
             target.write_all_at(bytes, written).map_err(Error::io("writing the database of", &self.path))?;
             written += bytes.len() as u64;
@@ -324,20 +323,20 @@ impl SnapshotFile {
             Ok(())
         };
         if self.format.is_tar {
-            return tar_reader::read_snapshot_tar(&mut reader, sink);
+            return tar_reader::read_tar(&mut reader, sink);
         }
         let mut buffer = vec![0; CHUNK_LEN];
         loop {
-            let count = reader.read_until_full_or_end(&mut buffer)?;
+            let count = reader.fill(&mut buffer)?;
             if count == 0 {
-                return Ok(SnapshotLenAndManifest { snapshot_len: reader.decompressed_position(), manifest: None });
+                return Ok(Extracted { snapshot_len: reader.position(), manifest: None });
             }
             sink(buffer.get(..count).unwrap_or_default())?;
         }
     }
 }
 
-/// Sends the number of extracted bytes, which the caller of [`SnapshotFile::extract_database`] can already hash.
+/// Sends the number of extracted bytes, which the caller of [`SnapshotFile::extract`] can already hash.
 fn send_hashable_len(hashable_len: &Sender<u64>, len: u64) {
     // Sending fails if the caller doesn't hash the database. So the error is ignored.
     let _ = hashable_len.send(len);
@@ -346,7 +345,7 @@ fn send_hashable_len(hashable_len: &Sender<u64>, len: u64) {
 /// Extracts blocks until no block is left. Several threads run this function, and share the number of the next block in
 /// `next_block`. Sends the compressed length of each extracted block to `compressed_block_lens`. `path` is used only in
 /// error messages.
-fn extract_next_blocks(
+fn extract_blocks(
     source: &dyn ReadAt,
     path: &Path,
     index: &BlockIndex,
@@ -360,12 +359,12 @@ fn extract_next_blocks(
         if number >= index.block_count() {
             return;
         }
-        let read = index.read_and_check_block(source, number, &mut decompressor, &mut block);
-        let extracted = read.map_err(|error| convert_read_error(error, path)).and_then(|()| {
-            if let Some(offset) = index.snapshot_offset_of_block(number) {
+        let read = index.read_block(source, number, &mut decompressor, &mut block);
+        let extracted = read.map_err(|error| read_error(error, path)).and_then(|()| {
+            if let Some(offset) = index.snapshot_offset(number) {
                 target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
             }
-            Ok(index.compressed_block_len(number))
+            Ok(index.compressed_len(number))
         });
         let has_failed = extracted.is_err();
         if compressed_block_lens.send(extracted).is_err() || has_failed {
@@ -376,10 +375,10 @@ fn extract_next_blocks(
 
 /// Returns the file length, the database length and the stored SHA-256 (`trailer`) of an uncompressed snapshot.
 /// Computes no hash, so `sha256` in the result is `None`. `path` is used only in error messages.
-pub fn read_database_lengths_and_trailer(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
+pub fn read_info(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
     let read = || {
         let file_len = file.metadata()?.len();
-        let (database_len, trailer) = read_database_len_and_sha256(file, file_len)?;
+        let (database_len, trailer) = read_trailer(file, file_len)?;
         let format = SnapshotFileFormat::DATABASE;
         Ok(SnapshotFileInfo { format, file_len, database_len, trailer, sha256: None, manifest: None })
     };
@@ -388,7 +387,7 @@ pub fn read_database_lengths_and_trailer(path: &Path, file: &File) -> Result<Sna
 
 /// Returns the length of the database in a snapshot of `snapshot_len` bytes, and the SHA-256 at the end of the
 /// snapshot.
-fn read_database_len_and_sha256(snapshot: &File, snapshot_len: u64) -> io::Result<(u64, Option<[u8; 32]>)> {
+fn read_trailer(snapshot: &File, snapshot_len: u64) -> io::Result<(u64, Option<[u8; 32]>)> {
     if !has_hash_trailer(snapshot_len) {
         return Ok((snapshot_len, None));
     }
@@ -399,17 +398,17 @@ fn read_database_len_and_sha256(snapshot: &File, snapshot_len: u64) -> io::Resul
 
 /// Returns the length in bytes that a database needs according to the meta pages at its start. Returns `None` if both
 /// are damaged.
-fn read_database_len(database_start: &[u8]) -> Option<u64> {
-    let meta = read_newest_valid_meta(&database_start.to_vec()).ok()?;
+fn needed_len(database_start: &[u8]) -> Option<u64> {
+    let meta = newest_meta(&database_start.to_vec()).ok()?;
     Some(meta.high_water_mark.saturating_mul(meta.page_size.into()))
 }
 
 /// Returns an error if a snapshot is much longer than its database needs. A small compressed file with such a snapshot
-/// could fill the disk. `database_len` is the result of [`read_database_len`].
+/// could fill the disk. `database_len` is the result of [`needed_len`].
 ///
 /// A snapshot from etcd has exactly the length of the database. The database file of a member can be longer, because
 /// bbolt enlarges the file in advance, in steps of 16 MiB (`DB.grow`), before it writes a transaction.
-fn fail_if_snapshot_is_too_long(path: &Path, min_snapshot_len: u64, database_len: Option<u64>) -> Result<()> {
+fn check_len(path: &Path, min_snapshot_len: u64, database_len: Option<u64>) -> Result<()> {
     const MAX_EXTRA_LEN: u64 = 1 << 30;
     if min_snapshot_len <= database_len.unwrap_or_default().saturating_mul(2).saturating_add(MAX_EXTRA_LEN) {
         return Ok(());
@@ -422,8 +421,8 @@ fn fail_if_snapshot_is_too_long(path: &Path, min_snapshot_len: u64, database_len
     Err(Error::Corrupt { path: path.to_owned(), defects: vec![Defect::new("snapshot-size", message).at_offset(0)] })
 }
 
-fn open_regular_file(path: &Path) -> Result<File> {
-    open_regular_file_unless_untrusted_symlink(path).map_err(|error| {
+fn open_file(path: &Path) -> Result<File> {
+    open_trusted(path).map_err(|error| {
         if error.kind() != io::ErrorKind::InvalidInput {
             return Error::io("opening", path)(error);
         }

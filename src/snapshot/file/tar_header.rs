@@ -19,7 +19,7 @@ pub(super) struct TarHeader {
 
 /// Creates the tar header of a regular file that belongs to the user `root` and has mode 0600. The header has the GNU
 /// format, which allows files over 8 GiB.
-pub(super) fn render_tar_header(name: &str, size: u64, mtime: u64) -> io::Result<TarBlock> {
+pub(super) fn render_header(name: &str, size: u64, mtime: u64) -> io::Result<TarBlock> {
     let mut header = Header::new_gnu();
     header.set_path(name)?;
     header.set_entry_type(EntryType::Regular);
@@ -47,7 +47,7 @@ pub(super) fn has_valid_checksum(block: &TarBlock) -> bool {
 }
 
 /// Parses a tar header. The error is a text that names the invalid field.
-pub(super) fn parse_tar_header(block: &TarBlock) -> Result<TarHeader, String> {
+pub(super) fn parse_header(block: &TarBlock) -> Result<TarHeader, String> {
     if !has_valid_checksum(block) {
         return Err("the checksum of a tar header is wrong".to_owned());
     }
@@ -67,20 +67,20 @@ mod tests {
     #[test]
     fn parses_written_headers_of_any_size() {
         for size in [0, 1, (1 << 33) - 1, 1 << 33, i64::MAX as u64] {
-            let block = render_tar_header("etcd_snapshot.db", size, 1 << 34).unwrap();
+            let block = render_header("etcd_snapshot.db", size, 1 << 34).unwrap();
             let expected = TarHeader { name: b"etcd_snapshot.db".to_vec(), size, entry_type: EntryType::Regular };
-            assert_eq!(expected, parse_tar_header(&block).unwrap(), "{size}");
+            assert_eq!(expected, parse_header(&block).unwrap(), "{size}");
         }
     }
 
     #[test]
     fn detects_every_flipped_bit_that_matters() {
-        let block = render_tar_header("etcd_snapshot.db", 4128, 1_600_000_000).unwrap();
-        let expected = parse_tar_header(&block).unwrap();
+        let block = render_header("etcd_snapshot.db", 4128, 1_600_000_000).unwrap();
+        let expected = parse_header(&block).unwrap();
         for bit in 0..TAR_BLOCK * 8 {
             let mut flipped = block;
             flipped[bit / 8] ^= 1 << (bit % 8);
-            if let Ok(header) = parse_tar_header(&flipped) {
+            if let Ok(header) = parse_header(&flipped) {
                 assert_eq!(expected, header, "bit {bit}");
             }
         }

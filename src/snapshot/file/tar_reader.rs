@@ -27,36 +27,33 @@ const MAX_PADDING_LEN: u64 = 16 << 20;
 pub(super) type EntrySink<'a> = dyn FnMut(&[u8]) -> Result<()> + 'a;
 
 /// Length of an extracted snapshot in bytes, and the manifest of its archive if there is one.
-pub(super) struct SnapshotLenAndManifest {
+pub(super) struct Extracted {
     pub(super) snapshot_len: u64,
     pub(super) manifest: Option<Manifest>,
 }
 
 /// Reads all entries of a tar archive, and passes the snapshot to `sink`. Data after the end of the tar is an error.
 /// Errors contain an offset in the uncompressed tar.
-pub(super) fn read_snapshot_tar(
-    reader: &mut DecompressedReader<'_>,
-    sink: &mut EntrySink<'_>,
-) -> Result<SnapshotLenAndManifest> {
+pub(super) fn read_tar(reader: &mut DecompressedReader<'_>, sink: &mut EntrySink<'_>) -> Result<Extracted> {
     let (mut snapshot_len, mut manifest, mut pax_size) = (None, None, None);
     let mut has_key_revisions = false;
     for _ in 0..MAX_HEADERS {
-        let offset = reader.decompressed_position();
+        let offset = reader.position();
         let Some(block) = reader.read_tar_block()? else {
-            return Err(reader.new_corrupt_error("truncated", "the tar ends without an end marker", offset));
+            return Err(reader.corrupt_error("truncated", "the tar ends without an end marker", offset));
         };
         if block == [0; TAR_BLOCK] {
-            check_end_of_tar(reader)?;
+            check_end(reader)?;
             let reason = format!("the tar does not contain {SNAPSHOT_ENTRY}");
             let snapshot_len = snapshot_len.ok_or(Error::NotASnapshot { path: reader.path.to_owned(), reason })?;
-            return Ok(SnapshotLenAndManifest { snapshot_len, manifest });
+            return Ok(Extracted { snapshot_len, manifest });
         }
-        let mut header = tar_header::parse_tar_header(&block)
-            .map_err(|message| reader.new_corrupt_error("tar-header", message, offset))?;
+        let mut header =
+            tar_header::parse_header(&block).map_err(|message| reader.corrupt_error("tar-header", message, offset))?;
         if matches!(header.entry_type, EntryType::XHeader | EntryType::XGlobalHeader) {
-            let records = read_small_entry(reader, &header, MAX_PAX_LEN)?;
+            let records = read_entry(reader, &header, MAX_PAX_LEN)?;
             pax_size =
-                parse_pax_size(&records).map_err(|message| reader.new_corrupt_error("tar-header", message, offset))?;
+                parse_pax_size(&records).map_err(|message| reader.corrupt_error("tar-header", message, offset))?;
             continue;
         }
         header.size = pax_size.take().unwrap_or(header.size);
@@ -65,26 +62,26 @@ pub(super) fn read_snapshot_tar(
             copy_entry(reader, &header, sink)?;
             snapshot_len = Some(header.size);
         } else if header.entry_type.is_file() && name == MANIFEST_ENTRY.as_bytes() && manifest.is_none() {
-            let text = read_small_entry(reader, &header, manifest::MAX_LEN)?;
+            let text = read_entry(reader, &header, manifest::MAX_LEN)?;
             let parsed = manifest::parse_manifest(&text);
-            manifest = Some(parsed.map_err(|defect| reader.new_corrupt_error(defect.code, defect.message, offset))?);
+            manifest = Some(parsed.map_err(|defect| reader.corrupt_error(defect.code, defect.message, offset))?);
         } else if header.entry_type.is_file() && name == KEY_REVISIONS_ENTRY.as_bytes() && !has_key_revisions {
             // The key revision table is skipped, because only random access needs it.
-            fail_if_entry_is_too_long(reader, &header, key_revisions::MAX_LEN)?;
+            check_size(reader, &header, key_revisions::MAX_LEN)?;
             copy_entry(reader, &header, &mut |_| Ok(()))?;
             has_key_revisions = true;
         } else {
             let is_snapshot_archive = snapshot_len.is_some() || manifest.is_some();
-            return Err(unexpected_tar_entry_error(reader, is_snapshot_archive, &header, offset));
+            return Err(unexpected_entry(reader, is_snapshot_archive, &header, offset));
         }
     }
     let message = format!("the tar has more than {MAX_HEADERS} headers");
-    Err(reader.new_corrupt_error("tar-header", message, reader.decompressed_position()))
+    Err(reader.corrupt_error("tar-header", message, reader.position()))
 }
 
 /// Returns the size of the snapshot in its tar header. Returns `None` if the first entry is not the snapshot.
-pub(super) fn read_announced_snapshot_len(tar_start: &[u8]) -> Option<u64> {
-    let header = tar_header::parse_tar_header(tar_start.first_chunk()?).ok()?;
+pub(super) fn announced_len(tar_start: &[u8]) -> Option<u64> {
+    let header = tar_header::parse_header(tar_start.first_chunk()?).ok()?;
     (header.name.strip_prefix(b"./").unwrap_or(&header.name) == SNAPSHOT_ENTRY.as_bytes()).then_some(header.size)
 }
 
@@ -114,7 +111,7 @@ fn parse_pax_size(records: &[u8]) -> std::result::Result<Option<u64>, String> {
 
 /// Creates the error for a tar entry that is unknown or occurs twice. `is_snapshot_archive` is true if a snapshot or a
 /// manifest comes before the entry. Then the archive is damaged or forged.
-fn unexpected_tar_entry_error(
+fn unexpected_entry(
     reader: &DecompressedReader<'_>,
     is_snapshot_archive: bool,
     header: &TarHeader,
@@ -127,10 +124,10 @@ fn unexpected_tar_entry_error(
         let reason = format!("the tar contains \"{name}\" ({kind}) instead of {SNAPSHOT_ENTRY}");
         return Error::NotASnapshot { path: reader.path.to_owned(), reason };
     }
-    reader.new_corrupt_error("tar-entry", format!("unexpected tar entry \"{name}\" ({kind})"), header_offset)
+    reader.corrupt_error("tar-entry", format!("unexpected tar entry \"{name}\" ({kind})"), header_offset)
 }
 
-fn fail_if_entry_is_too_long(reader: &DecompressedReader<'_>, header: &TarHeader, max_size: u64) -> Result<()> {
+fn check_size(reader: &DecompressedReader<'_>, header: &TarHeader, max_size: u64) -> Result<()> {
     if header.size <= max_size {
         return Ok(());
     }
@@ -140,12 +137,12 @@ fn fail_if_entry_is_too_long(reader: &DecompressedReader<'_>, header: &TarHeader
         format_size(header.size),
         format_size(max_size)
     );
-    Err(reader.new_corrupt_error("tar-entry", message, reader.decompressed_position()))
+    Err(reader.corrupt_error("tar-entry", message, reader.position()))
 }
 
 /// Reads the content of a small tar entry into memory. A forged size in the tar header can't cause a large allocation.
-fn read_small_entry(reader: &mut DecompressedReader<'_>, header: &TarHeader, max_size: u64) -> Result<Vec<u8>> {
-    fail_if_entry_is_too_long(reader, header, max_size)?;
+fn read_entry(reader: &mut DecompressedReader<'_>, header: &TarHeader, max_size: u64) -> Result<Vec<u8>> {
+    check_size(reader, header, max_size)?;
     let mut content = Vec::new();
     copy_entry(reader, header, &mut |part| {
         content.extend_from_slice(part);
@@ -160,52 +157,52 @@ fn copy_entry(reader: &mut DecompressedReader<'_>, header: &TarHeader, sink: &mu
     let mut buffer = vec![0; CHUNK_LEN.min(usize::try_from(rest).unwrap_or(CHUNK_LEN))];
     while rest > 0 {
         buffer.truncate(usize::try_from(rest).unwrap_or(CHUNK_LEN));
-        if reader.read_until_full_or_end(&mut buffer)? < buffer.len() {
+        if reader.fill(&mut buffer)? < buffer.len() {
             let name = header.name.escape_ascii();
             let message = format!("the tar ends in the middle of {name}, which has {}", format_size(header.size));
-            return Err(reader.new_corrupt_error("truncated", message, reader.decompressed_position()));
+            return Err(reader.corrupt_error("truncated", message, reader.position()));
         }
         sink(&buffer)?;
         rest -= buffer.len() as u64;
     }
-    skip_and_check_entry_padding(reader, header.size)
+    skip_padding(reader, header.size)
 }
 
 /// Reads the padding after a tar entry, which fills the entry's last 512-byte block. Bytes other than zero are an
 /// error.
-fn skip_and_check_entry_padding(reader: &mut DecompressedReader<'_>, entry_size: u64) -> Result<()> {
-    let offset = reader.decompressed_position();
+fn skip_padding(reader: &mut DecompressedReader<'_>, entry_size: u64) -> Result<()> {
+    let offset = reader.position();
     let mut padding = [0; TAR_BLOCK];
     let len = usize::try_from(entry_size.wrapping_neg() % TAR_BLOCK_U64).unwrap_or_default();
     let padding = padding.get_mut(..len).unwrap_or_default();
-    if reader.read_until_full_or_end(padding)? < len {
-        return Err(reader.new_corrupt_error("truncated", "the tar ends in the padding after an entry", offset));
+    if reader.fill(padding)? < len {
+        return Err(reader.corrupt_error("truncated", "the tar ends in the padding after an entry", offset));
     }
     if padding.iter().any(|byte| *byte != 0) {
-        return Err(reader.new_corrupt_error("tar-padding", "the padding after a tar entry is not zero", offset));
+        return Err(reader.corrupt_error("tar-padding", "the padding after a tar entry is not zero", offset));
     }
     Ok(())
 }
 
 /// Checks the end of a tar archive after its first zero block. A second zero block must follow, and after it only zero
 /// bytes.
-fn check_end_of_tar(reader: &mut DecompressedReader<'_>) -> Result<()> {
-    let start = reader.decompressed_position();
+fn check_end(reader: &mut DecompressedReader<'_>) -> Result<()> {
+    let start = reader.position();
     match reader.read_tar_block()? {
         Some(block) if block == [0; TAR_BLOCK] => {}
         Some(_) => {
-            return Err(reader.new_corrupt_error("tar-trailing", "there is data after the end of the tar", start));
+            return Err(reader.corrupt_error("tar-trailing", "there is data after the end of the tar", start));
         }
         None => {
-            return Err(reader.new_corrupt_error("truncated", "the tar ends in the middle of its end marker", start));
+            return Err(reader.corrupt_error("truncated", "the tar ends in the middle of its end marker", start));
         }
     }
     let mut buffer = vec![0; CHUNK_LEN];
     loop {
-        let offset = reader.decompressed_position();
-        let count = reader.read_until_full_or_end(&mut buffer)?;
+        let offset = reader.position();
+        let count = reader.fill(&mut buffer)?;
         if buffer.iter().take(count).any(|byte| *byte != 0) || offset - start > MAX_PADDING_LEN {
-            return Err(reader.new_corrupt_error("tar-trailing", "there is data after the end of the tar", offset));
+            return Err(reader.corrupt_error("tar-trailing", "there is data after the end of the tar", offset));
         }
         if count == 0 {
             return Ok(());

@@ -6,10 +6,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bbolt::{FileSource, ReadError, read_newest_valid_meta};
+use bbolt::{FileSource, ReadError, newest_meta};
 
 use crate::base::error::{Error, Result};
-use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
+use crate::storage::disk::open_trusted;
 
 /// Remembers the state of a database file, to detect later that the file was changed or replaced. The default value
 /// detects nothing.
@@ -17,7 +17,7 @@ use crate::storage::disk::open_regular_file_unless_untrusted_symlink;
 pub(crate) struct WriteDetector {
     path: PathBuf,
     /// The open file and its state. `None` if the file is not a local database, for example an archive.
-    before: Option<(Arc<File>, InodeAndTxid)>,
+    before: Option<(Arc<File>, FileState)>,
 }
 
 impl WriteDetector {
@@ -25,9 +25,9 @@ impl WriteDetector {
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub(super) fn remember_file_state(path: &Path) -> Result<Self> {
-        let file = open_regular_file_unless_untrusted_symlink(path).map_err(Error::io("opening", path))?;
-        let state = InodeAndTxid::read_if_database(&file).map_err(Error::io("reading", path))?;
+    pub(super) fn new(path: &Path) -> Result<Self> {
+        let file = open_trusted(path).map_err(Error::io("opening", path))?;
+        let state = FileState::read(&file).map_err(Error::io("reading", path))?;
         Ok(Self { path: path.to_owned(), before: state.map(|state| (Arc::new(file), state)) })
     }
 
@@ -36,7 +36,7 @@ impl WriteDetector {
     ///
     /// bbolt reuses the pages that older transactions freed. So if another process wrote to the database while it was
     /// read, neither a success nor a defect is reliable.
-    pub(crate) fn result_if_database_unchanged<T>(&self, result: Result<T>) -> Result<T> {
+    pub(crate) fn confirm<T>(&self, result: Result<T>) -> Result<T> {
         let (Some((file, before)), Ok(_) | Err(Error::Corrupt { .. })) = (&self.before, &result) else { return result };
         let now = self.read_state(file).map_err(Error::io("checking for changes of", &self.path))?;
         if now != *before {
@@ -45,11 +45,11 @@ impl WriteDetector {
         result
     }
 
-    fn read_state(&self, opened: &File) -> io::Result<InodeAndTxid> {
-        let state = match open_regular_file_unless_untrusted_symlink(&self.path) {
-            Ok(file) => InodeAndTxid::read_if_database(&file),
+    fn read_state(&self, opened: &File) -> io::Result<FileState> {
+        let state = match open_trusted(&self.path) {
+            Ok(file) => FileState::read(&file),
             // etcd continues to write to a file that was renamed or deleted.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => InodeAndTxid::read_if_database(opened),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => FileState::read(opened),
             Err(error) => Err(error),
         };
         state?.ok_or_else(|| io::Error::other("another program has overwritten the database while it was read"))
@@ -58,16 +58,16 @@ impl WriteDetector {
 
 /// Device number, inode number and last transaction id of a database file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct InodeAndTxid {
+struct FileState {
     device: u64,
     inode: u64,
     txid: u64,
 }
 
-impl InodeAndTxid {
-    fn read_if_database(file: &File) -> io::Result<Option<Self>> {
+impl FileState {
+    fn read(file: &File) -> io::Result<Option<Self>> {
         let metadata = file.metadata()?;
-        match read_newest_valid_meta(&FileSource::new(file.try_clone()?, metadata.len())) {
+        match newest_meta(&FileSource::new(file.try_clone()?, metadata.len())) {
             Ok(meta) => Ok(Some(Self { device: metadata.dev(), inode: metadata.ino(), txid: meta.txid })),
             Err(ReadError::Damaged(_)) => Ok(None),
             Err(ReadError::Io(error)) => Err(error),
@@ -80,16 +80,16 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::snapshot::compose::make_snapshot_and_get_last_revision;
+    use crate::snapshot::compose::make_snapshot;
 
     /// Returns the result of the check after a change of a database.
     fn check_after(change: impl FnOnce(&Path) -> io::Result<()>) -> Result<()> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("etcd.db");
-        make_snapshot_and_get_last_revision(&path, &[]).unwrap();
-        let detector = WriteDetector::remember_file_state(&path).unwrap();
+        make_snapshot(&path, &[]).unwrap();
+        let detector = WriteDetector::new(&path).unwrap();
         change(&path).unwrap();
-        detector.result_if_database_unchanged(Ok(()))
+        detector.confirm(Ok(()))
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl<W: Write> ArchiveWriter<W> {
         mtime: u64,
     ) -> io::Result<Self> {
         let mut encoder = BlockEncoder::new(out, codec, pool, snapshot_len)?;
-        encoder.append_bytes_to_compress(&tar_header::render_tar_header(SNAPSHOT_ENTRY, snapshot_len, mtime)?)?;
+        encoder.append(&tar_header::render_header(SNAPSHOT_ENTRY, snapshot_len, mtime)?)?;
         encoder.end_block()?;
         Ok(Self { encoder, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
     }
@@ -53,9 +53,9 @@ impl<W: Write> ArchiveWriter<W> {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
         self.remaining_len = remaining_len;
-        self.encoder.append_bytes_to_compress(next_bytes)?;
+        self.encoder.append(next_bytes)?;
         if remaining_len == 0 && !next_bytes.is_empty() {
-            self.write_entry_padding(self.snapshot_len)?;
+            self.pad(self.snapshot_len)?;
         }
         Ok(())
     }
@@ -70,19 +70,19 @@ impl<W: Write> ArchiveWriter<W> {
         key_revisions: KeyRevisionCollector,
         keep_all_after_revision: i64,
     ) -> io::Result<()> {
-        let records = key_revisions.into_sorted_records(keep_all_after_revision);
+        let records = key_revisions.into_records(keep_all_after_revision);
         if records.is_empty() {
             return Ok(());
         }
         self.key_revision_table_bytes = (records.len() * RECORD_LEN) as u64;
         self.encoder.end_block()?;
-        let header = tar_header::render_tar_header(KEY_REVISIONS_ENTRY, self.key_revision_table_bytes, self.mtime)?;
-        self.encoder.append_bytes_to_compress(&header)?;
+        let header = tar_header::render_header(KEY_REVISIONS_ENTRY, self.key_revision_table_bytes, self.mtime)?;
+        self.encoder.append(&header)?;
         self.encoder.end_block()?;
         for record in records {
-            self.encoder.append_bytes_to_compress(&record.to_bytes())?;
+            self.encoder.append(&record.to_bytes())?;
         }
-        self.write_entry_padding(self.key_revision_table_bytes)
+        self.pad(self.key_revision_table_bytes)
     }
 
     /// Writes the manifest and the end of the archive. Returns the flushed output `W`.
@@ -94,21 +94,21 @@ impl<W: Write> ArchiveWriter<W> {
             let message = format!("{} of the {} snapshot bytes are missing", self.remaining_len, self.snapshot_len);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
-        let table = self.encoder.write_all_blocks_and_get_table()?.clone();
+        let table = self.encoder.flush_blocks()?.clone();
         let table = BlockTable { key_revisions_size: self.key_revision_table_bytes, ..table };
-        self.encoder.start_manifest_section()?;
+        self.encoder.begin_manifest()?;
         let text = manifest::render_manifest(manifest, &table)?;
         let len = text.len() as u64;
-        self.encoder.append_bytes_to_compress(&tar_header::render_tar_header(MANIFEST_ENTRY, len, self.mtime)?)?;
-        self.encoder.append_bytes_to_compress(&text)?;
-        self.write_entry_padding(len)?;
-        self.encoder.append_bytes_to_compress(&[0; 2 * TAR_BLOCK])?;
-        self.encoder.finish_stream_and_write_footer()
+        self.encoder.append(&tar_header::render_header(MANIFEST_ENTRY, len, self.mtime)?)?;
+        self.encoder.append(&text)?;
+        self.pad(len)?;
+        self.encoder.append(&[0; 2 * TAR_BLOCK])?;
+        self.encoder.finish()
     }
 
     /// Writes the zero bytes after a tar entry of `entry_len` bytes, which fill the entry's last 512-byte block.
-    fn write_entry_padding(&mut self, entry_len: u64) -> io::Result<()> {
+    fn pad(&mut self, entry_len: u64) -> io::Result<()> {
         let padding = usize::try_from(entry_len.wrapping_neg() % TAR_BLOCK_U64).unwrap_or_default();
-        self.encoder.append_bytes_to_compress([0; TAR_BLOCK].get(..padding).unwrap_or_default())
+        self.encoder.append([0; TAR_BLOCK].get(..padding).unwrap_or_default())
     }
 }

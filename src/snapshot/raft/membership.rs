@@ -56,7 +56,7 @@ impl InitialMembership {
 
     /// Returns the last raft index in the log of a restored member. The log has one entry for each member.
     #[must_use]
-    pub fn last_raft_index(&self) -> u64 {
+    pub fn last_index(&self) -> u64 {
         self.members.len() as u64
     }
 }
@@ -67,12 +67,11 @@ impl InitialMembership {
 /// [`Error::Bootstrap`] if the configuration is invalid, with a message like that of etcd.
 pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> {
     let invalid = |message| Error::Bootstrap { message };
-    let advertised_urls =
-        normalize_peer_urls(config.initial_advertise_peer_urls.split(',').collect()).map_err(invalid)?;
+    let advertised_urls = normalize_urls(config.initial_advertise_peer_urls.split(',').collect()).map_err(invalid)?;
     let cluster = parse_initial_cluster(&config.initial_cluster).map_err(invalid)?;
     let urls = find_member(&cluster, &config.name).map_err(invalid)?;
     let is_equal = urls.len() == advertised_urls.len()
-        && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| can_be_same_peer_url(listed, advertised));
+        && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| may_be_same_url(listed, advertised));
     if !is_equal {
         return Err(invalid(format!(
             "--initial-advertise-peer-urls={} differs from the URLs of {} in --initial-cluster, which are {}",
@@ -86,7 +85,7 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
     if all_urls.windows(2).any(|pair| pair.first() == pair.last()) {
         return Err(invalid(format!("initial cluster {} has duplicate url", config.initial_cluster)));
     }
-    Ok(compute_member_and_cluster_ids(cluster, config))
+    Ok(compute_ids(cluster, config))
 }
 
 /// Returns the peer URLs of the member `name`.
@@ -98,16 +97,13 @@ fn find_member<'a>(cluster: &'a BTreeMap<&str, Vec<String>>, name: &str) -> std:
 }
 
 /// Computes the member ids and the cluster id like etcd's `NewClusterFromURLsMap`.
-fn compute_member_and_cluster_ids(
-    peer_urls_by_member_name: BTreeMap<&str, Vec<String>>,
-    config: &BootstrapConfig,
-) -> InitialMembership {
+fn compute_ids(urls_by_name: BTreeMap<&str, Vec<String>>, config: &BootstrapConfig) -> InitialMembership {
     let derive_id = |input: &[u8]| {
         let sha1 = digest(&SHA1_FOR_LEGACY_USE_ONLY, input);
         sha1.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
     };
     let mut membership = InitialMembership { cluster_id: 0, local_id: 0, members: Vec::new() };
-    for (name, peer_urls) in peer_urls_by_member_name {
+    for (name, peer_urls) in urls_by_name {
         let id = derive_id((peer_urls.concat() + &config.initial_cluster_token).as_bytes());
         if name == config.name {
             membership.local_id = id;
@@ -130,13 +126,13 @@ fn parse_initial_cluster(name_url_pairs: &str) -> std::result::Result<BTreeMap<&
         };
         urls_by_name.entry(name).or_default().push(url);
     }
-    urls_by_name.into_iter().map(|(name, urls)| Ok((name, normalize_peer_urls(urls)?))).collect()
+    urls_by_name.into_iter().map(|(name, urls)| Ok((name, normalize_urls(urls)?))).collect()
 }
 
 /// Checks peer URLs, and returns them as etcd prints them, sorted as text.
-fn normalize_peer_urls(urls: Vec<&str>) -> std::result::Result<Vec<String>, String> {
+fn normalize_urls(urls: Vec<&str>) -> std::result::Result<Vec<String>, String> {
     let mut parsed =
-        urls.into_iter().map(|url| normalize_peer_url(url.trim())).collect::<std::result::Result<Vec<_>, _>>()?;
+        urls.into_iter().map(|url| normalize_url(url.trim())).collect::<std::result::Result<Vec<_>, _>>()?;
     parsed.sort_unstable();
     Ok(parsed)
 }
@@ -144,20 +140,20 @@ fn normalize_peer_urls(urls: Vec<&str>) -> std::result::Result<Vec<String>, Stri
 /// Checks a peer URL, and returns it as etcd prints it. etcd computes the member id from the printed URL.
 ///
 /// URLs with a user, a query or percent escapes are rejected. etcd accepts them, but prints some of them differently.
-fn normalize_peer_url(url: &str) -> std::result::Result<String, String> {
+fn normalize_url(url: &str) -> std::result::Result<String, String> {
     let (scheme, address) = url.split_once("://").unwrap_or(("", url));
     let scheme = scheme.to_ascii_lowercase();
     match scheme.as_str() {
         "http" | "https" => {
             let (host_and_port, path) = address.split_at(address.find('/').unwrap_or(address.len()));
-            if parse_host_and_port(host_and_port).is_none() {
+            if split_port(host_and_port).is_none() {
                 return Err(format!("peer URL {url:?} does not have the form {scheme}://HOST:PORT"));
             }
             if !path.is_empty() {
                 return Err(format!("peer URL {url:?} has a path: use {scheme}://{host_and_port}"));
             }
         }
-        "unix" | "unixs" if address.bytes().all(|byte| is_unreserved_url_byte(byte) || b"/:".contains(&byte)) => {}
+        "unix" | "unixs" if address.bytes().all(|byte| is_unreserved(byte) || b"/:".contains(&byte)) => {}
         "unix" | "unixs" => return Err(format!("peer URL {url:?} has a special character")),
         "" => return Err(format!("peer URL {url:?} has no scheme: use http://{url} or https://{url}")),
         _ => return Err(format!("peer URL {url:?} does not begin with http:// or https://")),
@@ -167,22 +163,22 @@ fn normalize_peer_url(url: &str) -> std::result::Result<String, String> {
 
 /// Checks and splits `host:port`. Returns `None` if the host or the port is invalid. An IPv6 address must be in
 /// brackets.
-fn parse_host_and_port(text: &str) -> Option<(&str, &str)> {
+fn split_port(text: &str) -> Option<(&str, &str)> {
     let (host, port) = text.rsplit_once(':')?;
     let is_valid_host = match host.strip_prefix('[') {
         Some(rest) => {
             // In a URL, `%25` separates an IPv6 address from its network interface: `[fe80::1%25eth0]`.
             let literal = rest.strip_suffix(']')?;
             let (address, zone) = literal.split_once("%25").unwrap_or((literal, ""));
-            address.parse::<Ipv6Addr>().is_ok() && zone.bytes().all(is_unreserved_url_byte)
+            address.parse::<Ipv6Addr>().is_ok() && zone.bytes().all(is_unreserved)
         }
-        None => host.bytes().all(is_unreserved_url_byte),
+        None => host.bytes().all(is_unreserved),
     };
     (is_valid_host && port.bytes().all(|byte| byte.is_ascii_digit())).then_some((host, port))
 }
 
 /// Returns whether a character never needs a percent escape in a URL ("unreserved" in RFC 3986).
-fn is_unreserved_url_byte(byte: u8) -> bool {
+fn is_unreserved(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
 }
 
@@ -191,9 +187,9 @@ fn is_unreserved_url_byte(byte: u8) -> bool {
 /// `etcdutl` asks DNS whether both are the same host, and fails if DNS is down. This function sends no DNS request, so
 /// every host name matches every IP address. A wrong match can't change the member ids, because they are computed only
 /// from the URLs in `--initial-cluster`.
-fn can_be_same_peer_url(peer_url_a: &str, peer_url_b: &str) -> bool {
+fn may_be_same_url(peer_url_a: &str, peer_url_b: &str) -> bool {
     let is_host_name = |url: &str| {
-        let host = url.split_once("://").and_then(|(_, address)| parse_host_and_port(address)).map(|(host, _)| host);
+        let host = url.split_once("://").and_then(|(_, address)| split_port(address)).map(|(host, _)| host);
         host.is_some_and(|host| host != "localhost" && !host.starts_with('[') && host.parse::<IpAddr>().is_err())
     };
     let scheme_and_port = |url: &str| Some((url.split_once(':')?.0.to_owned(), url.rsplit_once(':')?.1.to_owned()));
@@ -239,7 +235,7 @@ mod tests {
             ("unix:///a/path", "unix:///a/path"),
             ("unixs://localhost:m1", "unixs://localhost:m1"),
         ] {
-            assert_eq!(normalize_peer_urls(vec![url]), Ok(vec![printed.to_owned()]));
+            assert_eq!(normalize_urls(vec![url]), Ok(vec![printed.to_owned()]));
         }
     }
 

@@ -24,7 +24,7 @@ use super::messages::{ConfState, RaftSnapshot, SnapFile, SnapshotMetadata};
 use super::wal::RESTORED_TERM;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::snapshot::schema::{StoredMember, encode_json_like_go, parse_member_id};
+use crate::snapshot::schema::{StoredMember, parse_member_id, to_go_json};
 use crate::storage::disk::sync_dir;
 
 /// Maximum size of a `.snap` file in bytes. For comparison, the file of a cluster with a hundred members has about 100
@@ -57,12 +57,11 @@ pub fn snap_file_name(raft_term: u64, raft_index: u64) -> String {
 /// Returns the file name and the content of the `.snap` file that a restore writes. Both are identical to those of etcd
 /// 3.4 and 3.5.
 #[must_use]
-pub fn encode_restored_snap_name_and_contents(membership: &InitialMembership) -> (String, Vec<u8>) {
-    let index = membership.last_raft_index();
+pub fn encode_snap(membership: &InitialMembership) -> (String, Vec<u8>) {
+    let index = membership.last_index();
     let conf_state = ConfState::from_voters(membership.member_ids());
     let metadata = SnapshotMetadata { conf_state, index, term: RESTORED_TERM };
-    let snapshot =
-        RaftSnapshot { data: encode_v2_store_json(&membership.members).into_bytes(), metadata }.encode_to_vec();
+    let snapshot = RaftSnapshot { data: encode_v2_store(&membership.members).into_bytes(), metadata }.encode_to_vec();
     let file = SnapFile { crc: crc32c::crc32c(&snapshot).into(), snapshot };
     (snap_file_name(RESTORED_TERM, index), file.encode_to_vec())
 }
@@ -72,8 +71,8 @@ pub fn encode_restored_snap_name_and_contents(membership: &InitialMembership) ->
 ///
 /// # Errors
 /// [`Error::Io`] if the file exists or can't be written.
-pub fn write_restored_snap_file(dir: &Path, membership: &InitialMembership) -> Result<()> {
-    let (name, bytes) = encode_restored_snap_name_and_contents(membership);
+pub fn write_snap(dir: &Path, membership: &InitialMembership) -> Result<()> {
+    let (name, bytes) = encode_snap(membership);
     let path = dir.join(name);
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
@@ -87,27 +86,27 @@ pub fn write_restored_snap_file(dir: &Path, membership: &InitialMembership) -> R
 /// Returns the v2 store of a new cluster as JSON, with the same bytes as etcd 3.4 and 3.5.
 ///
 /// `members` must be sorted by id, because etcd 3.4 and 3.5 write the members in this order.
-fn encode_v2_store_json(members: &[StoredMember]) -> String {
+fn encode_v2_store(members: &[StoredMember]) -> String {
     let mut events = Vec::new();
     // `nodes` is a sorted map, because Go's JSON encoder sorts the keys of a map.
     let mut nodes = BTreeMap::new();
     for (index, member) in (1..).zip(members) {
         let id = hex_id(member.id);
         let path = format!("/0/members/{id}");
-        let attributes = format!("{{\"peerURLs\":{}}}", encode_json_like_go(&member.peer_urls));
-        let value = encode_json_like_go(&attributes);
-        let attributes = encode_v2_node_json(&format!("{path}/raftAttributes"), index, &value, "null");
+        let attributes = format!("{{\"peerURLs\":{}}}", to_go_json(&member.peer_urls));
+        let value = to_go_json(&attributes);
+        let attributes = encode_v2_node(&format!("{path}/raftAttributes"), index, &value, "null");
         let children = format!("{{\"raftAttributes\":{attributes}}}");
-        nodes.insert(format!("\"{id}\":"), encode_v2_node_json(&path, index, "\"\"", &children));
+        nodes.insert(format!("\"{id}\":"), encode_v2_node(&path, index, "\"\"", &children));
         events.push(format!(
             r#"{{"action":"create","node":{{"key":"{path}/raftAttributes","value":{value},"modifiedIndex":{index},"createdIndex":{index}}}}}"#
         ));
     }
     let nodes: Vec<String> = nodes.into_iter().map(|(name, node)| name + &node).collect();
-    let members_node = encode_v2_node_json("/0/members", 1, "\"\"", &format!("{{{}}}", nodes.join(",")));
-    let cluster_node = encode_v2_node_json("/0", 0, "\"\"", &format!("{{\"members\":{members_node}}}"));
-    let user_node = encode_v2_node_json("/1", 0, "\"\"", "{}");
-    let root = encode_v2_node_json("/", 0, "\"\"", &format!("{{\"0\":{cluster_node},\"1\":{user_node}}}"));
+    let members_node = encode_v2_node("/0/members", 1, "\"\"", &format!("{{{}}}", nodes.join(",")));
+    let cluster_node = encode_v2_node("/0", 0, "\"\"", &format!("{{\"members\":{members_node}}}"));
+    let user_node = encode_v2_node("/1", 0, "\"\"", "{}");
+    let root = encode_v2_node("/", 0, "\"\"", &format!("{{\"0\":{cluster_node},\"1\":{user_node}}}"));
     let count = members.len();
     let size = count.min(EVENT_CAPACITY);
     let next = size % EVENT_CAPACITY;
@@ -127,7 +126,7 @@ fn encode_v2_store_json(members: &[StoredMember]) -> String {
 }
 
 /// Returns a node of the v2 store as JSON. `value_json` and `children_json` are the JSON of two fields of the node.
-fn encode_v2_node_json(path: &str, index: u64, value_json: &str, children_json: &str) -> String {
+fn encode_v2_node(path: &str, index: u64, value_json: &str, children_json: &str) -> String {
     format!(
         "{{\"Path\":\"{path}\",\"CreatedIndex\":{index},\"ModifiedIndex\":{index},\
          \"ExpireTime\":\"0001-01-01T00:00:00Z\",\"Value\":{value_json},\"Children\":{children_json}}}"
@@ -138,7 +137,7 @@ fn encode_v2_node_json(path: &str, index: u64, value_json: &str, children_json: 
 ///
 /// # Errors
 /// The defect that makes the file unusable. etcd would rename such a file to `.broken`.
-pub fn parse_snap_file(bytes: &[u8]) -> std::result::Result<SnapFileContents, Defect> {
+pub fn parse_snap(bytes: &[u8]) -> std::result::Result<SnapFileContents, Defect> {
     let malformed = |error: String| Defect::new("snap-record", error);
     let file = SnapFile::decode(bytes).map_err(|error| malformed(error.to_string()))?;
     if file.crc == 0 || file.snapshot.is_empty() {
@@ -170,13 +169,13 @@ struct V2Node {
 impl V2Node {
     /// Takes the subdirectory `subdir_name` out of this directory of the v2 store in memory, and returns the nodes in
     /// the subdirectory by name. The result is empty if the subdirectory does not exist.
-    fn take_nodes_in_subdir(&mut self, subdir_name: &str) -> BTreeMap<String, Self> {
+    fn take_subdir(&mut self, subdir_name: &str) -> BTreeMap<String, Self> {
         let subdir = self.children.as_mut().and_then(|children| children.remove(subdir_name));
         subdir.and_then(|subdir| subdir.children).unwrap_or_default()
     }
 
-    fn has_value_in_subtree(&self) -> bool {
-        !self.value.is_empty() || self.children.iter().flatten().any(|(_, child)| child.has_value_in_subtree())
+    fn has_values(&self) -> bool {
+        !self.value.is_empty() || self.children.iter().flatten().any(|(_, child)| child.has_values())
     }
 }
 
@@ -184,20 +183,20 @@ impl V2Node {
 fn parse_v2_store(store_json: &[u8], metadata: SnapshotMetadata) -> std::result::Result<SnapFileContents, String> {
     let V2Store { mut root } = serde_json::from_slice(store_json).map_err(|error| error.to_string())?;
     let mut contents = SnapFileContents { metadata, ..SnapFileContents::default() };
-    let mut cluster = V2Node { children: Some(root.take_nodes_in_subdir("0")), ..V2Node::default() };
-    for (id, mut node) in cluster.take_nodes_in_subdir("members") {
+    let mut cluster = V2Node { children: Some(root.take_subdir("0")), ..V2Node::default() };
+    for (id, mut node) in cluster.take_subdir("members") {
         let attributes = node.children.as_mut().and_then(|children| children.remove("raftAttributes"));
         let attributes = attributes.ok_or("a member has no raftAttributes")?.value;
         let member: StoredMember =
             serde_json::from_str(&attributes).map_err(|error| format!("raftAttributes: {error}"))?;
         contents.members.push(StoredMember { id: parse_member_id(id.as_bytes())?, ..member });
     }
-    for id in cluster.take_nodes_in_subdir("removed_members").into_keys() {
+    for id in cluster.take_subdir("removed_members").into_keys() {
         contents.removed.push(parse_member_id(id.as_bytes())?);
     }
     contents.members.sort_unstable_by_key(|member| member.id);
     contents.removed.sort_unstable();
-    if root.has_value_in_subtree() {
+    if root.has_values() {
         let message = "v2 store: contains keys of users, and etcd 3.6 refuses to start with them";
         contents.defects.push(Defect::new("snap-v2-content", message));
     }
@@ -224,7 +223,7 @@ mod tests {
 
     #[test]
     fn encodes_the_same_file_as_etcd() {
-        let (name, bytes) = encode_restored_snap_name_and_contents(&create_three_member_cluster());
+        let (name, bytes) = encode_snap(&create_three_member_cluster());
         assert_eq!(name, "0000000000000001-0000000000000003.snap");
         assert_eq!(bytes.len(), 7570);
         assert!(hex(&bytes).starts_with("08cddac5c40e12893b0add3a"));
@@ -254,29 +253,29 @@ mod tests {
 "CurrentVersion":2}"#;
         let expected: String = expected.lines().map(str::trim_start).collect();
         let nulls = vec!["null"; 999].join(",");
-        assert_eq!(encode_v2_store_json(&single.members), expected.replace("NULLS", &nulls));
+        assert_eq!(encode_v2_store(&single.members), expected.replace("NULLS", &nulls));
     }
 
     #[test]
     fn reads_back_a_written_file() {
         let membership = create_three_member_cluster();
         let dir = tempfile::tempdir().unwrap();
-        write_restored_snap_file(dir.path(), &membership).unwrap();
+        write_snap(dir.path(), &membership).unwrap();
         let path = dir.path().join("0000000000000001-0000000000000003.snap");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        let snap = parse_snap_file(&std::fs::read(&path).unwrap()).unwrap();
+        let snap = parse_snap(&std::fs::read(&path).unwrap()).unwrap();
         assert_eq!((snap.metadata.term, snap.metadata.index), (1, 3));
         assert_eq!(snap.metadata.conf_state, ConfState::from_voters(membership.member_ids()));
         let expected = membership.members.iter().map(|member| StoredMember { name: String::new(), ..member.clone() });
         assert_eq!(snap.members, expected.collect::<Vec<_>>());
         assert_eq!((snap.removed, snap.defects), (Vec::new(), Vec::new()));
-        assert!(write_restored_snap_file(dir.path(), &membership).is_err());
+        assert!(write_snap(dir.path(), &membership).is_err());
     }
 
     #[test]
     fn event_history_always_has_the_same_capacity() {
         let members = (1..=1001).map(|id| StoredMember { id, ..StoredMember::default() }).collect::<Vec<_>>();
-        let json = encode_v2_store_json(&members);
+        let json = encode_v2_store(&members);
         let store: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(store["WatcherHub"]["EventHistory"]["Queue"]["Events"].as_array().unwrap().len(), 1000);
         assert_eq!(parse_v2_store(json.as_bytes(), SnapshotMetadata::default()).unwrap().members, members);
@@ -293,7 +292,7 @@ mod tests {
                 "raftAttributes":{"Path":"/0/members/1f/raftAttributes",
                     "Value":"{\"peerURLs\":[\"u\"],\"isLearner\":true}","Children":null}}}}}}}}},
             "CurrentIndex":1,"CurrentVersion":2}"#;
-        let snap = parse_snap_file(&encode_snap_file(json.as_bytes(), SnapshotMetadata::default())).unwrap();
+        let snap = parse_snap(&encode_snap_file(json.as_bytes(), SnapshotMetadata::default())).unwrap();
         let peer_urls = vec!["u".to_owned()];
         assert_eq!(snap.members, [StoredMember { id: 0x1f, peer_urls, is_learner: true, ..StoredMember::default() }]);
         assert_eq!((snap.removed, snap.defects), (vec![0x2a], Vec::new()));
@@ -301,8 +300,8 @@ mod tests {
 
     #[test]
     fn rejects_files_that_etcd_renames_to_broken() {
-        let valid = encode_restored_snap_name_and_contents(&create_three_member_cluster()).1;
-        let code = |bytes: &[u8]| parse_snap_file(bytes).unwrap_err().code;
+        let valid = encode_snap(&create_three_member_cluster()).1;
+        let code = |bytes: &[u8]| parse_snap(bytes).unwrap_err().code;
         assert_eq!(code(&[]), "snap-empty");
         assert_eq!(code(b"\x08\x00\x12\x01x"), "snap-empty");
         assert_eq!(code(&valid[..7000]), "snap-record");
@@ -314,17 +313,17 @@ mod tests {
 
     #[test]
     fn rejects_every_flipped_bit() {
-        let valid = encode_restored_snap_name_and_contents(&create_three_member_cluster()).1;
+        let valid = encode_snap(&create_three_member_cluster()).1;
         for bit in 0..valid.len() * 8 {
             let mut bytes = valid.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(parse_snap_file(&bytes).is_err(), "bit {bit} passed");
+            assert!(parse_snap(&bytes).is_err(), "bit {bit} passed");
         }
     }
 
     #[test]
     fn rejects_malformed_members_and_finds_user_data() {
-        let json = encode_v2_store_json(&create_three_member_cluster().members);
+        let json = encode_v2_store(&create_three_member_cluster().members);
         for (from, to) in [
             ("\"20882c385690775a\":{\"Path\"", "\"x0882c385690775a\":{\"Path\""),
             ("\"raftAttributes\":{\"Path\"", "\"attributes\":{\"Path\""),
@@ -346,8 +345,8 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
-            let _ = parse_snap_file(&bytes);
-            let _ = parse_snap_file(&encode_snap_file(&bytes, SnapshotMetadata::default()));
+            let _ = parse_snap(&bytes);
+            let _ = parse_snap(&encode_snap_file(&bytes, SnapshotMetadata::default()));
         }
     }
 }

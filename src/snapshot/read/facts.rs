@@ -26,7 +26,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for a malformed member.
     pub fn members(&self) -> Result<Vec<StoredMember>> {
-        self.parse_bucket_entries(buckets::MEMBERS, "member-malformed", StoredMember::parse)
+        self.parse_bucket(buckets::MEMBERS, "member-malformed", StoredMember::parse)
     }
 
     /// Returns the active alarms that are stored in the snapshot.
@@ -34,7 +34,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for a malformed alarm.
     pub fn alarms(&self) -> Result<Vec<StoredAlarm>> {
-        self.parse_bucket_entries(buckets::ALARM, "alarm-malformed", |key, _| StoredAlarm::parse_alarm_key(key))
+        self.parse_bucket(buckets::ALARM, "alarm-malformed", |key, _| StoredAlarm::parse(key))
     }
 
     /// Returns the etcd users in the snapshot, ordered by name.
@@ -42,7 +42,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for a malformed user.
     pub fn users(&self) -> Result<Vec<StoredUser>> {
-        self.parse_bucket_entries(buckets::AUTH_USERS, "user-malformed", StoredUser::parse_user_entry)
+        self.parse_bucket(buckets::AUTH_USERS, "user-malformed", StoredUser::parse)
     }
 
     /// Returns the etcd roles in the snapshot, ordered by name.
@@ -50,7 +50,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for a malformed role.
     pub fn roles(&self) -> Result<Vec<StoredRole>> {
-        self.parse_bucket_entries(buckets::AUTH_ROLES, "role-malformed", StoredRole::parse_role_entry)
+        self.parse_bucket(buckets::AUTH_ROLES, "role-malformed", StoredRole::parse)
     }
 
     /// Returns whether authentication is enabled in the snapshot.
@@ -58,7 +58,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for damaged pages.
     pub fn is_auth_enabled(&self) -> Result<bool> {
-        Ok(self.read_bucket_value(buckets::AUTH, buckets::AUTH_ENABLED)?.is_some_and(|value| value == [1]))
+        Ok(self.read_value(buckets::AUTH, buckets::AUTH_ENABLED)?.is_some_and(|value| value == [1]))
     }
 
     /// Returns the cluster version in the snapshot, such as `3.6.0`, or `None` if the snapshot contains none.
@@ -66,7 +66,7 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for damaged pages.
     pub fn cluster_version(&self) -> Result<Option<String>> {
-        let version = self.read_bucket_value(buckets::CLUSTER, buckets::CLUSTER_VERSION)?;
+        let version = self.read_value(buckets::CLUSTER, buckets::CLUSTER_VERSION)?;
         Ok(version.map(|version| String::from_utf8_lossy(&version).into_owned()))
     }
 
@@ -77,13 +77,13 @@ impl SnapshotReader {
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
     pub fn leases(&self, progress: &dyn Progress) -> Result<Vec<LeaseWithKeys>> {
-        let stored = self.parse_bucket_entries(buckets::LEASE, "lease-malformed", Lease::parse)?;
+        let stored = self.parse_bucket(buckets::LEASE, "lease-malformed", Lease::parse)?;
         let mut key_leases = HashMap::<Vec<u8>, i64>::new();
         let mut read_progress = EntryReadProgress::new(self, progress);
         if !stored.is_empty() {
             self.visit_entries(self.key_bucket(), &mut |element| {
-                read_progress.count_entry_and_report_progress(&element)?;
-                let KeyBucketEntry { at, kv } = self.parse_key_entry(&element)?;
+                read_progress.advance(&element)?;
+                let KeyBucketEntry { at, kv } = self.parse_entry(&element)?;
                 if at.tombstone || kv.lease == 0 {
                     key_leases.remove(kv.key);
                 } else {
@@ -101,14 +101,14 @@ impl SnapshotReader {
     }
 
     /// Returns the value of `key` in the bucket `bucket_name`, or `None` if the key or the bucket does not exist.
-    fn read_bucket_value(&self, bucket_name: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let entries = self.parse_bucket_entries(bucket_name, "", |key, value| Ok((key.to_vec(), value.to_vec())))?;
+    fn read_value(&self, bucket_name: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let entries = self.parse_bucket(bucket_name, "", |key, value| Ok((key.to_vec(), value.to_vec())))?;
         Ok(entries.into_iter().find(|(found, _)| found == key).map(|(_, value)| value))
     }
 
     /// Parses all entries of the bucket `bucket_name`. The result is empty if the bucket does not exist. If an entry is
     /// malformed, the defect in the error has the code `defect_code`.
-    fn parse_bucket_entries<T>(
+    fn parse_bucket<T>(
         &self,
         bucket_name: &[u8],
         defect_code: &'static str,
@@ -117,7 +117,7 @@ impl SnapshotReader {
         let mut found = Vec::new();
         let Some(bucket) = self.find_bucket(bucket_name)? else { return Ok(found) };
         self.visit_entries(&bucket, &mut |element| {
-            let malformed = |message| self.damaged_entry_error(&element, Defect::new(defect_code, message));
+            let malformed = |message| self.entry_error(&element, Defect::new(defect_code, message));
             found.push(parse_entry(element.key, element.value).map_err(malformed)?);
             Ok(ControlFlow::Continue(()))
         })?;

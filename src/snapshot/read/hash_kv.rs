@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bbolt::Defect;
 
-use super::index::{KeyBucketEntrySet, KeyRange};
+use super::index::{EntrySet, KeyRange};
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
@@ -29,7 +29,7 @@ pub enum HashKvVariant {
 impl HashKvVariant {
     /// Returns the variant of the hash that this version of etcd computes.
     #[must_use]
-    pub fn select_hash_kv_variant(version: EtcdVersion) -> Self {
+    pub fn for_version(version: EtcdVersion) -> Self {
         let EtcdVersion { major, minor, patch } = version;
         let (first_allowed, first_skipping) = match (major, minor) {
             (3, 4) => (27, 34),
@@ -66,9 +66,9 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// The errors of [`SnapshotReader::resolve_revision`], and after a compaction those of
-    /// [`SnapshotReader::get_or_build_index`]. [`Error::Compacted`] also for the compacted revision itself, with
+    /// [`SnapshotReader::ensure_index`]. [`Error::Compacted`] also for the compacted revision itself, with
     /// [`HashKvVariant::RefusesCompactedRevision`].
-    pub fn compute_hash_kv(
+    pub fn hash_kv(
         &self,
         revision: Option<i64>,
         variant: HashKvVariant,
@@ -84,10 +84,8 @@ impl SnapshotReader {
         let live_entries = match compacted {
             // If no key is live, etcd hashes all entries, including the compacted ones. This function does the same, so
             // that its hash matches etcd's.
-            Some(_) => Some(
-                self.get_or_build_index(progress)?.find_live_entries(revision, &KeyRange::all_keys_including_empty()),
-            )
-            .filter(KeyBucketEntrySet::contains_any_entry),
+            Some(_) => Some(self.ensure_index(progress)?.live_entries(revision, &KeyRange::full()))
+                .filter(EntrySet::has_entries),
             None => None,
         };
         let compact_revision = compacted.unwrap_or(-1);
@@ -95,9 +93,9 @@ impl SnapshotReader {
         let mut read_progress = EntryReadProgress::new(self, progress);
         let mut entry = 0;
         self.visit_entries(self.key_bucket(), &mut |element| {
-            read_progress.count_entry_and_report_progress(&element)?;
-            let at = RevisionKey::parse_database_key(element.key)
-                .map_err(|message| self.damaged_entry_error(&element, Defect::new("revision-malformed", message)))?;
+            read_progress.advance(&element)?;
+            let at = RevisionKey::parse(element.key)
+                .map_err(|message| self.entry_error(&element, Defect::new("revision-malformed", message)))?;
             let main = at.revision.main;
             if main > revision {
                 return Ok(ControlFlow::Break(()));
@@ -132,11 +130,7 @@ mod tests {
             ("3.5.16", HashKvVariant::SkipsTombstone),
             ("3.6.0", HashKvVariant::SkipsTombstone),
         ] {
-            assert_eq!(
-                EtcdVersion::parse_version(release).map(HashKvVariant::select_hash_kv_variant),
-                Some(variant),
-                "{release}"
-            );
+            assert_eq!(EtcdVersion::parse(release).map(HashKvVariant::for_version), Some(variant), "{release}");
         }
     }
 }

@@ -35,7 +35,7 @@ impl KeyRange {
     /// Returns a range that contains only `key`. The range is empty if `key` is empty.
     #[must_use]
     pub fn single_key(key: &[u8]) -> Self {
-        Self::new_without_empty_key(key.to_vec(), Some([key, NUL].concat()))
+        Self::nonempty_keys(key.to_vec(), Some([key, NUL].concat()))
     }
 
     /// Returns the range of the keys that begin with `prefix`. An empty prefix selects all keys.
@@ -47,22 +47,22 @@ impl KeyRange {
             *byte = byte.saturating_add(1);
             Some(end)
         });
-        Self::new_without_empty_key(prefix.to_vec(), end)
+        Self::nonempty_keys(prefix.to_vec(), end)
     }
 
     /// Returns the range from `start` to `end`, which are the fields `key` and `range_end` of an etcd request. The
     /// range has no end if `end` is a single NUL byte or `None`.
     #[must_use]
     pub fn between(start: &[u8], end: Option<&[u8]>) -> Self {
-        Self::new_without_empty_key(start.to_vec(), end.filter(|end| *end != NUL).map(<[u8]>::to_vec))
+        Self::nonempty_keys(start.to_vec(), end.filter(|end| *end != NUL).map(<[u8]>::to_vec))
     }
 
-    fn new_without_empty_key(start: Vec<u8>, end: Option<Vec<u8>>) -> Self {
+    fn nonempty_keys(start: Vec<u8>, end: Option<Vec<u8>>) -> Self {
         Self { start: if start.is_empty() { NUL.to_vec() } else { start }, end }
     }
 
     /// Returns the range of all keys, including the empty key.
-    pub(super) fn all_keys_including_empty() -> Self {
+    pub(super) fn full() -> Self {
         Self { start: Vec::new(), end: None }
     }
 
@@ -98,7 +98,7 @@ pub struct KeyIndex {
     /// Number of the newest entry of each key.
     newest: Vec<u32>,
     /// Ids of all keys, sorted by key. The list is created when it is first needed.
-    key_ids_in_key_order: OnceLock<Vec<u32>>,
+    sorted_ids: OnceLock<Vec<u32>>,
     /// Length of the prefix that all keys of the snapshot have in common.
     common_prefix_len: usize,
     /// Main revision of each entry.
@@ -118,10 +118,10 @@ pub(super) struct KeyId(u32);
 
 /// Number of an entry in bucket `key`, counted from 0. Entries are ordered by revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct KeyBucketEntryNumber(u32);
+pub(super) struct EntryNumber(u32);
 
-impl KeyBucketEntryNumber {
-    pub(super) fn index_in_key_bucket(self) -> u64 {
+impl EntryNumber {
+    pub(super) fn index(self) -> u64 {
         self.0.into()
     }
 }
@@ -147,18 +147,18 @@ impl KeyIndex {
     }
 
     /// Returns the positions of the keys of `range` in the sorted list of all keys.
-    pub(super) fn find_positions_in_key_order(&self, range: &KeyRange) -> Range<usize> {
-        let key_ids_in_key_order = self.key_ids_in_key_order();
-        let start = key_ids_in_key_order.partition_point(|id| self.key_by_id(KeyId(*id)) < range.start());
-        let end = range.end_key().map_or(key_ids_in_key_order.len(), |end| {
-            key_ids_in_key_order.partition_point(|id| self.key_by_id(KeyId(*id)) < end)
-        });
+    pub(super) fn positions(&self, range: &KeyRange) -> Range<usize> {
+        let sorted_ids = self.sorted_ids();
+        let start = sorted_ids.partition_point(|id| self.key_by_id(KeyId(*id)) < range.start());
+        let end = range
+            .end_key()
+            .map_or(sorted_ids.len(), |end| sorted_ids.partition_point(|id| self.key_by_id(KeyId(*id)) < end));
         start..end.max(start)
     }
 
     /// Returns the id of the key at this position in the sorted list of all keys.
     pub(super) fn key_id_at(&self, position_in_key_order: usize) -> Option<KeyId> {
-        self.key_ids_in_key_order().get(position_in_key_order).copied().map(KeyId)
+        self.sorted_ids().get(position_in_key_order).copied().map(KeyId)
     }
 
     /// Returns the id of `key` if it is in the index. Returns `None` for the empty key, because clients can't write it:
@@ -167,60 +167,59 @@ impl KeyIndex {
         if key.is_empty() {
             return None;
         }
-        let found = self.key_ids_in_key_order().binary_search_by(|id| self.key_by_id(KeyId(*id)).cmp(key)).ok()?;
+        let found = self.sorted_ids().binary_search_by(|id| self.key_by_id(KeyId(*id)).cmp(key)).ok()?;
         self.key_id_at(found)
     }
 
     /// Returns the key of an entry in bucket `key`: its revision, and whether the entry is a deletion.
-    pub(super) fn revision_key_of_entry(&self, entry: KeyBucketEntryNumber) -> RevisionKey {
+    pub(super) fn revision_key(&self, entry: EntryNumber) -> RevisionKey {
         let sub = self.sub_revisions.get(entry.0 as usize).copied().unwrap_or_default().into();
-        let revision = Revision { main: self.main_revision_of_entry(entry), sub };
-        RevisionKey { revision, tombstone: self.value_size_and_tombstone_bit(entry) & TOMBSTONE != 0 }
+        let revision = Revision { main: self.main_revision(entry), sub };
+        RevisionKey { revision, tombstone: self.packed_size(entry) & TOMBSTONE != 0 }
     }
 
     /// Returns the size of the value of an entry in bytes.
-    pub(super) fn value_size(&self, entry: KeyBucketEntryNumber) -> u32 {
-        self.value_size_and_tombstone_bit(entry) & !TOMBSTONE
+    pub(super) fn value_size(&self, entry: EntryNumber) -> u32 {
+        self.packed_size(entry) & !TOMBSTONE
     }
 
-    fn value_size_and_tombstone_bit(&self, entry: KeyBucketEntryNumber) -> u32 {
+    fn packed_size(&self, entry: EntryNumber) -> u32 {
         self.value_sizes.get(entry.0 as usize).copied().unwrap_or_default()
     }
 
     /// Returns the numbers of all entries of a key, newest entry first.
-    pub(super) fn entries_of_key_newest_first(&self, id: KeyId) -> impl Iterator<Item = KeyBucketEntryNumber> + '_ {
+    pub(super) fn versions(&self, id: KeyId) -> impl Iterator<Item = EntryNumber> + '_ {
         let newest = self.newest.get(id.0 as usize).copied().unwrap_or(NO_ENTRY);
         let previous =
             |entry: &u32| self.previous.get(*entry as usize).copied().filter(|previous| *previous != NO_ENTRY);
-        std::iter::successors(Some(newest).filter(|entry| *entry != NO_ENTRY), previous).map(KeyBucketEntryNumber)
+        std::iter::successors(Some(newest).filter(|entry| *entry != NO_ENTRY), previous).map(EntryNumber)
     }
 
     /// Returns the entry that contains the value of the key at `revision`, or `None` if the key did not exist at that
     /// revision.
-    pub(super) fn find_live_entry(&self, id: KeyId, revision: i64) -> Option<KeyBucketEntryNumber> {
-        let entry =
-            self.entries_of_key_newest_first(id).find(|entry| self.main_revision_of_entry(*entry) <= revision)?;
-        (self.value_size_and_tombstone_bit(entry) & TOMBSTONE == 0).then_some(entry)
+    pub(super) fn live_entry(&self, id: KeyId, revision: i64) -> Option<EntryNumber> {
+        let entry = self.versions(id).find(|entry| self.main_revision(*entry) <= revision)?;
+        (self.packed_size(entry) & TOMBSTONE == 0).then_some(entry)
     }
 
-    fn main_revision_of_entry(&self, entry: KeyBucketEntryNumber) -> i64 {
+    fn main_revision(&self, entry: EntryNumber) -> i64 {
         self.main_revisions.get(entry.0 as usize).copied().unwrap_or(i64::MAX)
     }
 
     /// Returns one entry for each key of `range` that was live at `revision`: the entry with the value of the key at
     /// that revision.
-    pub(super) fn find_live_entries(&self, revision: i64, range: &KeyRange) -> KeyBucketEntrySet {
-        let mut entries = KeyBucketEntrySet { words: vec![0; self.main_revisions.len().div_ceil(64)] };
+    pub(super) fn live_entries(&self, revision: i64, range: &KeyRange) -> EntrySet {
+        let mut entries = EntrySet { words: vec![0; self.main_revisions.len().div_ceil(64)] };
         for (id, _) in (0..).map(KeyId).zip(&self.key_ends).filter(|(id, _)| range.contains(self.key_by_id(*id))) {
-            if let Some(entry) = self.find_live_entry(id, revision) {
-                entries.add_entry_number_to_set(entry);
+            if let Some(entry) = self.live_entry(id, revision) {
+                entries.insert(entry);
             }
         }
         entries
     }
 
-    fn key_ids_in_key_order(&self) -> &Vec<u32> {
-        self.key_ids_in_key_order.get_or_init(|| {
+    fn sorted_ids(&self) -> &Vec<u32> {
+        self.sorted_ids.get_or_init(|| {
             // To sort faster, each key id is paired with the first 8 bytes of its key after the common prefix of all
             // keys. These bytes usually differ, so whole keys are rarely compared.
             let head = |id: u32| {
@@ -241,12 +240,12 @@ impl KeyIndex {
 
 /// Set of entry numbers, stored as one bit for each entry.
 #[derive(Debug)]
-pub(super) struct KeyBucketEntrySet {
+pub(super) struct EntrySet {
     words: Vec<u64>,
 }
 
-impl KeyBucketEntrySet {
-    fn add_entry_number_to_set(&mut self, entry: KeyBucketEntryNumber) {
+impl EntrySet {
+    fn insert(&mut self, entry: EntryNumber) {
         if let Some(word) = self.words.get_mut(entry.0 as usize / 64) {
             *word |= 1 << (entry.0 % 64);
         }
@@ -258,7 +257,7 @@ impl KeyBucketEntrySet {
         word & 1 << (entry_number % 64) != 0
     }
 
-    pub(super) fn contains_any_entry(&self) -> bool {
+    pub(super) fn has_entries(&self) -> bool {
         self.words.iter().any(|word| *word != 0)
     }
 }
@@ -276,7 +275,7 @@ pub(super) struct KeyIndexBuilder {
 impl KeyIndexBuilder {
     /// Adds the next entry of bucket `key`. Entries must be added in file order, which is not checked. Returns a defect
     /// only if the index can't hold the entry.
-    pub(super) fn add_entry_without_order_check(
+    pub(super) fn push(
         &mut self,
         key: &[u8],
         revision: Revision,
@@ -294,7 +293,7 @@ impl KeyIndexBuilder {
             .ok_or_else(too_many)?;
         let sub = u32::try_from(revision.sub).map_err(|_| too_many())?;
         let size = u32::try_from(value_size).ok().filter(|size| size & TOMBSTONE == 0).ok_or_else(too_many)?;
-        let id = self.get_or_add_key_id(key).ok_or_else(too_many)?;
+        let id = self.intern(key).ok_or_else(too_many)?;
         let index = &mut self.index;
         let newest = index.newest.get_mut(id as usize).ok_or_else(too_many)?;
         index.previous.push(std::mem::replace(newest, entry));
@@ -318,7 +317,7 @@ impl KeyIndexBuilder {
     }
 
     /// Returns the id of `key`. Adds the key if it is new. Returns `None` if the index can't hold more keys.
-    fn get_or_add_key_id(&mut self, key: &[u8]) -> Option<u32> {
+    fn intern(&mut self, key: &[u8]) -> Option<u32> {
         let Self { index, ids, hasher } = self;
         if let Some(id) = ids.find(hasher.hash_one(key), |id| index.key_by_id(KeyId(*id)) == key) {
             return Some(*id);
@@ -381,7 +380,7 @@ mod tests {
     fn index(changes: &[(&[u8], i64, i64, bool)]) -> KeyIndex {
         let mut builder = KeyIndexBuilder::default();
         for &(key, main, sub, tombstone) in changes {
-            builder.add_entry_without_order_check(key, Revision { main, sub }, tombstone, 3).unwrap();
+            builder.push(key, Revision { main, sub }, tombstone, 3).unwrap();
         }
         builder.finish()
     }
@@ -389,8 +388,8 @@ mod tests {
     fn live(index: &KeyIndex, revision: i64) -> Vec<(&[u8], i64)> {
         let ids = (0..).map_while(|position| index.key_id_at(position));
         ids.filter_map(|id| {
-            let entry = index.find_live_entry(id, revision)?;
-            Some((index.key_by_id(id), index.revision_key_of_entry(entry).revision.main))
+            let entry = index.live_entry(id, revision)?;
+            Some((index.key_by_id(id), index.revision_key(entry).revision.main))
         })
         .collect()
     }
@@ -417,10 +416,10 @@ mod tests {
     fn finds_the_positions_of_a_range() {
         let index = index(&[(b"c", 2, 0, false), (b"", 3, 0, false), (b"a", 4, 0, false), (b"b", 5, 0, false)]);
 
-        assert_eq!(index.find_positions_in_key_order(&KeyRange::with_prefix(b"")), 1..4);
-        assert_eq!(index.find_positions_in_key_order(&KeyRange::between(b"b", None)), 2..4);
-        assert_eq!(index.find_positions_in_key_order(&KeyRange::between(b"b", Some(b"c"))), 2..3);
-        assert_eq!(index.find_positions_in_key_order(&KeyRange::between(b"c", Some(b"a"))), 3..3);
+        assert_eq!(index.positions(&KeyRange::with_prefix(b"")), 1..4);
+        assert_eq!(index.positions(&KeyRange::between(b"b", None)), 2..4);
+        assert_eq!(index.positions(&KeyRange::between(b"b", Some(b"c"))), 2..3);
+        assert_eq!(index.positions(&KeyRange::between(b"c", Some(b"a"))), 3..3);
         assert_eq!(index.find_key_id(b"b").map(|id| index.key_by_id(id)), Some(&b"b"[..]));
         assert_eq!(index.find_key_id(b"bb"), None);
     }
@@ -429,10 +428,10 @@ mod tests {
     fn live_entries_are_the_newest_ones() {
         let index = index(&[(b"a", 2, 0, false), (b"b", 3, 0, false), (b"a", 4, 0, false), (b"b", 5, 0, true)]);
 
-        let entries = index.find_live_entries(5, &KeyRange::with_prefix(b""));
+        let entries = index.live_entries(5, &KeyRange::with_prefix(b""));
 
         assert_eq!((0..5).filter(|entry| entries.contains(*entry)).collect::<Vec<_>>(), [2]);
-        assert!(!index.find_live_entries(1, &KeyRange::with_prefix(b"")).contains_any_entry());
-        assert!(index.find_live_entries(4, &KeyRange::single_key(b"b")).contains(1));
+        assert!(!index.live_entries(1, &KeyRange::with_prefix(b"")).has_entries());
+        assert!(index.live_entries(4, &KeyRange::single_key(b"b")).contains(1));
     }
 }

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use bbolt::Defect;
 use ring::digest::{SHA256, digest};
 
-use super::index::{KeyBucketEntryNumber, KeyId, KeyIndex, KeyRange};
+use super::index::{EntryNumber, KeyId, KeyIndex, KeyRange};
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
@@ -71,7 +71,7 @@ impl From<&KeyBucketEntry<'_>> for KeyVersion {
 /// Metadata of a key version, and the hash of its value. With digests, two key spaces can be compared without keeping
 /// their values in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct KeyMetadataAndValueHash {
+pub struct VersionDigest {
     /// Size of the value in bytes.
     pub size: u64,
     /// Main revision of the put that created the key.
@@ -86,7 +86,7 @@ pub struct KeyMetadataAndValueHash {
     pub hash: [u8; 16],
 }
 
-impl From<&KeyVersion> for KeyMetadataAndValueHash {
+impl From<&KeyVersion> for VersionDigest {
     fn from(entry: &KeyVersion) -> Self {
         let sha256 = digest(&SHA256, &entry.value);
         Self {
@@ -119,7 +119,7 @@ impl KeyCursor {
     /// `max_keys` keys; `None` means no limit. With `keys_only`, the returned values are empty.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::ensure_index`].
     pub fn new(
         store: Arc<SnapshotReader>,
         range: &KeyRange,
@@ -129,8 +129,8 @@ impl KeyCursor {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let revision = store.resolve_revision(revision)?;
-        let index = store.get_or_build_index(progress)?;
-        let (positions, remaining_keys) = (index.find_positions_in_key_order(range), max_keys.unwrap_or(u64::MAX));
+        let index = store.ensure_index(progress)?;
+        let (positions, remaining_keys) = (index.positions(range), max_keys.unwrap_or(u64::MAX));
         Ok(Self { store, index, revision, positions, remaining_keys, keys_only, next_batch_keys: FIRST_BATCH_KEYS })
     }
 
@@ -139,9 +139,9 @@ impl KeyCursor {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
-    pub fn next_key_values(&mut self, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
-        let (_, entries) = self.take_next_live_keys(self.key_value_batch_limits());
-        read_entries_by_number(&self.store, &self.index, &entries, progress, |row| {
+    pub fn next_versions(&mut self, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
+        let (_, entries) = self.advance(self.batch_limits());
+        read_entries(&self.store, &self.index, &entries, progress, |row| {
             if self.keys_only { KeyVersion { value: Vec::new(), ..row } } else { row }
         })
     }
@@ -149,7 +149,7 @@ impl KeyCursor {
     /// Returns the next keys without their values. The keys come from the index, so the file is not read. The list is
     /// empty after the last key.
     pub fn next_keys(&mut self) -> Vec<Vec<u8>> {
-        let (ids, _) = self.take_next_live_keys(self.key_value_batch_limits());
+        let (ids, _) = self.advance(self.batch_limits());
         ids.into_iter().map(|id| self.index.key_by_id(id).to_vec()).collect()
     }
 
@@ -161,28 +161,28 @@ impl KeyCursor {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset;
     /// [`Error::Interrupted`](crate::Error::Interrupted).
-    pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, KeyMetadataAndValueHash)>> {
-        let (_, entries) = self.take_next_live_keys(DIGEST_BATCH_LIMITS);
-        read_entries_by_number(&self.store, &self.index, &entries, progress, |row| {
-            let digest = KeyMetadataAndValueHash::from(&row);
+    pub fn next_digests(&mut self, progress: &dyn Progress) -> Result<Vec<(Vec<u8>, VersionDigest)>> {
+        let (_, entries) = self.advance(DIGEST_BATCH_LIMITS);
+        read_entries(&self.store, &self.index, &entries, progress, |row| {
+            let digest = VersionDigest::from(&row);
             (row.key, digest)
         })
     }
 
-    fn key_value_batch_limits(&self) -> BatchLimits {
-        if self.store.is_decompressed_while_reading() { COMPRESSED_BATCH_LIMITS } else { BATCH_LIMITS }
+    fn batch_limits(&self) -> BatchLimits {
+        if self.store.reads_archive() { COMPRESSED_BATCH_LIMITS } else { BATCH_LIMITS }
     }
 
     /// Moves the cursor over the next live keys. Returns the keys, and the entries that contain their values at the
     /// revision of the cursor.
-    fn take_next_live_keys(&mut self, limits: BatchLimits) -> (Vec<KeyId>, Vec<KeyBucketEntryNumber>) {
+    fn advance(&mut self, limits: BatchLimits) -> (Vec<KeyId>, Vec<EntryNumber>) {
         let batch_keys = self.next_batch_keys.min(limits.max_keys);
         self.next_batch_keys = batch_keys * BATCH_GROWTH;
         let (mut ids, mut entries) = (Vec::new(), Vec::new());
         let mut bytes = 0_u64;
         while ids.len() < batch_keys && self.remaining_keys > 0 && bytes < limits.max_bytes {
             let Some(id) = self.positions.next().and_then(|position| self.index.key_id_at(position)) else { break };
-            let Some(entry) = self.index.find_live_entry(id, self.revision) else { continue };
+            let Some(entry) = self.index.live_entry(id, self.revision) else { continue };
             ids.push(id);
             entries.push(entry);
             self.remaining_keys -= 1;
@@ -193,7 +193,7 @@ impl KeyCursor {
 }
 
 /// Result of the search for a key in an archive.
-enum ArchiveKeyLookupResult {
+enum Lookup {
     Found(KeyVersion),
     /// The key does not exist at the revision.
     Missing,
@@ -206,18 +206,18 @@ impl SnapshotReader {
     /// first few calls can usually find the key without building the index of all keys.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`];
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::ensure_index`];
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset.
     pub fn get_key(&self, key: &[u8], revision: Option<i64>, progress: &dyn Progress) -> Result<Option<KeyVersion>> {
         let revision = self.resolve_revision(revision)?;
-        if self.get_index_if_complete().is_none() {
-            match self.find_key_in_archive(key, revision)? {
-                ArchiveKeyLookupResult::Found(entry) => return Ok(Some(entry)),
-                ArchiveKeyLookupResult::Missing => return Ok(None),
-                ArchiveKeyLookupResult::NeedsIndex => {}
+        if self.built_index().is_none() {
+            match self.look_up(key, revision)? {
+                Lookup::Found(entry) => return Ok(Some(entry)),
+                Lookup::Missing => return Ok(None),
+                Lookup::NeedsIndex => {}
             }
         }
-        Ok(self.get_existing_keys([key].into_iter(), Some(revision), progress)?.pop())
+        Ok(self.get_keys([key].into_iter(), Some(revision), progress)?.pop())
     }
 
     /// Returns `keys` as they were at `revision`, in the order of `keys`. Keys that did not exist at that revision are
@@ -225,16 +225,16 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// The errors of [`SnapshotReader::get_key`].
-    pub fn get_existing_keys<'a>(
+    pub fn get_keys<'a>(
         &self,
         keys: impl Iterator<Item = &'a [u8]>,
         revision: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<Vec<KeyVersion>> {
         let revision = self.resolve_revision(revision)?;
-        let index = self.get_or_build_index(progress)?;
-        let entries = keys.filter_map(|key| index.find_live_entry(index.find_key_id(key)?, revision));
-        read_entries_by_number(self, &index, &entries.collect::<Vec<_>>(), progress, identity)
+        let index = self.ensure_index(progress)?;
+        let entries = keys.filter_map(|key| index.live_entry(index.find_key_id(key)?, revision));
+        read_entries(self, &index, &entries.collect::<Vec<_>>(), progress, identity)
     }
 
     /// Returns whether `key` existed at `revision`. If the index is complete, the value of the key is not read.
@@ -242,73 +242,68 @@ impl SnapshotReader {
     /// # Errors
     /// The errors of [`SnapshotReader::get_key`].
     pub fn contains_key(&self, key: &[u8], revision: Option<i64>, progress: &dyn Progress) -> Result<bool> {
-        if self.get_index_if_complete().is_none() {
+        if self.built_index().is_none() {
             return self.get_key(key, revision, progress).map(|entry| entry.is_some());
         }
-        self.count_live_keys(&KeyRange::single_key(key), revision, progress).map(|count| count > 0)
+        self.count_keys(&KeyRange::single_key(key), revision, progress).map(|count| count > 0)
     }
 
     /// Returns every stored version and deletion of `key`, oldest first. Compacted versions that are still in the file
     /// are included.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::get_or_build_index`].
-    pub fn read_key_history(&self, key: &[u8], progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
-        let index = self.get_or_build_index(progress)?;
-        let mut entries: Vec<_> =
-            index.find_key_id(key).into_iter().flat_map(|id| index.entries_of_key_newest_first(id)).collect();
+    /// The errors of [`SnapshotReader::ensure_index`].
+    pub fn history(&self, key: &[u8], progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
+        let index = self.ensure_index(progress)?;
+        let mut entries: Vec<_> = index.find_key_id(key).into_iter().flat_map(|id| index.versions(id)).collect();
         entries.reverse();
-        read_entries_by_number(self, &index, &entries, progress, identity)
+        read_entries(self, &index, &entries, progress, identity)
     }
 
     /// Searches for `key` at `revision` in an archive. Reads only a few blocks.
-    fn find_key_in_archive(&self, key: &[u8], revision: i64) -> Result<ArchiveKeyLookupResult> {
+    fn look_up(&self, key: &[u8], revision: i64) -> Result<Lookup> {
         let Some(archive) = self.archive().filter(|archive| archive.has_key_revisions()) else {
-            return Ok(ArchiveKeyLookupResult::NeedsIndex);
+            return Ok(Lookup::NeedsIndex);
         };
         if self.lookups_in_archive.fetch_add(1, Ordering::Relaxed) >= MAX_LOOKUPS {
-            return Ok(ArchiveKeyLookupResult::NeedsIndex);
+            return Ok(Lookup::NeedsIndex);
         }
         // If the table is damaged, the key can still be found with the index.
-        let Ok(revisions) = archive.find_possible_newest_revisions(key) else {
-            return Ok(ArchiveKeyLookupResult::NeedsIndex);
+        let Ok(revisions) = archive.candidate_revisions(key) else {
+            return Ok(Lookup::NeedsIndex);
         };
         // Clients can't write the empty key: see `KeyIndex::find_key_id`.
         if revisions.is_empty() || key.is_empty() {
-            return Ok(ArchiveKeyLookupResult::Missing);
+            return Ok(Lookup::Missing);
         }
         for main_revision in revisions.into_iter().rev() {
-            match self.read_key_written_at(key, main_revision)? {
+            match self.look_up_at(key, main_revision)? {
                 None => {}
                 // An older entry of the key is needed.
                 Some(_) if main_revision > revision => break,
                 Some(newest) => return Ok(newest),
             }
         }
-        Ok(ArchiveKeyLookupResult::NeedsIndex)
+        Ok(Lookup::NeedsIndex)
     }
 
     /// Reads the entry of `key` that was written at `main_revision`. Returns `None` if there is none, and
-    /// [`ArchiveKeyLookupResult::NeedsIndex`] if the revision has too many entries to search them.
-    fn read_key_written_at(&self, key: &[u8], main_revision: i64) -> Result<Option<ArchiveKeyLookupResult>> {
+    /// [`Lookup::NeedsIndex`] if the revision has too many entries to search them.
+    fn look_up_at(&self, key: &[u8], main_revision: i64) -> Result<Option<Lookup>> {
         let (mut found, mut searched_entries) = (None, 0);
         let first_entry = Revision { main: main_revision, sub: 0 }.to_bytes();
-        self.visit_entries_ignoring_concurrent_writes(self.key_bucket(), Some(&first_entry), &mut |element| {
-            let stored = self.parse_key_entry(&element)?;
+        self.visit_unchecked(self.key_bucket(), Some(&first_entry), &mut |element| {
+            let stored = self.parse_entry(&element)?;
             if stored.at.revision.main != main_revision {
                 return Ok(ControlFlow::Break(()));
             }
             searched_entries += 1;
             if searched_entries > MAX_SEARCHED_ENTRIES {
-                found = Some(ArchiveKeyLookupResult::NeedsIndex);
+                found = Some(Lookup::NeedsIndex);
                 return Ok(ControlFlow::Break(()));
             }
             if stored.kv.key == key {
-                found = Some(if stored.at.tombstone {
-                    ArchiveKeyLookupResult::Missing
-                } else {
-                    ArchiveKeyLookupResult::Found((&stored).into())
-                });
+                found = Some(if stored.at.tombstone { Lookup::Missing } else { Lookup::Found((&stored).into()) });
             }
             Ok(ControlFlow::Continue(()))
         })?;
@@ -318,10 +313,10 @@ impl SnapshotReader {
 
 /// Reads the entries with the given numbers in file order, and calls `convert` for each of them. Returns the results in
 /// the order of `entries`.
-fn read_entries_by_number<T: Clone + Default>(
+fn read_entries<T: Clone + Default>(
     store: &SnapshotReader,
     index: &KeyIndex,
-    entries: &[KeyBucketEntryNumber],
+    entries: &[EntryNumber],
     progress: &dyn Progress,
     convert: impl Fn(KeyVersion) -> T,
 ) -> Result<Vec<T>> {
@@ -329,29 +324,29 @@ fn read_entries_by_number<T: Clone + Default>(
     let mut read_progress = EntryReadProgress::new(store, progress);
     let entry_size = store.database_size() / index.entry_count().max(1);
     let max_gap = (MAX_GAP_BYTES / entry_size.max(1)).clamp(1, MAX_GAP_ENTRIES);
-    let mut sorted: Vec<(KeyBucketEntryNumber, usize)> = entries.iter().copied().zip(0..).collect();
+    let mut sorted: Vec<(EntryNumber, usize)> = entries.iter().copied().zip(0..).collect();
     sorted.sort_unstable();
     let mut rest = sorted.as_slice();
     while let Some(((first, _), _)) = rest.split_first() {
-        let mut number = first.index_in_key_bucket();
-        let from = index.revision_key_of_entry(*first).to_bytes();
-        store.visit_entries_ignoring_concurrent_writes(store.key_bucket(), Some(&from), &mut |element| {
-            read_progress.count_entry_and_report_progress(&element)?;
+        let mut number = first.index();
+        let from = index.revision_key(*first).to_bytes();
+        store.visit_unchecked(store.key_bucket(), Some(&from), &mut |element| {
+            read_progress.advance(&element)?;
             // If `entries` contains the same number twice, the entry is visited twice.
             while let Some(((entry, position), others)) =
-                rest.split_first().filter(|((next, _), _)| next.index_in_key_bucket() == number)
+                rest.split_first().filter(|((next, _), _)| next.index() == number)
             {
-                let stored = store.parse_key_entry(&element)?;
-                if stored.at != index.revision_key_of_entry(*entry) {
+                let stored = store.parse_entry(&element)?;
+                if stored.at != index.revision_key(*entry) {
                     let message = "the revision differs from the one that was found at this position before";
-                    return Err(store.damaged_entry_error(&element, Defect::new("revision-missing", message)));
+                    return Err(store.entry_error(&element, Defect::new("revision-missing", message)));
                 }
                 if let Some(row) = rows.get_mut(*position) {
                     *row = convert(KeyVersion::from(&stored));
                 }
                 rest = others;
             }
-            let is_next_near = rest.first().is_some_and(|(next, _)| next.index_in_key_bucket() - number <= max_gap);
+            let is_next_near = rest.first().is_some_and(|(next, _)| next.index() - number <= max_gap);
             number += 1;
             Ok(if is_next_near { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
@@ -360,6 +355,6 @@ fn read_entries_by_number<T: Clone + Default>(
             return Err(store.convert_error(defect));
         }
     }
-    store.fail_if_database_changed_since_open()?;
+    store.check_unchanged()?;
     Ok(rows)
 }

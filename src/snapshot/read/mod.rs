@@ -45,7 +45,7 @@ mod tests;
 pub use facts::LeaseWithKeys;
 pub use hash_kv::{HashKvVariant, KeySpaceHash};
 pub use index::{KeyIndex, KeyRange};
-pub use keys::{KeyCursor, KeyMetadataAndValueHash};
+pub use keys::{KeyCursor, VersionDigest};
 pub use scan::RevisionScan;
 pub use stats::{KeyGroupStats, KeySpaceStats, RevisionSpanStats, TopKey};
 pub use store::SnapshotReader;

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::index::{KeyBucketEntrySet, KeyRange};
+use super::index::{EntrySet, KeyRange};
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
@@ -16,11 +16,10 @@ pub struct RevisionScan {
     store: Arc<SnapshotReader>,
     range: KeyRange,
     /// Numbers of the entries that the scan returns. `None` means all entries.
-    entries: Option<KeyBucketEntrySet>,
+    entries: Option<EntrySet>,
     /// Number of the next entry that the scan reads.
     entry: u64,
-    /// Key in bucket `key` at which the next call of [`RevisionScan::visit_remaining_entries_until_break`] starts.
-    /// `None` means the first entry.
+    /// Key in bucket `key` at which the next call of [`RevisionScan::visit`] starts. `None` means the first entry.
     next_key: Option<Vec<u8>>,
     previous: Option<Revision>,
     /// Last main revision that the scan returns.
@@ -30,7 +29,7 @@ pub struct RevisionScan {
 
 impl RevisionScan {
     /// Creates a scan of all stored versions and deletions of the keys in `range`. The scan needs no index.
-    pub fn create_scan_of_all_revisions(store: Arc<SnapshotReader>, range: KeyRange) -> Self {
+    pub fn all(store: Arc<SnapshotReader>, range: KeyRange) -> Self {
         Self {
             store,
             range,
@@ -47,16 +46,16 @@ impl RevisionScan {
     /// last change.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
-    pub fn create_scan_of_live_keys(
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::ensure_index`].
+    pub fn live(
         store: Arc<SnapshotReader>,
         range: KeyRange,
         revision: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<Self> {
         let revision = store.resolve_revision(revision)?;
-        let entries = store.get_or_build_index(progress)?.find_live_entries(revision, &range);
-        Ok(Self { entries: Some(entries), ..Self::create_scan_of_all_revisions(store, range) })
+        let entries = store.ensure_index(progress)?.live_entries(revision, &range);
+        Ok(Self { entries: Some(entries), ..Self::all(store, range) })
     }
 
     /// Lets a scan of all revisions skip those before `first_revision`.
@@ -67,7 +66,7 @@ impl RevisionScan {
 
     /// Returns the same scan, but the new scan ends after the entries with main revision `last_revision`.
     #[must_use]
-    pub fn limit_to_revision(self, last_revision: i64) -> Self {
+    pub fn ending_at(self, last_revision: i64) -> Self {
         Self { last_revision, ..self }
     }
 
@@ -76,7 +75,7 @@ impl RevisionScan {
     ///
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) with page and offset. The scan can't be continued after an error.
-    pub fn visit_remaining_entries_until_break(
+    pub fn visit(
         &mut self,
         progress: &dyn Progress,
         visit_entry: &mut dyn FnMut(KeyBucketEntry<'_>) -> ControlFlow<()>,
@@ -88,15 +87,15 @@ impl RevisionScan {
         let mut read_progress = EntryReadProgress::new(&store, progress);
         let mut resume_key = None;
         let from = self.next_key.take();
-        store.visit_entries_ignoring_concurrent_writes(store.key_bucket(), from.as_deref(), &mut |element| {
-            read_progress.count_entry_and_report_progress(&element)?;
+        store.visit_unchecked(store.key_bucket(), from.as_deref(), &mut |element| {
+            read_progress.advance(&element)?;
             let wanted = self.entries.as_ref().is_none_or(|entries| entries.contains(self.entry));
             self.entry += 1;
             if !wanted {
                 return Ok(ControlFlow::Continue(()));
             }
-            let stored = store.parse_key_entry(&element)?;
-            store.check_revision_ascends(&mut self.previous, stored.at.revision, &element)?;
+            let stored = store.parse_entry(&element)?;
+            store.check_order(&mut self.previous, stored.at.revision, &element)?;
             if stored.at.revision.main > self.last_revision {
                 return Ok(ControlFlow::Break(()));
             }
@@ -106,7 +105,7 @@ impl RevisionScan {
             resume_key = Some([element.key, b"\0"].concat());
             Ok(ControlFlow::Break(()))
         })?;
-        store.fail_if_database_changed_since_open()?;
+        store.check_unchanged()?;
         self.is_done = resume_key.is_none();
         self.next_key = resume_key;
         Ok(())

@@ -91,8 +91,8 @@ impl SnapshotReader {
     /// versions have at most `top_count` keys. The changes are counted in at most `max_revision_spans` spans.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
-    pub fn compute_key_and_version_stats(
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::ensure_index`].
+    pub fn stats(
         &self,
         ranges: &[KeyRange],
         revision: Option<i64>,
@@ -102,18 +102,18 @@ impl SnapshotReader {
         progress: &dyn Progress,
     ) -> Result<KeySpaceStats> {
         let revision = self.resolve_revision(revision)?;
-        let index = self.get_or_build_index(progress)?;
+        let index = self.ensure_index(progress)?;
         let mut total = KeyGroupStats::default();
         let mut groups = BTreeMap::<&[u8], KeyGroupStats>::new();
         let first_revision = index.oldest_revision().unwrap_or(revision).min(revision);
-        let mut spans = RevisionSpanCounter::new(first_revision, revision, max_revision_spans);
+        let mut spans = SpanCounter::new(first_revision, revision, max_revision_spans);
         let (mut largest, mut most_versions) = (TopKeyCollector::new(top_count), TopKeyCollector::new(top_count));
-        let positions = ranges.iter().flat_map(|range| index.find_positions_in_key_order(range));
+        let positions = ranges.iter().flat_map(|range| index.positions(range));
         for id in positions.filter_map(|position| index.key_id_at(position)) {
             let key = index.key_by_id(id);
             let mut one = KeyGroupStats::default();
-            for entry in index.entries_of_key_newest_first(id) {
-                let (at, value_bytes) = (index.revision_key_of_entry(entry), u64::from(index.value_size(entry)));
+            for entry in index.versions(id) {
+                let (at, value_bytes) = (index.revision_key(entry), u64::from(index.value_size(entry)));
                 if at.revision.main > revision {
                     continue;
                 }
@@ -121,7 +121,7 @@ impl SnapshotReader {
                     one.keys = 1;
                     one.key_bytes = key.len() as u64;
                     one.value_bytes = value_bytes;
-                    largest.add_key_if_among_top(value_bytes, key);
+                    largest.offer(value_bytes, key);
                 }
                 one.versions += u64::from(!at.tombstone);
                 one.tombstones += u64::from(at.tombstone);
@@ -131,30 +131,30 @@ impl SnapshotReader {
             if one.versions + one.tombstones == 0 {
                 continue;
             }
-            most_versions.add_key_if_among_top(one.versions, key);
+            most_versions.offer(one.versions, key);
             total.add_stats(&one);
-            groups.entry(first_directories_of_key(key, prefix_depth)).or_default().add_stats(&one);
+            groups.entry(leading_dirs(key, prefix_depth)).or_default().add_stats(&one);
         }
         let groups = groups.into_iter().map(|(prefix, group)| (prefix.to_vec(), group)).collect();
         Ok(KeySpaceStats {
             revision,
             total,
             groups,
-            largest: largest.into_keys_greatest_first(),
-            most_rewritten: most_versions.into_keys_greatest_first(),
+            largest: largest.into_sorted(),
+            most_rewritten: most_versions.into_sorted(),
             spans: spans.counted,
         })
     }
 }
 
 /// Counts the changes in each span of revisions.
-struct RevisionSpanCounter {
+struct SpanCounter {
     first: i64,
     width: i64,
     counted: Vec<RevisionSpanStats>,
 }
 
-impl RevisionSpanCounter {
+impl SpanCounter {
     /// Divides the revisions from `first_revision` to `last_revision` into at most `max_spans` spans of equal length.
     /// The last span can be shorter.
     fn new(first_revision: i64, last_revision: i64, max_spans: usize) -> Self {
@@ -183,7 +183,7 @@ impl RevisionSpanCounter {
 
 /// Returns the first `max_directories` directories of `key`, if the key is read like a path. For example, the first 2
 /// directories of `/a/b/c` are `/a/b/`.
-fn first_directories_of_key(key: &[u8], max_directories: usize) -> &[u8] {
+fn leading_dirs(key: &[u8], max_directories: usize) -> &[u8] {
     let separators = key.iter().enumerate().skip(1).filter(|(_, byte)| **byte == SEPARATOR).map(|(at, _)| at);
     let end = separators.take(max_directories).last().map_or(0, |at| at + 1);
     let leading = usize::from(max_directories > 0 && end == 0 && key.first() == Some(&SEPARATOR));
@@ -201,14 +201,14 @@ impl<'a> TopKeyCollector<'a> {
         Self { limit: max_keys, heap: BinaryHeap::new() }
     }
 
-    fn add_key_if_among_top(&mut self, size_or_count: u64, key: &'a [u8]) {
+    fn offer(&mut self, size_or_count: u64, key: &'a [u8]) {
         self.heap.push((Reverse(size_or_count), key));
         if self.heap.len() > self.limit {
             self.heap.pop();
         }
     }
 
-    fn into_keys_greatest_first(self) -> Vec<TopKey> {
+    fn into_sorted(self) -> Vec<TopKey> {
         let sorted = self.heap.into_sorted_vec();
         sorted.into_iter().map(|(Reverse(number), key)| TopKey { key: key.to_vec(), number }).collect()
     }
@@ -232,31 +232,31 @@ mod tests {
             (b"//b", 1, b"//"),
             (b"a/", 1, b"a/"),
         ] {
-            assert_eq!(first_directories_of_key(key, depth), expected, "{} at {depth}", String::from_utf8_lossy(key));
+            assert_eq!(leading_dirs(key, depth), expected, "{} at {depth}", String::from_utf8_lossy(key));
         }
     }
 
     #[test]
     fn spans_cover_every_revision_once() {
         for (first, last, most) in [(1, 10, 3), (1, 10, 10), (5, 5, 4), (1, 3, 10), (2, 21, 6), (7, i64::MAX, 10)] {
-            let spans = RevisionSpanCounter::new(first, last, most).counted;
+            let spans = SpanCounter::new(first, last, most).counted;
 
             assert!(!spans.is_empty() && spans.len() <= most, "{first} to {last} in {most}");
             assert_eq!((spans[0].first, spans[spans.len() - 1].last), (first, last));
             assert!(spans.windows(2).all(|pair| pair[0].last + 1 == pair[1].first));
             assert!(spans.iter().all(|span| span.first <= span.last));
         }
-        assert_eq!(RevisionSpanCounter::new(1, 10, 0).counted, []);
+        assert_eq!(SpanCounter::new(1, 10, 0).counted, []);
     }
 
     #[test]
     fn keeps_the_greatest_numbers_and_the_first_of_equal_ones() {
         let mut best = TopKeyCollector::new(2);
         for (number, key) in [(1, &b"a"[..]), (5, b"d"), (5, b"c"), (2, b"b"), (5, b"e")] {
-            best.add_key_if_among_top(number, key);
+            best.offer(number, key);
         }
 
-        let found: Vec<_> = best.into_keys_greatest_first().into_iter().map(|top| (top.number, top.key)).collect();
+        let found: Vec<_> = best.into_sorted().into_iter().map(|top| (top.number, top.key)).collect();
         assert_eq!(found, [(5, b"c".to_vec()), (5, b"d".to_vec())]);
     }
 }

@@ -14,10 +14,10 @@ use bbolt::{FileSource, ReadAt};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::size::format_size;
-use crate::base::threads::is_this_thread_cancelled;
-use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, read_database_lengths_and_trailer};
-use crate::snapshot::verify::{extract_to_temp_file_checking_hash, with_temp_file_elsewhere_if_full};
-use crate::storage::disk::read_free_bytes;
+use crate::base::threads::is_cancelled;
+use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, read_info};
+use crate::snapshot::verify::{extract_to_temp, with_temp_file};
+use crate::storage::disk::free_space;
 
 /// Storage from which the pages of an open database are read.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(super) enum DatabaseStorage {
     Archive(Box<ArchiveStorage>),
 }
 
-/// Result of [`DatabaseStorage::open_or_extract`].
+/// Result of [`DatabaseStorage::open`].
 pub(super) struct OpenedStorage {
     pub(super) storage: DatabaseStorage,
     /// True if etcd's SHA-256 follows the database in the file.
@@ -39,15 +39,15 @@ pub(super) struct OpenedStorage {
 impl DatabaseStorage {
     /// Opens the database in `snapshot_file` for reading. Returns a warning if the database had to be extracted into a
     /// temporary file, and a second one if the reason is a lost footer.
-    pub(super) fn open_or_extract(snapshot_file: SnapshotFile, progress: &dyn Progress) -> Result<OpenedStorage> {
-        if let Some(file) = snapshot_file.local_uncompressed_database_file() {
+    pub(super) fn open(snapshot_file: SnapshotFile, progress: &dyn Progress) -> Result<OpenedStorage> {
+        if let Some(file) = snapshot_file.plain_file() {
             let path = snapshot_file.path();
-            let info = read_database_lengths_and_trailer(path, file)?;
+            let info = read_info(path, file)?;
             let file = file.try_clone().map_err(Error::io("opening", path))?;
             let storage = Self::File(FileSource::new(file, info.database_len));
             return Ok(OpenedStorage { storage, has_hash_trailer: info.trailer.is_some(), warnings: Vec::new() });
         }
-        if let Some(blocks) = snapshot_file.open_for_random_access() {
+        if let Some(blocks) = snapshot_file.random_access() {
             let archive = ArchiveStorage {
                 snapshot_file,
                 blocks,
@@ -57,13 +57,13 @@ impl DatabaseStorage {
             let storage = Self::Archive(Box::new(archive));
             return Ok(OpenedStorage { storage, has_hash_trailer: true, warnings: Vec::new() });
         }
-        let (file, extracted) = extract_to_temp_file_checking_hash(&snapshot_file, progress)?;
+        let (file, extracted) = extract_to_temp(&snapshot_file, progress)?;
         let mut warnings = vec![format!(
             "{} can't be read in parts, so it was copied to a temporary file of {} that exists until it is closed",
             snapshot_file.path().display(),
             format_size(file.len())
         )];
-        warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+        warnings.extend(extracted.footer_warning().map(str::to_owned));
         Ok(OpenedStorage { storage: Self::File(file), has_hash_trailer: extracted.trailer.is_some(), warnings })
     }
 
@@ -76,7 +76,7 @@ impl DatabaseStorage {
     }
 
     /// Returns whether the database is read from an archive that is not extracted.
-    pub(super) fn is_decompressed_while_reading(&self) -> bool {
+    pub(super) fn reads_archive(&self) -> bool {
         matches!(self, Self::Archive(archive) if archive.extracted.get().is_none())
     }
 
@@ -84,14 +84,14 @@ impl DatabaseStorage {
     ///
     /// # Errors
     /// [`Error::Interrupted`].
-    pub(super) fn extract_if_slow(&self, progress: &dyn Progress) -> Result<()> {
+    pub(super) fn maybe_extract(&self, progress: &dyn Progress) -> Result<()> {
         match self {
             Self::File(_) => Ok(()),
-            Self::Archive(archive) => archive.extract_if_slow(progress),
+            Self::Archive(archive) => archive.maybe_extract(progress),
         }
     }
 
-    fn current_source(&self) -> &dyn ReadAt {
+    fn source(&self) -> &dyn ReadAt {
         match self {
             Self::File(file) => file,
             Self::Archive(archive) => archive.extracted.get().map_or(&archive.blocks, |file| file),
@@ -101,11 +101,11 @@ impl DatabaseStorage {
 
 impl ReadAt for DatabaseStorage {
     fn len(&self) -> u64 {
-        self.current_source().len()
+        self.source().len()
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        self.current_source().read_exact_at(buf, offset)
+        self.source().read_exact_at(buf, offset)
     }
 }
 
@@ -129,14 +129,14 @@ impl ArchiveStorage {
     ///
     /// # Errors
     /// [`Error::Interrupted`]. The next call starts the extraction again.
-    fn extract_if_slow(&self, progress: &dyn Progress) -> Result<()> {
-        if !self.blocks.is_reading_slow() || self.is_extraction_started.swap(true, Ordering::Relaxed) {
+    fn maybe_extract(&self, progress: &dyn Progress) -> Result<()> {
+        if !self.blocks.is_slow() || self.is_extraction_started.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        match self.extract_to_temp_file(progress) {
+        match self.extract(progress) {
             Ok(file) => drop(self.extracted.set(file)),
             // A cancelled request to an object store ends with an I/O error.
-            Err(error) if matches!(error, Error::Interrupted) || is_this_thread_cancelled() => {
+            Err(error) if matches!(error, Error::Interrupted) || is_cancelled() => {
                 self.is_extraction_started.store(false, Ordering::Relaxed);
                 return Err(Error::Interrupted);
             }
@@ -145,15 +145,15 @@ impl ArchiveStorage {
         Ok(())
     }
 
-    fn extract_to_temp_file(&self, progress: &dyn Progress) -> Result<FileSource> {
+    fn extract(&self, progress: &dyn Progress) -> Result<FileSource> {
         let database_len = self.blocks.len();
-        with_temp_file_elsewhere_if_full(self.snapshot_file.path(), |temp_file, dir| {
+        with_temp_file(self.snapshot_file.path(), |temp_file, dir| {
             // The copy gets at most half of the free space, because an etcd may use the same disk.
-            if read_free_bytes(dir)?.is_some_and(|free| database_len > free / 2) {
+            if free_space(dir)?.is_some_and(|free| database_len > free / 2) {
                 return Err(Error::io("making a temporary file in", dir)(io::ErrorKind::StorageFull.into()));
             }
             let (unused_hashable_len, _) = channel();
-            self.snapshot_file.extract_database(temp_file, &unused_hashable_len, progress)?;
+            self.snapshot_file.extract(temp_file, &unused_hashable_len, progress)?;
             let file = temp_file.try_clone().map_err(Error::io("opening a temporary file in", dir))?;
             Ok(FileSource::new(file, database_len))
         })
@@ -168,7 +168,7 @@ mod tests {
 
     use super::*;
     use crate::base::progress::{CancelAtOnce, NoProgress};
-    use crate::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+    use crate::snapshot::compose::{KeyChange, make_snapshot};
     use crate::snapshot::file::tests::archive_with_key_revisions;
     use crate::snapshot::file::{Codec, KeyRevisionCollector};
     use crate::snapshot::read::{HashKvVariant, KeyRange, SnapshotReader};
@@ -183,7 +183,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot.db");
         let change = |key: u32| KeyChange { key: key.to_be_bytes().to_vec(), value: Some(vec![b'v'; 1900]) };
-        make_snapshot_and_get_last_revision(&path, &(0..KEYS).map(change).collect::<Vec<_>>()).unwrap();
+        make_snapshot(&path, &(0..KEYS).map(change).collect::<Vec<_>>()).unwrap();
         fs::read(path).unwrap()
     });
     static SCATTERED_ARCHIVE: LazyLock<Vec<u8>> = LazyLock::new(|| make_archive(&scatter_leaf_pages(&SNAPSHOT)));
@@ -231,9 +231,9 @@ mod tests {
     }
 
     const LONG_READS: [fn(&SnapshotReader) -> u64; 3] = [
-        |store| store.count_live_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap(),
-        |store| store.compute_size_in_use(&NoProgress).unwrap(),
-        |store| store.compute_hash_kv(None, HashKvVariant::SkipsTombstone, &NoProgress).unwrap().hash.into(),
+        |store| store.count_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap(),
+        |store| store.size_in_use(&NoProgress).unwrap(),
+        |store| store.hash_kv(None, HashKvVariant::SkipsTombstone, &NoProgress).unwrap().hash.into(),
     ];
 
     #[test]
@@ -242,9 +242,9 @@ mod tests {
         for read_all_keys in LONG_READS {
             let scattered = open(&SCATTERED_ARCHIVE);
             assert_eq!(read_all_keys(&scattered), read_all_keys(&ordered));
-            assert!(!scattered.is_decompressed_while_reading());
+            assert!(!scattered.reads_archive());
         }
-        assert!(ordered.is_decompressed_while_reading());
+        assert!(ordered.reads_archive());
     }
 
     #[test]
@@ -253,17 +253,17 @@ mod tests {
         for key in (0..200_u32).step_by(2) {
             assert!(store.contains_key(&key.to_be_bytes(), None, &NoProgress).unwrap());
         }
-        assert!(store.archive().unwrap().is_reading_slow() && store.is_decompressed_while_reading());
+        assert!(store.archive().unwrap().is_slow() && store.reads_archive());
     }
 
     #[test]
     fn repeats_a_cancelled_extraction() {
         let store = open(&SCATTERED_ARCHIVE);
 
-        assert!(matches!(store.get_or_build_index(&CancelAtOnce), Err(Error::Interrupted)));
-        assert!(store.archive().unwrap().is_reading_slow() && store.is_decompressed_while_reading());
-        store.get_or_build_index(&NoProgress).unwrap();
-        assert!(!store.is_decompressed_while_reading());
+        assert!(matches!(store.ensure_index(&CancelAtOnce), Err(Error::Interrupted)));
+        assert!(store.archive().unwrap().is_slow() && store.reads_archive());
+        store.ensure_index(&NoProgress).unwrap();
+        assert!(!store.reads_archive());
     }
 
     #[test]
@@ -275,10 +275,9 @@ mod tests {
         archive[in_table] ^= 1;
         let store = open(&archive);
 
-        let hash_start = |store: &SnapshotReader| {
-            store.compute_hash_kv(Some(1000), HashKvVariant::SkipsTombstone, &NoProgress).unwrap()
-        };
+        let hash_start =
+            |store: &SnapshotReader| store.hash_kv(Some(1000), HashKvVariant::SkipsTombstone, &NoProgress).unwrap();
         assert_eq!(hash_start(&store), hash_start(&open(&SCATTERED_ARCHIVE)));
-        assert!(store.archive().unwrap().is_reading_slow() && store.is_decompressed_while_reading());
+        assert!(store.archive().unwrap().is_slow() && store.reads_archive());
     }
 }

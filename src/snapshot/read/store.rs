@@ -13,12 +13,11 @@ use bbolt::{Bucket, Database, Defect, EntryRef, ReadError};
 
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
 use super::storage::{DatabaseStorage, OpenedStorage};
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
 use crate::snapshot::schema::{
-    KeyBucketEntry, KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets,
-    open_key_bucket_and_read_meta,
+    KeyBucketEntry, KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets, open_key_space,
 };
 use crate::snapshot::verify::{self, DatabaseSummary};
 use crate::storage::Location;
@@ -89,12 +88,11 @@ impl SnapshotReader {
         let mut attempts = 1;
         loop {
             let snapshot_file = SnapshotFile::open(location, identities)?;
-            if snapshot_file.local_uncompressed_database_file().is_none() {
+            if snapshot_file.plain_file().is_none() {
                 return Self::from_snapshot_file(snapshot_file, extraction_progress);
             }
             let write_detector = snapshot_file.write_detector().clone();
-            let opened = write_detector
-                .result_if_database_unchanged(Self::from_snapshot_file(snapshot_file, extraction_progress));
+            let opened = write_detector.confirm(Self::from_snapshot_file(snapshot_file, extraction_progress));
             let is_settled = match &opened {
                 Err(Error::Changed { .. }) => false,
                 // If a meta page seems damaged, etcd may be writing this page now. So the database is opened again.
@@ -118,15 +116,14 @@ impl SnapshotReader {
     pub fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
         let OpenedStorage { storage, has_hash_trailer, mut warnings } =
-            DatabaseStorage::open_or_extract(snapshot_file, extraction_progress)?;
-        let database = Database::open(storage).map_err(|error| convert_read_error(error, path))?;
-        warnings.extend(verify::warn_if_not_a_snapshot(path, has_hash_trailer, &database));
-        warnings.extend(verify::warn_if_meta_page_is_damaged(path, &database));
-        let read = open_key_bucket_and_read_meta(&database);
-        fail_if_txid_changed(path, format, &database)?;
-        let KeyBucketWithMetaAndRevision { key_bucket, meta, last_key_revision } =
-            read.map_err(|error| convert_read_error(error, path))?;
-        if let Some(found) = meta.unsupported_storage_version() {
+            DatabaseStorage::open(snapshot_file, extraction_progress)?;
+        let database = Database::open(storage).map_err(|error| read_error(error, path))?;
+        warnings.extend(verify::warn_about_origin(path, has_hash_trailer, &database));
+        warnings.extend(verify::warn_about_meta(path, &database));
+        let read = open_key_space(&database);
+        check_txid(path, format, &database)?;
+        let KeySpace { key_bucket, meta, last_key_revision } = read.map_err(|error| read_error(error, path))?;
+        if let Some(found) = meta.unsupported_version() {
             let (path, found) = (path.to_owned(), found.to_owned());
             return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
         }
@@ -161,10 +158,10 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// [`Error::Corrupt`]; [`Error::Io`]; [`Error::Interrupted`].
-    pub fn check_hash_trailer_if_uncompressed(&self, progress: &dyn Progress) -> Result<()> {
+    pub fn check_trailer(&self, progress: &dyn Progress) -> Result<()> {
         match (self.format, self.database.source()) {
             (SnapshotFileFormat::DATABASE, DatabaseStorage::File(file)) => {
-                verify::check_hash_or_length_alignment(&self.path, file.file(), progress)
+                verify::check_file_hash(&self.path, file.file(), progress)
             }
             _ => Ok(()),
         }
@@ -189,12 +186,12 @@ impl SnapshotReader {
 
     /// Returns the size of the database in bytes, like etcd's `dbSize`. It is the high water mark times the page size.
     pub fn database_size(&self) -> u64 {
-        self.database.size_up_to_high_water_mark()
+        self.database.size()
     }
 
     /// Returns the revision that a server has after it starts with this database.
     pub fn current_revision(&self) -> i64 {
-        self.meta.revision_after_server_start(self.last_key_revision)
+        self.meta.start_revision(self.last_key_revision)
     }
 
     /// Returns the last compacted revision, which is the oldest readable one. Returns `None` if there was no
@@ -229,11 +226,11 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// [`Error::Corrupt`] with every defect of the database; [`Error::Interrupted`].
-    pub fn compute_size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
-        let extract = || self.database.source().extract_if_slow(progress);
+    pub fn size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
+        let extract = || self.database.source().maybe_extract(progress);
         let (_, page_usage, defects) = DatabaseSummary::read_in_parts(&self.database, &extract, progress)
-            .map_err(|error| error.replace_io_error_path(&self.path))?;
-        self.fail_if_database_changed_since_open()?;
+            .map_err(|error| error.with_path(&self.path))?;
+        self.check_unchanged()?;
         if !defects.is_empty() {
             return Err(Error::Corrupt { path: self.path.clone(), defects });
         }
@@ -241,7 +238,7 @@ impl SnapshotReader {
     }
 
     /// Returns the index of all keys, or `None` if it is not completely built.
-    pub(crate) fn get_index_if_complete(&self) -> Option<Arc<KeyIndex>> {
+    pub(crate) fn built_index(&self) -> Option<Arc<KeyIndex>> {
         self.index.get().cloned()
     }
 
@@ -252,15 +249,15 @@ impl SnapshotReader {
     ///
     /// # Errors
     /// [`Error::Corrupt`] for the first revision that is malformed or out of order; [`Error::Interrupted`].
-    pub fn get_or_build_index(&self, progress: &dyn Progress) -> Result<Arc<KeyIndex>> {
+    pub fn ensure_index(&self, progress: &dyn Progress) -> Result<Arc<KeyIndex>> {
         let mut bytes = 0;
         loop {
-            if let Some(index) = self.get_index_if_complete() {
+            if let Some(index) = self.built_index() {
                 return Ok(index);
             }
-            bytes = self.try_extend_index()?.unwrap_or(bytes);
+            bytes = self.extend_index()?.unwrap_or(bytes);
             if self.index.get().is_none() {
-                self.database.source().extract_if_slow(progress)?;
+                self.database.source().maybe_extract(progress)?;
                 progress.report_progress(ProgressStage::Read, bytes, Some(self.database_size()))?;
             }
         }
@@ -269,7 +266,7 @@ impl SnapshotReader {
     /// Adds the next entries to the index. Returns the number of bytes that were read for the whole index so far.
     /// Returns `None` if another thread has completed the index. If another thread is building a part of it, sleeps for
     /// a short time, and then also returns `None`.
-    fn try_extend_index(&self) -> Result<Option<u64>> {
+    fn extend_index(&self) -> Result<Option<u64>> {
         let mut shared = match self.partial_index.try_lock() {
             Ok(shared) => shared,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -284,12 +281,12 @@ impl SnapshotReader {
         // The partial index is taken out of the mutex, and put back after the next entries were added. After an error
         // or a panic, the mutex contains an empty index, so the next caller builds the index from the first entry.
         let mut partial = mem::take(&mut *shared);
-        partial.add_next_entries_to_index(self)?;
+        partial.advance(self)?;
         let bytes = partial.bytes;
         if partial.next.is_some() {
             *shared = partial;
         } else {
-            self.fail_if_database_changed_since_open()?;
+            self.check_unchanged()?;
             self.index.get_or_init(|| Arc::new(partial.builder.finish()));
         }
         Ok(Some(bytes))
@@ -298,12 +295,12 @@ impl SnapshotReader {
     /// Returns the number of keys in `range` that are live at `revision`.
     ///
     /// # Errors
-    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::get_or_build_index`].
-    pub fn count_live_keys(&self, range: &KeyRange, revision: Option<i64>, progress: &dyn Progress) -> Result<u64> {
+    /// The errors of [`SnapshotReader::resolve_revision`] and [`SnapshotReader::ensure_index`].
+    pub fn count_keys(&self, range: &KeyRange, revision: Option<i64>, progress: &dyn Progress) -> Result<u64> {
         let revision = self.resolve_revision(revision)?;
-        let index = self.get_or_build_index(progress)?;
-        let ids = index.find_positions_in_key_order(range).filter_map(|position| index.key_id_at(position));
-        Ok(ids.filter(|id| index.find_live_entry(*id, revision).is_some()).count() as u64)
+        let index = self.ensure_index(progress)?;
+        let ids = index.positions(range).filter_map(|position| index.key_id_at(position));
+        Ok(ids.filter(|id| index.live_entry(*id, revision).is_some()).count() as u64)
     }
 
     /// Returns the bucket `name`, or `None` if etcd has not created the bucket yet.
@@ -316,11 +313,11 @@ impl SnapshotReader {
             return Ok(Some(bucket));
         }
         for bucket in self.database.buckets().map_err(to_error)? {
-            if bucket.name() == name || buckets::find_bucket_by_damaged_name(bucket.name()) == Some(name) {
-                return Err(to_error(verify::misnamed_bucket_defect(name, bucket.name()).into()));
+            if bucket.name() == name || buckets::similar_bucket(bucket.name()) == Some(name) {
+                return Err(to_error(verify::misnamed_bucket(name, bucket.name()).into()));
             }
         }
-        self.fail_if_database_changed_since_open()?;
+        self.check_unchanged()?;
         Ok(None)
     }
 
@@ -329,8 +326,8 @@ impl SnapshotReader {
     }
 
     /// Returns whether each read may have to decompress blocks, because the database is read from a compressed archive.
-    pub fn is_decompressed_while_reading(&self) -> bool {
-        self.database.source().is_decompressed_while_reading()
+    pub fn reads_archive(&self) -> bool {
+        self.database.source().reads_archive()
     }
 
     /// Returns the archive that contains the database, or `None` if the file has no block index.
@@ -344,15 +341,15 @@ impl SnapshotReader {
         bucket: &Bucket,
         visit_entry: &mut dyn FnMut(EntryRef<'_>) -> VisitResult,
     ) -> Result<()> {
-        self.visit_entries_ignoring_concurrent_writes(bucket, None, visit_entry)?;
-        self.fail_if_database_changed_since_open()
+        self.visit_unchecked(bucket, None, visit_entry)?;
+        self.check_unchanged()
     }
 
     /// Calls `visit_entry` for the entries of `bucket` in key order, starting at `first_key`.
     ///
-    /// Concurrent writes to the database are not detected, so the caller must call
-    /// [`SnapshotReader::fail_if_database_changed_since_open`] at the end.
-    pub(super) fn visit_entries_ignoring_concurrent_writes(
+    /// Concurrent writes to the database are not detected, so the caller must call [`SnapshotReader::check_unchanged`]
+    /// at the end.
+    pub(super) fn visit_unchecked(
         &self,
         bucket: &Bucket,
         first_key: Option<&[u8]>,
@@ -372,7 +369,7 @@ impl SnapshotReader {
     }
 
     /// Parses an entry of bucket `key`.
-    pub(super) fn parse_key_entry<'a>(&self, element: &EntryRef<'a>) -> Result<KeyBucketEntry<'a>> {
+    pub(super) fn parse_entry<'a>(&self, element: &EntryRef<'a>) -> Result<KeyBucketEntry<'a>> {
         KeyBucketEntry::parse_entry(element).map_err(|defect| self.convert_error(defect))
     }
 
@@ -380,7 +377,7 @@ impl SnapshotReader {
     /// `revision` in `last_revision` for the next call.
     ///
     /// The revisions must ascend, because entries are searched by revision in the bucket `key`.
-    pub(super) fn check_revision_ascends(
+    pub(super) fn check_order(
         &self,
         last_revision: &mut Option<Revision>,
         revision: Revision,
@@ -388,19 +385,19 @@ impl SnapshotReader {
     ) -> Result<()> {
         let Some(before) = last_revision.replace(revision).filter(|before| *before >= revision) else { return Ok(()) };
         let message = format!("revision {}_{} comes after {}_{}", revision.main, revision.sub, before.main, before.sub);
-        Err(self.damaged_entry_error(element, Defect::new("revision-order", message)))
+        Err(self.entry_error(element, Defect::new("revision-order", message)))
     }
 
     /// Converts a defect to an error with the position of `element`.
-    pub(super) fn damaged_entry_error(&self, element: &EntryRef<'_>, defect: Defect) -> Error {
+    pub(super) fn entry_error(&self, element: &EntryRef<'_>, defect: Defect) -> Error {
         self.convert_error(defect.on_page(element.page).at_offset(element.offset))
     }
 
     /// Converts a defect or a failed read. If another process wrote to the database, the error is [`Error::Changed`],
     /// because a concurrent write can cause any defect.
     pub(super) fn convert_error(&self, error: impl Into<ReadError>) -> Error {
-        match self.fail_if_database_changed_since_open() {
-            Ok(()) => convert_read_error(error, &self.path),
+        match self.check_unchanged() {
+            Ok(()) => read_error(error, &self.path),
             Err(changed) => changed,
         }
     }
@@ -409,41 +406,41 @@ impl SnapshotReader {
     ///
     /// bbolt reuses the pages that older transactions freed. So after a write, the data that was read may be a mix of
     /// two transactions.
-    pub(super) fn fail_if_database_changed_since_open(&self) -> Result<()> {
-        fail_if_txid_changed(&self.path, self.format, &self.database)
+    pub(super) fn check_unchanged(&self) -> Result<()> {
+        check_txid(&self.path, self.format, &self.database)
     }
 }
 
 /// Returns an error if the transaction id in the file shows that another process wrote to `database` since the database
 /// was opened. Archives are not checked, because etcd never writes to them.
-fn fail_if_txid_changed(path: &Path, format: SnapshotFileFormat, database: &Database<DatabaseStorage>) -> Result<()> {
+fn check_txid(path: &Path, format: SnapshotFileFormat, database: &Database<DatabaseStorage>) -> Result<()> {
     if format != SnapshotFileFormat::DATABASE {
         return Ok(());
     }
     let before = database.meta().txid;
-    match database.read_newest_txid() {
+    match database.read_txid() {
         Ok(now) if now != before => Err(Error::Changed { path: path.to_owned(), before, now }),
         Ok(_) => Ok(()),
-        Err(error) => Err(convert_read_error(error, path)),
+        Err(error) => Err(read_error(error, path)),
     }
 }
 
 impl PartialKeyIndex {
     /// Adds the next entries of bucket `key` to the index. Sets the field `next` if the bucket has more entries.
-    fn add_next_entries_to_index(&mut self, store: &SnapshotReader) -> Result<()> {
+    fn advance(&mut self, store: &SnapshotReader) -> Result<()> {
         let start = self.next.take();
         let (mut entries, end) = (0, self.bytes + PROGRESS_BYTES);
-        store.visit_entries_ignoring_concurrent_writes(&store.key_bucket, start.as_deref(), &mut |element| {
+        store.visit_unchecked(&store.key_bucket, start.as_deref(), &mut |element| {
             if entries == PROGRESS_ENTRIES || self.bytes >= end {
                 self.next = Some(element.key.to_vec());
                 return Ok(ControlFlow::Break(()));
             }
             entries += 1;
             self.bytes += (element.key.len() + element.value.len()) as u64;
-            let KeyBucketEntry { at, kv } = store.parse_key_entry(&element)?;
-            store.check_revision_ascends(&mut self.last, at.revision, &element)?;
-            let added = self.builder.add_entry_without_order_check(kv.key, at.revision, at.tombstone, kv.value.len());
-            added.map_err(|defect| store.damaged_entry_error(&element, defect))?;
+            let KeyBucketEntry { at, kv } = store.parse_entry(&element)?;
+            store.check_order(&mut self.last, at.revision, &element)?;
+            let added = self.builder.push(kv.key, at.revision, at.tombstone, kv.value.len());
+            added.map_err(|defect| store.entry_error(&element, defect))?;
             Ok(ControlFlow::Continue(()))
         })
     }
@@ -472,12 +469,12 @@ impl<'a> EntryReadProgress<'a> {
         }
     }
 
-    pub(super) fn count_entry_and_report_progress(&mut self, element: &EntryRef<'_>) -> Result<()> {
+    pub(super) fn advance(&mut self, element: &EntryRef<'_>) -> Result<()> {
         self.bytes += (element.key.len() + element.value.len()) as u64;
         self.entries += 1;
         if self.entries.is_multiple_of(PROGRESS_ENTRIES) || self.bytes >= self.due {
             self.due = self.bytes + PROGRESS_BYTES;
-            self.storage.extract_if_slow(self.progress)?;
+            self.storage.maybe_extract(self.progress)?;
             self.progress.report_progress(ProgressStage::Read, self.bytes, Some(self.total))?;
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::base::error::Error;
 use crate::base::progress::{CancelAtOnce, NoProgress, Progress, ProgressStage};
 use crate::snapshot::file::tests::{archive, archive_with_key_revisions};
 use crate::snapshot::file::{Codec, KeyRevisionCollector};
-use crate::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use crate::snapshot::schema::proto::{append_bytes, append_uint};
 use crate::snapshot::schema::{KeyVersion, Revision, buckets};
 use crate::snapshot::verify::{VerifyOptions, verify};
 use crate::storage::Location;
@@ -43,12 +43,12 @@ impl TestKeyWriter {
         let (create, version) = self.live.get(key).map_or((main, 1), |(create, version)| (*create, version + 1));
         self.live.insert(key.to_vec(), (create, version));
         let mut stored = Vec::new();
-        append_bytes_field(&mut stored, 1, key);
-        append_uint_field(&mut stored, 2, create.unsigned_abs());
-        append_uint_field(&mut stored, 3, main.unsigned_abs());
-        append_uint_field(&mut stored, 4, version.unsigned_abs());
-        append_bytes_field(&mut stored, 5, value);
-        append_uint_field(&mut stored, 6, lease);
+        append_bytes(&mut stored, 1, key);
+        append_uint(&mut stored, 2, create.unsigned_abs());
+        append_uint(&mut stored, 3, main.unsigned_abs());
+        append_uint(&mut stored, 4, version.unsigned_abs());
+        append_bytes(&mut stored, 5, value);
+        append_uint(&mut stored, 6, lease);
         self.key.insert(at(main, sub), stored);
         self
     }
@@ -56,7 +56,7 @@ impl TestKeyWriter {
     fn delete(mut self, main: i64, sub: i64, key: &[u8]) -> Self {
         self.live.remove(key);
         let mut stored = Vec::new();
-        append_bytes_field(&mut stored, 1, key);
+        append_bytes(&mut stored, 1, key);
         self.key.insert([at(main, sub).as_slice(), b"t"].concat(), stored);
         self
     }
@@ -122,7 +122,7 @@ fn make_archive(compression: Codec, database: &[u8]) -> Vec<u8> {
 
 fn rows(store: &Arc<SnapshotReader>, range: &KeyRange, revision: Option<i64>) -> Vec<KeyVersion> {
     let mut cursor = KeyCursor::new(Arc::clone(store), range, revision, None, false, &NoProgress).unwrap();
-    std::iter::from_fn(|| Some(cursor.next_key_values(&NoProgress).unwrap()).filter(|rows| !rows.is_empty()))
+    std::iter::from_fn(|| Some(cursor.next_versions(&NoProgress).unwrap()).filter(|rows| !rows.is_empty()))
         .flatten()
         .collect()
 }
@@ -170,7 +170,7 @@ fn searches_a_revision_with_many_entries_by_the_index() {
     let OpenTestSnapshot { store, .. } = open_with_key_revisions(&buckets, [(&b"a"[..], 2), (b"a", 3)], 2);
 
     assert!(!store.contains_key(b"a", None, &NoProgress).unwrap());
-    assert!(store.get_index_if_complete().is_some());
+    assert!(store.built_index().is_some());
 }
 
 #[test]
@@ -184,10 +184,10 @@ fn single_keys_of_an_archive_need_no_index() {
     for key in [&b"b"[..], b"absent", b""] {
         assert!(!store.contains_key(key, None, &NoProgress).unwrap(), "{key:?}");
     }
-    assert!(store.get_index_if_complete().is_none());
+    assert!(store.built_index().is_none());
 
     assert_eq!(store.get_key(b"b", Some(2), &NoProgress).unwrap().unwrap().value, b"2", "an older version");
-    assert!(store.get_index_if_complete().is_some());
+    assert!(store.built_index().is_some());
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn many_searches_build_the_index() {
 
     let searches = (0..1000).take_while(|_| {
         assert!(store.contains_key(b"a", None, &NoProgress).unwrap());
-        store.get_index_if_complete().is_none()
+        store.built_index().is_none()
     });
 
     assert_eq!(searches.count(), 100);
@@ -288,12 +288,12 @@ fn rejects_compacted_and_future_revisions() {
 fn history_contains_all_versions_and_deletions_of_a_key() {
     let OpenTestSnapshot { store, .. } = open(&example());
 
-    let history = store.read_key_history(b"a", &NoProgress).unwrap();
+    let history = store.history(b"a", &NoProgress).unwrap();
 
     let versions: Vec<_> = history.iter().map(|entry| (entry.mod_revision, entry.version)).collect();
     assert_eq!(versions, [(2, 1), (3, 2), (5, 0), (6, 1)]);
-    assert_eq!(store.read_key_history(b"nothing", &NoProgress).unwrap(), []);
-    assert_eq!(store.read_key_history(b"", &NoProgress).unwrap(), []);
+    assert_eq!(store.history(b"nothing", &NoProgress).unwrap(), []);
+    assert_eq!(store.history(b"", &NoProgress).unwrap(), []);
 }
 
 #[test]
@@ -301,12 +301,12 @@ fn ignores_the_marker_of_a_revision_bump() {
     let mut bumped = example();
     bumped.get_mut(buckets::KEY).unwrap().insert(at(100, 0), Vec::new());
     let OpenTestSnapshot { store, .. } = open(&bumped);
-    assert_eq!(store.read_key_history(b"", &NoProgress).unwrap(), []);
+    assert_eq!(store.history(b"", &NoProgress).unwrap(), []);
     assert_eq!(store.current_revision(), 100);
     assert_eq!(values(&store, 100).len(), 3);
     assert!(!store.contains_key(b"", None, &NoProgress).unwrap());
     assert_eq!(store.get_key(b"", None, &NoProgress).unwrap(), None);
-    assert_eq!(store.read_key_history(b"", &NoProgress).unwrap(), []);
+    assert_eq!(store.history(b"", &NoProgress).unwrap(), []);
 }
 
 #[test]
@@ -318,17 +318,17 @@ fn leases_list_their_live_keys() {
     assert_eq!(leases.len(), 1);
     assert_eq!((7, 60), (leases[0].lease.id, leases[0].lease.ttl));
     assert_eq!(leases[0].keys, [b"c".to_vec()]);
-    assert!(store.get_index_if_complete().is_none(), "leases need no index");
+    assert!(store.built_index().is_none(), "leases need no index");
 }
 
 #[test]
 fn scan_returns_revisions_in_order_and_can_be_paused() {
     let OpenTestSnapshot { store, .. } = open(&build_many_keys(5000));
     let mut seen = Vec::new();
-    let mut scan = RevisionScan::create_scan_of_all_revisions(Arc::clone(&store), KeyRange::with_prefix(b""));
+    let mut scan = RevisionScan::all(Arc::clone(&store), KeyRange::with_prefix(b""));
     while !scan.is_finished() {
         let mut left = 700;
-        scan.visit_remaining_entries_until_break(&NoProgress, &mut |stored| {
+        scan.visit(&NoProgress, &mut |stored| {
             seen.push(stored.at.revision.main);
             left -= 1;
             if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -336,11 +336,11 @@ fn scan_returns_revisions_in_order_and_can_be_paused() {
         .unwrap();
     }
     assert_eq!(seen, (2..5002).collect::<Vec<_>>());
-    assert!(store.get_index_if_complete().is_none());
+    assert!(store.built_index().is_none());
 
     let mut until = 0;
-    let mut scan = RevisionScan::create_scan_of_all_revisions(store, KeyRange::with_prefix(b"")).limit_to_revision(100);
-    scan.visit_remaining_entries_until_break(&NoProgress, &mut |_| {
+    let mut scan = RevisionScan::all(store, KeyRange::with_prefix(b"")).ending_at(100);
+    scan.visit(&NoProgress, &mut |_| {
         until += 1;
         ControlFlow::Continue(())
     })
@@ -372,12 +372,12 @@ fn limits_the_number_of_rows_and_reads_only_keys() {
         KeyCursor::new(Arc::clone(&store), &KeyRange::with_prefix(b"/many/"), None, Some(20), true, &NoProgress)
             .unwrap();
 
-    let first = cursor.next_key_values(&NoProgress).unwrap();
-    let second = cursor.next_key_values(&NoProgress).unwrap();
+    let first = cursor.next_versions(&NoProgress).unwrap();
+    let second = cursor.next_versions(&NoProgress).unwrap();
 
     assert_eq!((16, 4), (first.len(), second.len()));
     assert!(first.iter().all(|row| row.value.is_empty() && row.version == 1));
-    assert!(cursor.next_key_values(&NoProgress).unwrap().is_empty());
+    assert!(cursor.next_versions(&NoProgress).unwrap().is_empty());
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn a_key_that_is_asked_for_twice_comes_twice() {
     let OpenTestSnapshot { store, .. } = open(&build_many_keys(100));
     let keys = [&b"/many/000007"[..], b"/many/000003", b"/many/000007"];
 
-    let found = store.get_existing_keys(keys.into_iter(), None, &NoProgress).unwrap();
+    let found = store.get_keys(keys.into_iter(), None, &NoProgress).unwrap();
 
     assert_eq!(found.iter().map(|row| row.key.as_slice()).collect::<Vec<_>>(), keys);
 }
@@ -395,17 +395,15 @@ fn several_threads_and_callbacks_build_one_index() {
     /// Progress callback that reads the snapshot again, to a depth of three calls.
     struct Reads<'a>(&'a SnapshotReader, u32);
     impl Progress for Reads<'_> {
-        fn should_continue_after_report(&self, _stage: ProgressStage, _done: u64, _total: Option<u64>) -> bool {
+        fn proceed(&self, _stage: ProgressStage, _done: u64, _total: Option<u64>) -> bool {
             self.1 == 0
-                || self.0.count_live_keys(&KeyRange::with_prefix(b""), None, &Reads(self.0, self.1 - 1)).unwrap()
-                    == 20_000
+                || self.0.count_keys(&KeyRange::with_prefix(b""), None, &Reads(self.0, self.1 - 1)).unwrap() == 20_000
         }
     }
     let OpenTestSnapshot { store, .. } = open(&build_many_keys(20_000));
 
     thread::scope(|scope| {
-        let threads: Vec<_> =
-            (0..4).map(|_| scope.spawn(|| store.get_or_build_index(&Reads(&store, 3)).unwrap())).collect();
+        let threads: Vec<_> = (0..4).map(|_| scope.spawn(|| store.ensure_index(&Reads(&store, 3)).unwrap())).collect();
         let indexes: Vec<_> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
         assert!(indexes.iter().all(|index| Arc::ptr_eq(index, &indexes[0])));
     });
@@ -413,9 +411,8 @@ fn several_threads_and_callbacks_build_one_index() {
 
 #[test]
 fn hash_ignores_revisions_that_compaction_removes() {
-    let all = open(&example()).store.compute_hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
-    let after =
-        open(&mark_compacted(example(), 4)).store.compute_hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
+    let all = open(&example()).store.hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
+    let after = open(&mark_compacted(example(), 4)).store.hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
     let mut removed = example();
     let key = removed.get_mut(buckets::KEY).unwrap();
     // At revision 6, only the compacted versions of `b` and `c` are live, because `a` was written again.
@@ -423,7 +420,7 @@ fn hash_ignores_revisions_that_compaction_removes() {
         key.remove(&gone);
     }
     let finished =
-        open(&mark_compacted(removed, 4)).store.compute_hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
+        open(&mark_compacted(removed, 4)).store.hash_kv(None, HashKvVariant::default(), &NoProgress).unwrap();
 
     assert_eq!((-1, 4), (all.compact_revision, after.compact_revision));
     assert_ne!(all.hash, after.hash);
@@ -435,8 +432,8 @@ fn only_the_old_rule_hashes_a_deletion_at_the_compacted_revision() {
     let written = TestKeyWriter::default().put(2, 0, b"a", b"1", 0).delete(3, 0, b"a").buckets();
     let OpenTestSnapshot { store, .. } = open(&mark_compacted(written, 3));
 
-    let new = store.compute_hash_kv(None, HashKvVariant::SkipsTombstone, &NoProgress).unwrap();
-    let old = store.compute_hash_kv(None, HashKvVariant::HashesTombstone, &NoProgress).unwrap();
+    let new = store.hash_kv(None, HashKvVariant::SkipsTombstone, &NoProgress).unwrap();
+    let old = store.hash_kv(None, HashKvVariant::HashesTombstone, &NoProgress).unwrap();
 
     assert_ne!(new.hash, old.hash);
 }
@@ -445,9 +442,8 @@ fn only_the_old_rule_hashes_a_deletion_at_the_compacted_revision() {
 fn stats_add_up_by_prefix() {
     let OpenTestSnapshot { store, .. } = open(&example());
 
-    let stats = store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], None, 1, 2, 3, &NoProgress).unwrap();
-    let before =
-        store.compute_key_and_version_stats(&[KeyRange::with_prefix(b"")], Some(2), 1, 2, 3, &NoProgress).unwrap();
+    let stats = store.stats(&[KeyRange::with_prefix(b"")], None, 1, 2, 3, &NoProgress).unwrap();
+    let before = store.stats(&[KeyRange::with_prefix(b"")], Some(2), 1, 2, 3, &NoProgress).unwrap();
 
     let KeyGroupStats { keys, key_bytes, value_bytes, versions, tombstones, version_bytes } = stats.total;
     assert_eq!((3, 3, 11, 5, 1, 13), (keys, key_bytes, value_bytes, versions, tombstones, version_bytes));
@@ -472,7 +468,7 @@ fn reports_malformed_revisions() {
     for (buckets, code) in [(malformed, "value-malformed"), (foreign, "revision-malformed")] {
         let directory = tempfile::tempdir().unwrap();
         let bytes = build_database(PAGE_SIZE, &buckets).unwrap();
-        let read = write(&directory, "db", &bytes).and_then(|store| store.get_or_build_index(&NoProgress).map(drop));
+        let read = write(&directory, "db", &bytes).and_then(|store| store.ensure_index(&NoProgress).map(drop));
         let Err(Error::Corrupt { defects, .. }) = read else { panic!("{read:?}") };
         assert_eq!(defects[0].code, code);
     }
@@ -483,12 +479,12 @@ fn transaction(txid: u64, page: u64) -> Vec<u8> {
     let revision = i64::try_from(txid).unwrap();
     let written = TestKeyWriter::default().put(revision + 1, 0, b"a", b"", 0).buckets();
     let bytes = build_database(PAGE_SIZE, &mark_compacted(written, revision)).unwrap();
-    let meta = Meta::decode_meta(&bytes, 0).unwrap();
+    let meta = Meta::decode(&bytes, 0).unwrap();
     assert_eq!((2, 3), (meta.root, meta.high_water_mark), "small buckets are inline");
     let mut root = bytes[2 * PAGE_SIZE as usize..].to_vec();
     root[..8].copy_from_slice(&page.to_le_bytes());
     let meta = Meta { root: page, high_water_mark: page + 1, txid, ..meta };
-    [meta.encode_meta_page(txid % 2), root].concat()
+    [meta.encode(txid % 2), root].concat()
 }
 
 /// Writes a transaction like bbolt: first its pages, then one of the two meta pages.
@@ -509,7 +505,7 @@ fn reports_concurrent_writes_instead_of_damage() {
     let store = SnapshotReader::open_snapshot(&Location::local(&path), &Identities::default(), &NoProgress)
         .map(Arc::new)
         .unwrap();
-    assert_eq!(1, store.count_live_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
+    assert_eq!(1, store.count_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
     // The page of the last transaction is after the end of the file when it was opened.
     for (txid, page) in [(4, 2), (5, 9)] {
         commit(&file, txid, page);
@@ -549,8 +545,8 @@ fn opening_reads_a_single_transaction() {
 fn builds_the_index_after_an_interrupted_attempt() {
     let OpenTestSnapshot { store, .. } = open(&build_many_keys(5000));
 
-    assert!(matches!(store.get_or_build_index(&CancelAtOnce), Err(Error::Interrupted)));
-    assert_eq!(5000, store.count_live_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
+    assert!(matches!(store.ensure_index(&CancelAtOnce), Err(Error::Interrupted)));
+    assert_eq!(5000, store.count_keys(&KeyRange::with_prefix(b""), None, &NoProgress).unwrap());
 }
 
 #[test]

@@ -34,13 +34,13 @@ pub const ALL: [&[u8]; 10] = [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY,
 /// No damaged name matches two buckets, because bucket names of etcd with the same length differ in at least three
 /// bytes.
 #[must_use]
-pub fn find_bucket_by_damaged_name(name: &[u8]) -> Option<&'static [u8]> {
+pub fn similar_bucket(name: &[u8]) -> Option<&'static [u8]> {
     ALL.into_iter()
         .find(|own| own.len() == name.len() && own.iter().zip(name).filter(|(own, byte)| own != byte).count() == 1)
 }
 
 /// Reads all entries of the small bucket `name` into memory. Returns no entries if the bucket doesn't exist.
-pub fn read_entries_if_exists<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Vec<BucketEntry>, ReadError> {
+pub fn bucket_entries<R: ReadAt>(database: &Database<R>, name: &[u8]) -> Result<Vec<BucketEntry>, ReadError> {
     let Some(bucket) = database.bucket(name)? else { return Ok(Vec::new()) };
     database.entries(&bucket)
 }
@@ -74,10 +74,10 @@ mod tests {
 
     #[test]
     fn finds_the_bucket_for_a_name_with_one_damaged_byte() {
-        assert_eq!(find_bucket_by_damaged_name(b"lembers"), Some(MEMBERS));
-        assert_eq!(find_bucket_by_damaged_name(b"authRoleS"), Some(AUTH_ROLES));
+        assert_eq!(similar_bucket(b"lembers"), Some(MEMBERS));
+        assert_eq!(similar_bucket(b"authRoleS"), Some(AUTH_ROLES));
         for name in ALL.into_iter().chain([&b"leases"[..], b"test", b"lembfrs", b""]) {
-            assert_eq!(find_bucket_by_damaged_name(name), None, "{}", String::from_utf8_lossy(name));
+            assert_eq!(similar_bucket(name), None, "{}", String::from_utf8_lossy(name));
         }
     }
 }

@@ -3,7 +3,7 @@
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::MalformedEntryMessage;
+use super::Malformed;
 use crate::base::facts::Member;
 
 /// Maximum time to live of a lease in etcd, in seconds (`MaxLeaseTTL` in `lessor.go`).
@@ -34,7 +34,7 @@ pub struct StoredMember {
 
 impl StoredMember {
     /// Parses a member in bucket `members`. The key must be the member id.
-    pub fn parse(member_id_key: &[u8], member_json: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(member_id_key: &[u8], member_json: &[u8]) -> Result<Self, Malformed> {
         let id = parse_member_id(member_id_key)?;
         let member: Self =
             serde_json::from_slice(member_json).map_err(|error| format!("invalid member JSON: {error}"))?;
@@ -47,7 +47,7 @@ impl StoredMember {
     /// Returns the member as JSON, with the same bytes as etcd writes.
     #[must_use]
     pub fn to_json(&self) -> String {
-        encode_json_like_go(self)
+        to_go_json(self)
     }
 }
 
@@ -58,7 +58,7 @@ impl From<StoredMember> for Member {
 }
 
 /// Returns `value` as JSON, with the same escapes as Go's `encoding/json`.
-pub fn encode_json_like_go(value: &impl Serialize) -> String {
+pub fn to_go_json(value: &impl Serialize) -> String {
     let escapes =
         [("&", "\\u0026"), ("<", "\\u003c"), (">", "\\u003e"), ("\u{2028}", "\\u2028"), ("\u{2029}", "\\u2029")];
     let json = serde_json::to_string(value).unwrap_or_default();
@@ -66,7 +66,7 @@ pub fn encode_json_like_go(value: &impl Serialize) -> String {
 }
 
 /// Parses a member id in hex. Member ids are the keys of the buckets `members` and `members_removed`.
-pub fn parse_member_id(member_id_hex: &[u8]) -> Result<u64, MalformedEntryMessage> {
+pub fn parse_member_id(member_id_hex: &[u8]) -> Result<u64, Malformed> {
     std::str::from_utf8(member_id_hex)
         .ok()
         .filter(|text| text.len() <= 16)
@@ -90,7 +90,7 @@ pub struct Lease {
 
 impl Lease {
     /// Parses a lease in bucket `lease`. The key must be the lease id as a big-endian number.
-    pub fn parse(lease_id_key: &[u8], lease_message: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(lease_id_key: &[u8], lease_message: &[u8]) -> Result<Self, Malformed> {
         let lease: Self = decode_message("Lease", lease_message)?;
         if lease_id_key == lease.id.to_be_bytes() {
             Ok(lease)
@@ -119,13 +119,13 @@ pub struct StoredAlarm {
 
 impl StoredAlarm {
     /// Parses a key in bucket `alarm`. The key contains the whole alarm, and the value is empty.
-    pub fn parse_alarm_key(key: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(key: &[u8]) -> Result<Self, Malformed> {
         decode_message("AlarmMember", key)
     }
 
     /// Returns the name of the alarm type, for example `NOSPACE`.
     #[must_use]
-    pub fn alarm_type_name(&self) -> &'static str {
+    pub fn type_name(&self) -> &'static str {
         match self.alarm_type {
             0 => "NONE",
             1 => "NOSPACE",
@@ -164,7 +164,7 @@ impl StoredUser {
     /// Parses a user in bucket `authUsers`. The key must be the name of the user.
     ///
     /// A malformed user is an error, because etcd panics when it reads such a user.
-    pub fn parse_user_entry(key: &[u8], value: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Malformed> {
         let user: Self = decode_message("User", value)?;
         if user.name == key { Ok(user) } else { Err("the key of a User is not its name".to_owned()) }
     }
@@ -197,7 +197,7 @@ pub struct StoredPermission {
 
 impl StoredRole {
     /// Parses a role in bucket `authRoles`. The key must be the name of the role.
-    pub fn parse_role_entry(key: &[u8], value: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(key: &[u8], value: &[u8]) -> Result<Self, Malformed> {
         let role: Self = decode_message("Role", value)?;
         if role.name == key { Ok(role) } else { Err("the key of a Role is not its name".to_owned()) }
     }
@@ -206,7 +206,7 @@ impl StoredRole {
 impl StoredPermission {
     /// Returns the name of the permission type, for example `READWRITE`.
     #[must_use]
-    pub fn permission_type_name(&self) -> &'static str {
+    pub fn type_name(&self) -> &'static str {
         match self.permission_type {
             0 => "READ",
             1 => "WRITE",
@@ -216,7 +216,7 @@ impl StoredPermission {
     }
 }
 
-fn decode_message<T: Message + Default>(message_name: &str, bytes: &[u8]) -> Result<T, MalformedEntryMessage> {
+fn decode_message<T: Message + Default>(message_name: &str, bytes: &[u8]) -> Result<T, Malformed> {
     T::decode(bytes).map_err(|error| format!("{message_name}: {error}"))
 }
 
@@ -269,19 +269,18 @@ mod tests {
     #[test]
     fn uses_only_the_low_32_bits_of_enum_numbers() {
         // The enum numbers in these messages are 2^32 + 1 and 2^33 + 2. Go ignores the high bits, too.
-        let alarm = StoredAlarm::parse_alarm_key(b"\x08\x05\x10\x81\x80\x80\x80\x10").unwrap();
-        let role = StoredRole::parse_role_entry(b"r", b"\x0a\x01r\x12\x09\x08\x82\x80\x80\x80\x20\x12\x01k").unwrap();
+        let alarm = StoredAlarm::parse(b"\x08\x05\x10\x81\x80\x80\x80\x10").unwrap();
+        let role = StoredRole::parse(b"r", b"\x0a\x01r\x12\x09\x08\x82\x80\x80\x80\x20\x12\x01k").unwrap();
 
-        assert_eq!((5, "NOSPACE"), (alarm.member_id, alarm.alarm_type_name()));
-        assert_eq!("READWRITE", role.permissions[0].permission_type_name());
+        assert_eq!((5, "NOSPACE"), (alarm.member_id, alarm.type_name()));
+        assert_eq!("READWRITE", role.permissions[0].type_name());
     }
 
     #[test]
     fn rejects_users_and_roles_with_another_key_than_their_name() {
-        for check in [
-            |value| StoredUser::parse_user_entry(b"root", value).map(drop),
-            |value| StoredRole::parse_role_entry(b"root", value).map(drop),
-        ] {
+        for check in
+            [|value| StoredUser::parse(b"root", value).map(drop), |value| StoredRole::parse(b"root", value).map(drop)]
+        {
             assert!(check(b"\x0a\x04root").is_ok());
             assert!(check(b"\x0a\x04toor").is_err());
             assert!(check(b"\x0a\x09root").is_err());
@@ -291,13 +290,13 @@ mod tests {
     #[test]
     fn parses_users_and_roles() {
         let message = b"\x0a\x01a\x12\x02pw\x1a\x01r\x1a\x01s\x22\x02\x08\x01";
-        let user = StoredUser::parse_user_entry(b"a", message).unwrap();
+        let user = StoredUser::parse(b"a", message).unwrap();
         assert_eq!((user.password, user.roles), (b"pw".to_vec(), vec!["r".to_owned(), "s".to_owned()]));
         assert_eq!(user.options, Some(StoredUserOptions { no_password: true }));
-        assert!(StoredUser::parse_user_entry(b"a", b"\x0a\x01a\x1a\x01\xff").is_err(), "etcd 3.7 rejects such a role");
+        assert!(StoredUser::parse(b"a", b"\x0a\x01a\x1a\x01\xff").is_err(), "etcd 3.7 rejects such a role");
 
         let message = b"\x0a\x01r\x12\x08\x08\x02\x12\x01k\x1a\x01l\x12\x03\x12\x01m";
-        let role = StoredRole::parse_role_entry(b"r", message).unwrap();
+        let role = StoredRole::parse(b"r", message).unwrap();
         let permission = |permission_type, key: &[u8], range_end: &[u8]| StoredPermission {
             permission_type,
             key: key.to_vec(),

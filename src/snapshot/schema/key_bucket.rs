@@ -6,8 +6,8 @@
 
 use bbolt::{Defect, EntryRef};
 
-use super::MalformedEntryMessage;
-use crate::snapshot::schema::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
+use super::Malformed;
+use crate::snapshot::schema::proto::{FieldValue, append_bytes, append_uint, parse_fields};
 
 const REVISION_LEN: usize = 17;
 const SEPARATOR: u8 = b'_';
@@ -52,7 +52,7 @@ impl Revision {
     }
 
     /// Parses the revision of a compaction, which has 17 bytes in bucket `meta`.
-    pub fn parse_compaction_revision(bytes: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
         match parse_revision_key(bytes)? {
             RevisionKey { revision, tombstone: false } => Ok(revision),
             RevisionKey { .. } => Err("a compaction revision has a tombstone mark".to_owned()),
@@ -76,7 +76,7 @@ impl RevisionKey {
     ///
     /// Returns an error if etcd 3.6 would panic on the key. Main revision 0 is an error too, because etcd ignores such
     /// a key when it starts (`restore` in etcd's `kvstore.go`).
-    pub fn parse_database_key(database_key: &[u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse(database_key: &[u8]) -> Result<Self, Malformed> {
         let at = parse_revision_key(database_key)?;
         if at.revision.main == 0 {
             return Err(format!("revision 0_{} is below the first revision, which is 1", at.revision.sub));
@@ -85,7 +85,7 @@ impl RevisionKey {
     }
 }
 
-fn parse_revision_key(bytes: &[u8]) -> Result<RevisionKey, MalformedEntryMessage> {
+fn parse_revision_key(bytes: &[u8]) -> Result<RevisionKey, Malformed> {
     let (revision, tombstone) = match bytes.strip_suffix(&[RevisionKey::TOMBSTONE]) {
         Some(revision) if revision.len() == REVISION_LEN => (revision, true),
         _ => (bytes, false),
@@ -142,7 +142,7 @@ pub struct KeyVersion {
 
 impl<'a> KeyValue<'a> {
     /// Parses a `mvccpb.KeyValue` message. Unknown fields are ignored, as protobuf requires.
-    pub fn parse_message(message: &'a [u8]) -> Result<Self, MalformedEntryMessage> {
+    pub fn parse_message(message: &'a [u8]) -> Result<Self, Malformed> {
         let mut kv = Self::default();
         for field in parse_fields(message) {
             match field.map_err(|error| format!("KeyValue: {error}"))? {
@@ -164,12 +164,12 @@ impl<'a> KeyValue<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let text = |out: &mut Vec<u8>, number, bytes: &[u8]| {
             if !bytes.is_empty() {
-                append_bytes_field(out, number, bytes);
+                append_bytes(out, number, bytes);
             }
         };
         let integer = |out: &mut Vec<u8>, number, value: i64| {
             if value != 0 {
-                append_uint_field(out, number, value.cast_unsigned());
+                append_uint(out, number, value.cast_unsigned());
             }
         };
         text(out, 1, self.key);
@@ -198,7 +198,7 @@ impl<'a> KeyBucketEntry<'a> {
     pub fn parse_entry(element: &EntryRef<'a>) -> Result<Self, Defect> {
         let malformed =
             |code| move |message: String| Defect::new(code, message).on_page(element.page).at_offset(element.offset);
-        let at = RevisionKey::parse_database_key(element.key).map_err(malformed("revision-malformed"))?;
+        let at = RevisionKey::parse(element.key).map_err(malformed("revision-malformed"))?;
         let kv = KeyValue::parse_message(element.value).map_err(malformed("value-malformed"))?;
         Ok(Self { at, kv })
     }
@@ -220,29 +220,26 @@ mod tests {
         let revision = Revision { main: 4, sub: 1 };
         let mut bytes = revision.to_bytes().to_vec();
         assert_eq!(bytes, b"\0\0\0\0\0\0\0\x04_\0\0\0\0\0\0\0\x01");
-        assert_eq!(RevisionKey::parse_database_key(&bytes).unwrap(), RevisionKey { revision, tombstone: false });
+        assert_eq!(RevisionKey::parse(&bytes).unwrap(), RevisionKey { revision, tombstone: false });
 
         bytes.push(b't');
 
-        assert_eq!(RevisionKey::parse_database_key(&bytes).unwrap(), RevisionKey { revision, tombstone: true });
-        assert!(Revision::parse_compaction_revision(&bytes).is_err());
+        assert_eq!(RevisionKey::parse(&bytes).unwrap(), RevisionKey { revision, tombstone: true });
+        assert!(Revision::parse(&bytes).is_err());
     }
 
     #[test]
     fn accepts_the_highest_revision() {
         let revision = Revision { main: MAX_MAIN, sub: MAX_SUB };
-        assert_eq!(
-            RevisionKey::parse_database_key(&revision.to_bytes()).unwrap(),
-            RevisionKey { revision, tombstone: false }
-        );
+        assert_eq!(RevisionKey::parse(&revision.to_bytes()).unwrap(), RevisionKey { revision, tombstone: false });
     }
 
     #[test]
     fn accepts_revision_0_only_for_compactions() {
         let revision = Revision { main: 0, sub: 0 };
-        assert_eq!(Revision::parse_compaction_revision(&revision.to_bytes()).unwrap(), revision);
-        assert!(RevisionKey::parse_database_key(&Revision { main: 1, sub: 0 }.to_bytes()).is_ok());
-        assert!(Revision::parse_compaction_revision(&Revision { main: MAX_MAIN + 1, sub: 0 }.to_bytes()).is_err());
+        assert_eq!(Revision::parse(&revision.to_bytes()).unwrap(), revision);
+        assert!(RevisionKey::parse(&Revision { main: 1, sub: 0 }.to_bytes()).is_ok());
+        assert!(Revision::parse(&Revision { main: MAX_MAIN + 1, sub: 0 }.to_bytes()).is_err());
     }
 
     #[test]
@@ -260,7 +257,7 @@ mod tests {
             (Revision { main: 1, sub: MAX_SUB + 1 }.to_bytes().to_vec(), "too high"),
             (good.iter().map(|&b| if b == b'_' { b'-' } else { b }).collect(), "format"),
         ] {
-            let error = RevisionKey::parse_database_key(&bytes).unwrap_err();
+            let error = RevisionKey::parse(&bytes).unwrap_err();
             assert!(error.contains(word), "{error:?} should say {word:?}");
         }
     }

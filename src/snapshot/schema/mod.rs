@@ -15,14 +15,11 @@ mod meta;
 pub mod proto;
 
 pub use cluster_data::{
-    Lease, StoredAlarm, StoredMember, StoredPermission, StoredRole, StoredUser, StoredUserOptions, encode_json_like_go,
-    parse_member_id,
+    Lease, StoredAlarm, StoredMember, StoredPermission, StoredRole, StoredUser, StoredUserOptions, parse_member_id,
+    to_go_json,
 };
 pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey};
-pub use meta::{
-    KeyBucketWithMetaAndRevision, MetaBucketContents, NEWEST_STORAGE_VERSION, encode_conf_state_json,
-    open_key_bucket_and_read_meta, parse_big_endian_u64,
-};
+pub use meta::{KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, conf_state_json, open_key_space, parse_u64};
 
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
 pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;
@@ -32,4 +29,4 @@ pub const USUAL_BUMP: i64 = 1_000_000_000;
 
 /// Reason why a database entry is malformed, as text for an error message. The text starts in lower case, because other
 /// text of the message precedes it.
-pub type MalformedEntryMessage = String;
+pub type Malformed = String;

@@ -1,8 +1,8 @@
 //! Reads and writes protobuf messages. Only the features that etcd's stored messages need are supported.
 //!
-//! [`parse_fields`] does not copy the message, and it checks all lengths. [`append_uint_field`] and
-//! [`append_bytes_field`] append a field to a buffer. The caller decides whether a field with the value 0 is written,
-//! because etcd 3.4 to 3.6 write some of these fields and omit others.
+//! [`parse_fields`] does not copy the message, and it checks all lengths. [`append_uint`] and [`append_bytes`] append a
+//! field to a buffer. The caller decides whether a field with the value 0 is written, because etcd 3.4 to 3.6 write
+//! some of these fields and omit others.
 //!
 //! The format is described in "Encoding" on protobuf.dev. Groups (wire types 3 and 4) are rejected, because no etcd
 //! message has groups.
@@ -51,7 +51,7 @@ impl<'a> Iterator for MessageFields<'a> {
             return None;
         }
         let offset = self.length - self.rest.len();
-        match split_first_field(self.rest) {
+        match split_field(self.rest) {
             Ok((number, value, rest)) => {
                 self.rest = rest;
                 Some(Ok((number, value)))
@@ -68,15 +68,15 @@ impl<'a> Iterator for MessageFields<'a> {
 const MAX_FIELD: u32 = (1 << 29) - 1;
 
 #[inline]
-fn split_first_field(bytes: &[u8]) -> Result<(u32, FieldValue<'_>, &[u8]), &'static str> {
-    let (tag, rest) = split_first_varint(bytes)?;
+fn split_field(bytes: &[u8]) -> Result<(u32, FieldValue<'_>, &[u8]), &'static str> {
+    let (tag, rest) = split_varint(bytes)?;
     let number = u32::try_from(tag >> 3).ok().filter(|number| *number <= MAX_FIELD).ok_or("field number too large")?;
     if number == 0 {
         return Err("field number 0");
     }
     match tag & 7 {
         0 => {
-            let (value, rest) = split_first_varint(rest)?;
+            let (value, rest) = split_varint(rest)?;
             Ok((number, FieldValue::Varint(value), rest))
         }
         1 => {
@@ -84,7 +84,7 @@ fn split_first_field(bytes: &[u8]) -> Result<(u32, FieldValue<'_>, &[u8]), &'sta
             Ok((number, FieldValue::Fixed64(u64::from_le_bytes(*value)), rest))
         }
         2 => {
-            let (length, rest) = split_first_varint(rest)?;
+            let (length, rest) = split_varint(rest)?;
             let length = usize::try_from(length).map_err(|_| "length too large")?;
             let (value, rest) = rest.split_at_checked(length).ok_or("bytes cut short")?;
             Ok((number, FieldValue::Bytes(value), rest))
@@ -99,15 +99,15 @@ fn split_first_field(bytes: &[u8]) -> Result<(u32, FieldValue<'_>, &[u8]), &'sta
 
 /// Reads a protobuf varint from the start of `bytes`. Returns the number and the remaining bytes.
 #[inline]
-pub fn split_first_varint(bytes: &[u8]) -> Result<(u64, &[u8]), &'static str> {
+pub fn split_varint(bytes: &[u8]) -> Result<(u64, &[u8]), &'static str> {
     match bytes.split_first() {
         // Fast path: most varints have only one byte.
         Some((&byte, rest)) if byte < 0x80 => Ok((u64::from(byte), rest)),
-        _ => split_first_multi_byte_varint(bytes),
+        _ => split_long_varint(bytes),
     }
 }
 
-fn split_first_multi_byte_varint(bytes: &[u8]) -> Result<(u64, &[u8]), &'static str> {
+fn split_long_varint(bytes: &[u8]) -> Result<(u64, &[u8]), &'static str> {
     let mut value = 0_u64;
     for (index, &byte) in bytes.iter().enumerate().take(10) {
         // Only the lowest bit of the tenth byte fits into 64 bits. A varint with higher bits is an error.
@@ -137,13 +137,13 @@ fn low_byte(value: u64) -> u8 {
 }
 
 /// Appends a protobuf field with an integer value to `out`. The field is also written if the value is 0.
-pub fn append_uint_field(out: &mut Vec<u8>, field_number: u32, value: u64) {
+pub fn append_uint(out: &mut Vec<u8>, field_number: u32, value: u64) {
     append_varint(out, u64::from(field_number) << 3);
     append_varint(out, value);
 }
 
 /// Appends a protobuf field with bytes to `out`. The field is also written if the value is empty.
-pub fn append_bytes_field(out: &mut Vec<u8>, field_number: u32, value: &[u8]) {
+pub fn append_bytes(out: &mut Vec<u8>, field_number: u32, value: &[u8]) {
     append_varint(out, u64::from(field_number) << 3 | 2);
     append_varint(out, value.len() as u64);
     out.extend_from_slice(value);
@@ -190,7 +190,7 @@ mod tests {
         fn varints_round_trip(value: u64) {
             let mut out = Vec::new();
             append_varint(&mut out, value);
-            prop_assert_eq!(Ok((value, &[][..])), split_first_varint(&out));
+            prop_assert_eq!(Ok((value, &[][..])), split_varint(&out));
         }
 
         #[test]

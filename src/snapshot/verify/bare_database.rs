@@ -6,8 +6,8 @@ use std::path::Path;
 use bbolt::{Database, ReadAt};
 
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
-use crate::snapshot::schema::open_key_bucket_and_read_meta;
-use crate::storage::disk::{find_exclusive_flock_holder_pid, open_regular_file_unless_untrusted_symlink};
+use crate::snapshot::schema::open_key_space;
+use crate::storage::disk::{flock_holder, open_trusted};
 
 /// Path of the database file in the data directory of a member.
 const PATH_IN_DATA_DIR: &str = "member/snap/db";
@@ -17,7 +17,7 @@ const PATH_IN_DATA_DIR: &str = "member/snap/db";
 ///
 /// The meta pages of a snapshot differ only in the transaction id, because bbolt's `Tx.WriteTo` writes the same meta
 /// twice. The meta pages of a server's database also differ in other fields.
-pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
+pub(crate) fn warn_about_origin<R: ReadAt>(
     path: &Path,
     has_hash_trailer: bool,
     database: &Database<R>,
@@ -25,9 +25,9 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
     if has_hash_trailer {
         return None;
     }
-    let applied_index = open_key_bucket_and_read_meta(database).ok().and_then(|found| found.meta.consistent_index);
-    warn_if_member_database(path, applied_index).or_else(|| {
-        database.has_metas_that_differ_beyond_txid().then(|| {
+    let applied_index = open_key_space(database).ok().and_then(|found| found.meta.consistent_index);
+    warn_about_member(path, applied_index).or_else(|| {
+        database.metas_differ().then(|| {
             format!(
                 "{} is not a snapshot but a copy of a member's database: writes that are only in the member's WAL are \
                  missing, and the copy may be inconsistent if etcd was running",
@@ -38,7 +38,7 @@ pub(crate) fn warn_if_not_a_snapshot<R: ReadAt>(
 }
 
 /// Returns a warning if one of the two meta pages is damaged. bbolt opens such a database without an error.
-pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Database<R>) -> Option<String> {
+pub(crate) fn warn_about_meta<R: ReadAt>(path: &Path, database: &Database<R>) -> Option<String> {
     database.unused_meta_defect().map(|defect| {
         format!(
             "{}: one of the two meta pages is damaged ({defect}), so transaction {} of the other one is read, which \
@@ -50,10 +50,8 @@ pub(crate) fn warn_if_meta_page_is_damaged<R: ReadAt>(path: &Path, database: &Da
 }
 
 /// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.
-fn warn_if_member_database(path: &Path, applied_index: Option<u64>) -> Option<String> {
-    if open_regular_file_unless_untrusted_symlink(path)
-        .is_ok_and(|file| find_exclusive_flock_holder_pid(&file).is_some())
-    {
+fn warn_about_member(path: &Path, applied_index: Option<u64>) -> Option<String> {
+    if open_trusted(path).is_ok_and(|file| flock_holder(&file).is_some()) {
         return Some(format!(
             "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup \
              instead",
@@ -63,17 +61,17 @@ fn warn_if_member_database(path: &Path, applied_index: Option<u64>) -> Option<St
     let resolved = path.canonicalize().ok()?;
     resolved.ends_with(PATH_IN_DATA_DIR).then(|| {
         let wal_dir = resolved.ancestors().nth(2).unwrap_or(&resolved).join("wal");
-        let missing = applied_index.and_then(|index| describe_writes_in_wal(&read_wal_dir(&wal_dir).ok()?, index));
+        let missing = applied_index.and_then(|index| describe_writes(&read_wal_dir(&wal_dir).ok()?, index));
         let missing = missing.as_deref().unwrap_or("writes that are only in its WAL are missing");
         format!("{} is not a snapshot but the database file of a member: {missing}", path.display())
     })
 }
 
 /// Describes the writes in a WAL that come after `applied_index`. Returns `None` if a damaged WAL may hide them.
-fn describe_writes_in_wal(wal: &WalSummary, applied_index: u64) -> Option<String> {
+fn describe_writes(wal: &WalSummary, applied_index: u64) -> Option<String> {
     let commit = wal.hard_state.map_or(0, |state| state.commit);
-    let uncommitted = wal.count_writes_after(commit.max(applied_index));
-    Some(match (wal.count_writes_after(applied_index) - uncommitted, uncommitted) {
+    let uncommitted = wal.writes_after(commit.max(applied_index));
+    Some(match (wal.writes_after(applied_index) - uncommitted, uncommitted) {
         (0, 0) if !wal.defects.is_empty() => return None,
         (0, 0) => "it has all writes of its WAL".to_owned(),
         // etcd saves the commit index later than it answers the client.
@@ -106,7 +104,7 @@ mod tests {
             (13, "the last writes of its WAL (1)"),
             (14, "all writes"),
         ] {
-            let found = describe_writes_in_wal(&wal, applied_index).unwrap();
+            let found = describe_writes(&wal, applied_index).unwrap();
             assert!(found.contains(text), "{found}");
         }
     }
@@ -118,7 +116,7 @@ mod tests {
         fs::create_dir_all(&snap).unwrap();
         for (path, warned) in [(snap.join("db"), true), (directory.path().join("db"), false)] {
             fs::write(&path, b"x").unwrap();
-            let warning = warn_if_member_database(&path, None);
+            let warning = warn_about_member(&path, None);
             assert_eq!(warning.is_some_and(|text| text.contains("is not a snapshot")), warned, "{}", path.display());
         }
     }

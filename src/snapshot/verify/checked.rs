@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use bbolt::{Database, Defect, FileSource, PageCounts};
 
-use super::bare_database::warn_if_not_a_snapshot;
+use super::bare_database::warn_about_origin;
 use super::content::DatabaseSummary;
-use super::hashed::{HashedDatabase, run_on_extracted_database};
+use super::hashed::{HashedDatabase, with_extracted};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
@@ -22,22 +22,17 @@ pub(super) struct SummarizedDatabase {
 }
 
 /// A database after the check of all its pages: the open database, if it can be opened, and its defects.
-pub(super) struct DatabaseAndDefects {
+pub(super) struct CheckedDatabase {
     /// The database, or `None` if its defects prevent opening it.
     opened: Option<SummarizedDatabase>,
     /// All defects in the database.
     defects: Vec<Defect>,
 }
 
-impl DatabaseAndDefects {
+impl CheckedDatabase {
     /// Checks the database in the first `database_len` bytes of `file`. If the database is too damaged to be opened,
     /// the result is `Ok` and contains the defects. `path` is used in error messages.
-    pub(super) fn open_and_collect_defects(
-        path: &Path,
-        file: &File,
-        database_len: u64,
-        progress: &dyn Progress,
-    ) -> Result<Self> {
+    pub(super) fn open(path: &Path, file: &File, database_len: u64, progress: &dyn Progress) -> Result<Self> {
         let file = file.try_clone().map_err(Error::io("opening", path))?;
         let database = match Database::open(FileSource::new(file, database_len)) {
             Ok(database) => database,
@@ -46,14 +41,14 @@ impl DatabaseAndDefects {
                 return Ok(Self { opened: None, defects });
             }
         };
-        let read = timed!("checking the pages", DatabaseSummary::read_and_check(&database, progress));
-        let (contents, page_usage, defects) = read.map_err(|error| error.replace_io_error_path(path))?;
+        let read = timed!("checking the pages", DatabaseSummary::read(&database, progress));
+        let (contents, page_usage, defects) = read.map_err(|error| error.with_path(path))?;
         Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects })
     }
 
     /// Returns the open database. Returns [`Error::Corrupt`] if the database has defects, or if `other_defects` is not
     /// empty.
-    pub(super) fn into_valid_database(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase> {
+    pub(super) fn into_valid(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase> {
         other_defects.extend(self.defects);
         match self.opened {
             Some(opened) if other_defects.is_empty() => Ok(opened),
@@ -63,25 +58,21 @@ impl DatabaseAndDefects {
 }
 
 /// Extracts the database into the empty `target_file`, computes its SHA-256, and collects its defects.
-pub(super) fn extract_database_and_collect_defects(
+pub(super) fn extract_checked(
     snapshot_file: &SnapshotFile,
     target_file: &File,
     progress: &dyn Progress,
-) -> Result<HashedDatabase<DatabaseAndDefects>> {
+) -> Result<HashedDatabase<CheckedDatabase>> {
     let started = Instant::now();
-    run_on_extracted_database(snapshot_file, target_file, progress, |database_len| {
+    with_extracted(snapshot_file, target_file, progress, |database_len| {
         log::info!("extracting {database_len} bytes took {:.3} s", started.elapsed().as_secs_f64());
-        DatabaseAndDefects::open_and_collect_defects(snapshot_file.path(), target_file, database_len, progress)
+        CheckedDatabase::open(snapshot_file.path(), target_file, database_len, progress)
     })
 }
 
 /// Returns warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-pub(super) fn list_file_warnings(
-    path: &Path,
-    extracted: &SnapshotFileInfo,
-    database: &Database<FileSource>,
-) -> Vec<String> {
-    let mut warnings = Vec::from_iter(warn_if_not_a_snapshot(path, extracted.trailer.is_some(), database));
-    warnings.extend(extracted.warn_if_footer_is_missing().map(str::to_owned));
+pub(super) fn file_warnings(path: &Path, extracted: &SnapshotFileInfo, database: &Database<FileSource>) -> Vec<String> {
+    let mut warnings = Vec::from_iter(warn_about_origin(path, extracted.trailer.is_some(), database));
+    warnings.extend(extracted.footer_warning().map(str::to_owned));
     warnings
 }

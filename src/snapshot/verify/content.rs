@@ -7,21 +7,21 @@ use bbolt::{
     BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt, ReadError,
 };
 
-use crate::base::error::{DefectCodeAndMessage, Error, Result};
-use crate::base::progress::{Progress, check_pages_with_progress};
+use crate::base::error::{BareDefect, Error, Result};
+use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
-    USUAL_BUMP, buckets, parse_big_endian_u64, parse_member_id,
+    USUAL_BUMP, buckets, parse_member_id, parse_u64,
 };
 
 use super::crc::combine_crcs;
-use super::live_key_counter::{HashedKeyOperation, KeyHasherAndLeaseChecker, LiveKeyCounter, MAX_LEASES};
+use super::live_key_counter::{HashedKeyOperation, LiveKeyCounter, MAX_LEASES, OperationHasher};
 
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
 
-/// Maximum number of operations (puts and deletions) that a [`KeyEntryBatchChecker`] collects. It limits the memory
-/// that the check of a database needs.
+/// Maximum number of operations (puts and deletions) that a [`BatchChecker`] collects. It limits the memory that the
+/// check of a database needs.
 const MAX_OPERATIONS: usize = 32 << 10;
 
 /// Warning about a snapshot without live keys.
@@ -72,7 +72,7 @@ impl DatabaseSummary {
     /// Returns the revision that a server has after it starts with this database.
     #[must_use]
     pub fn current_revision(&self) -> i64 {
-        self.meta.revision_after_server_start(self.last_revision)
+        self.meta.start_revision(self.last_revision)
     }
 
     /// Returns the number of live keys that clients can read.
@@ -87,10 +87,8 @@ impl DatabaseSummary {
     /// A compaction removes entries in order of their revisions, and finally marks itself as finished. So a compaction
     /// that has removed the last entry has nothing left to remove, and only the mark is missing.
     #[must_use]
-    pub fn unfinished_compaction_above_last_revision(&self) -> Option<Revision> {
-        self.meta
-            .scheduled_compact
-            .filter(|to| to.main > self.meta.lowest_start_revision_across_releases(self.last_revision))
+    pub fn pending_compaction(&self) -> Option<Revision> {
+        self.meta.scheduled_compact.filter(|to| to.main > self.meta.min_start_revision(self.last_revision))
     }
 
     /// Returns warnings about the database that an operator should read before a restore.
@@ -98,7 +96,7 @@ impl DatabaseSummary {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter((self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
         for alarm in &self.alarms {
-            let (alarm_type, id) = (alarm.alarm_type_name(), alarm.member_id);
+            let (alarm_type, id) = (alarm.type_name(), alarm.member_id);
             let advice = match alarm_type {
                 "NOSPACE" => &format!(
                     ". To get space, restore with --compact --bump-revision {USUAL_BUMP} --mark-compacted, which drops \
@@ -158,15 +156,12 @@ impl DatabaseSummary {
     /// more than 10,000 defects, the last one in the list says how many are left out.
     ///
     /// # Errors
-    /// The errors of `check_pages_with_progress`.
-    pub fn read_and_check<R: ReadAt>(
-        database: &Database<R>,
-        progress: &dyn Progress,
-    ) -> Result<(Self, PageCounts, Vec<Defect>)> {
+    /// The errors of `check_database`.
+    pub fn read<R: ReadAt>(database: &Database<R>, progress: &dyn Progress) -> Result<(Self, PageCounts, Vec<Defect>)> {
         Self::read_in_parts(database, &|| Ok(()), progress)
     }
 
-    /// Does the same as [`DatabaseSummary::read_and_check`], and calls `between_parts` before each report of progress.
+    /// Does the same as [`DatabaseSummary::read`], and calls `between_parts` before each report of progress.
     pub(crate) fn read_in_parts<R: ReadAt>(
         database: &Database<R>,
         between_parts: &(dyn Fn() -> Result<()> + Sync),
@@ -179,14 +174,14 @@ impl DatabaseSummary {
             Err(ReadError::Io(error)) => return Err(Error::io("reading", Path::new("database"))(error)),
         };
         let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids));
-        let page_usage = check_pages_with_progress(database, &mut checker, between_parts, progress)?;
-        let (contents, defects) = checker.finish_checks();
+        let page_usage = check_database(database, &mut checker, between_parts, progress)?;
+        let (contents, defects) = checker.finish();
         Ok((contents, page_usage, defects))
     }
 }
 
 /// Creates the defect for a missing bucket `expected_name` when a bucket with the similar name `found_name` exists.
-pub(crate) fn misnamed_bucket_defect(expected_name: &[u8], found_name: &[u8]) -> Defect {
+pub(crate) fn misnamed_bucket(expected_name: &[u8], found_name: &[u8]) -> Defect {
     let message = format!(
         "bucket `{}` is missing, and there is a bucket `{}` whose name seems to be a damaged copy",
         String::from_utf8_lossy(expected_name),
@@ -226,7 +221,7 @@ impl EntryChecker {
     }
 
     /// Adds the defects that are known only after all entries were checked. Returns the summary and the defects.
-    fn finish_checks(mut self) -> (DatabaseSummary, Vec<Defect>) {
+    fn finish(mut self) -> (DatabaseSummary, Vec<Defect>) {
         for name in [buckets::KEY, buckets::META] {
             if !self.found_buckets.contains(&name) {
                 let name = String::from_utf8_lossy(name);
@@ -236,7 +231,7 @@ impl EntryChecker {
         }
         for (expected, name) in std::mem::take(&mut self.misnamed_buckets) {
             if !self.found_buckets.contains(&expected) {
-                self.visit_defect(misnamed_bucket_defect(expected, &name));
+                self.visit_defect(misnamed_bucket(expected, &name));
             }
         }
         if self.omitted_defects > 0 {
@@ -249,21 +244,21 @@ impl EntryChecker {
         self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
         self.contents.has_kubernetes_keys = self.key_bucket.has_kubernetes_keys;
         self.contents.total_key = self.counter.live_key_count();
-        self.contents.keys_with_missing_lease = self.counter.keys_with_missing_lease_count();
+        self.contents.keys_with_missing_lease = self.counter.missing_leases();
         self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
         (self.contents, self.defects)
     }
 
-    fn check_and_count_entry(&mut self, element: &EntryRef<'_>) -> std::result::Result<(), DefectCodeAndMessage> {
+    fn add(&mut self, element: &EntryRef<'_>) -> std::result::Result<(), BareDefect> {
         let EntryRef { key, value, .. } = *element;
         let contents = &mut self.contents;
         let bad = |code: &'static str| move |message: String| (code, message);
         match self.bucket_name {
             buckets::KEY => {
-                let operation = self.key_bucket.check_and_count_entry(element, self.counter.hasher())?;
-                self.counter.apply_operation(operation);
+                let operation = self.key_bucket.add(element, self.counter.hasher())?;
+                self.counter.apply(operation);
             }
-            buckets::META => contents.meta.parse_and_set_field(key, value).map_err(bad("meta-malformed"))?,
+            buckets::META => contents.meta.set_field(key, value).map_err(bad("meta-malformed"))?,
             buckets::LEASE => {
                 let lease = Lease::parse(key, value).map_err(bad("lease-malformed"))?;
                 contents.leases += 1;
@@ -277,18 +272,18 @@ impl EntryChecker {
                 parse_member_id(key).map_err(bad("member-malformed"))?;
             }
             buckets::ALARM => {
-                contents.alarms.push(StoredAlarm::parse_alarm_key(key).map_err(bad("alarm-malformed"))?);
+                contents.alarms.push(StoredAlarm::parse(key).map_err(bad("alarm-malformed"))?);
             }
             buckets::AUTH_USERS => {
-                StoredUser::parse_user_entry(key, value).map_err(bad("user-malformed"))?;
+                StoredUser::parse(key, value).map_err(bad("user-malformed"))?;
             }
             buckets::AUTH_ROLES => {
-                StoredRole::parse_role_entry(key, value).map_err(bad("role-malformed"))?;
+                StoredRole::parse(key, value).map_err(bad("role-malformed"))?;
             }
             buckets::AUTH => match key {
                 buckets::AUTH_ENABLED => contents.auth_enabled = value == [1],
                 buckets::AUTH_REVISION => {
-                    parse_big_endian_u64(value).map_err(bad("auth-malformed"))?;
+                    parse_u64(value).map_err(bad("auth-malformed"))?;
                 }
                 _ => {}
             },
@@ -308,9 +303,9 @@ impl EntryChecker {
 }
 
 impl DatabaseVisitor for EntryChecker {
-    type Accumulator = KeyEntryBatchChecker;
+    type Accumulator = BatchChecker;
 
-    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+    fn enter_bucket(&mut self, name: &[u8]) {
         self.contents.hash = crc32c::crc32c_append(self.contents.hash, name);
         let known_name = buckets::ALL.into_iter().find(|expected| *expected == name);
         self.bucket_name = known_name.unwrap_or_default();
@@ -318,24 +313,23 @@ impl DatabaseVisitor for EntryChecker {
             Some(expected) => self.found_buckets.push(expected),
             // Only a few damaged bucket names are stored, because a damaged file can contain any number of buckets.
             None if self.misnamed_buckets.len() < buckets::ALL.len() => {
-                self.misnamed_buckets
-                    .extend(buckets::find_bucket_by_damaged_name(name).map(|expected| (expected, name.to_vec())));
+                self.misnamed_buckets.extend(buckets::similar_bucket(name).map(|expected| (expected, name.to_vec())));
             }
             None => {}
         }
     }
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
-        if let Err((code, message)) = self.check_and_count_entry(&element) {
+        if let Err((code, message)) = self.add(&element) {
             self.visit_defect(Defect::new(code, message).on_page(element.page).at_offset(element.offset));
         }
     }
 
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+    fn hash_entries(&mut self, keys_and_values: &[u8]) {
         self.contents.hash = crc32c::crc32c_append(self.contents.hash, keys_and_values);
     }
 
-    fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {
+    fn visit_nested(&mut self, element: EntryRef<'_>) {
         let message = "there is a bucket inside a bucket, which etcd never creates".to_owned();
         self.visit_defect(Defect::new("bucket-nested", message).on_page(element.page).at_offset(element.offset));
     }
@@ -348,8 +342,8 @@ impl DatabaseVisitor for EntryChecker {
         }
     }
 
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<KeyEntryBatchChecker> {
-        (self.bucket_name == buckets::KEY).then(|| KeyEntryBatchChecker {
+    fn accumulator(&self) -> Option<BatchChecker> {
+        (self.bucket_name == buckets::KEY).then(|| BatchChecker {
             hasher: self.counter.hasher().clone(),
             key_bucket: KeyBucketChecker::default(),
             crc: 0,
@@ -358,10 +352,7 @@ impl DatabaseVisitor for EntryChecker {
         })
     }
 
-    fn add_accumulated_entries(
-        &mut self,
-        accumulator: KeyEntryBatchChecker,
-    ) -> std::result::Result<(), BatchRejectedError> {
+    fn merge(&mut self, accumulator: BatchChecker) -> std::result::Result<(), BatchRejectedError> {
         let KeyBucketChecker {
             first: Some(first),
             last,
@@ -382,7 +373,7 @@ impl DatabaseVisitor for EntryChecker {
         self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
         self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
         self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
-        accumulator.operations.into_iter().for_each(|operation| self.counter.apply_operation(operation));
+        accumulator.operations.into_iter().for_each(|operation| self.counter.apply(operation));
         Ok(())
     }
 }
@@ -390,25 +381,25 @@ impl DatabaseVisitor for EntryChecker {
 /// Checks and counts consecutive entries of bucket `key` on a worker thread. If an entry is invalid, the accumulator is
 /// discarded. [`EntryChecker`] then receives its entries one by one, and finds the defects.
 #[derive(Debug)]
-struct KeyEntryBatchChecker {
-    hasher: KeyHasherAndLeaseChecker,
+struct BatchChecker {
+    hasher: OperationHasher,
     key_bucket: KeyBucketChecker,
     crc: u32,
     len: usize,
     operations: Vec<HashedKeyOperation>,
 }
 
-impl EntryAccumulator for KeyEntryBatchChecker {
+impl EntryAccumulator for BatchChecker {
     fn add_entry(&mut self, element: EntryRef<'_>) -> std::result::Result<(), BatchRejectedError> {
         if self.operations.len() >= MAX_OPERATIONS {
             return Err(BatchRejectedError);
         }
-        let operation = self.key_bucket.check_and_count_entry(&element, &self.hasher);
+        let operation = self.key_bucket.add(&element, &self.hasher);
         self.operations.push(operation.map_err(|_| BatchRejectedError)?);
         Ok(())
     }
 
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+    fn hash_entries(&mut self, keys_and_values: &[u8]) {
         self.crc = crc32c::crc32c_append(self.crc, keys_and_values);
         self.len += keys_and_values.len();
     }
@@ -428,13 +419,13 @@ struct KeyBucketChecker {
 
 impl KeyBucketChecker {
     /// Checks and counts the next entry. Returns its put or deletion for the [`LiveKeyCounter`].
-    fn check_and_count_entry(
+    fn add(
         &mut self,
         element: &EntryRef<'_>,
-        hasher: &KeyHasherAndLeaseChecker,
-    ) -> std::result::Result<HashedKeyOperation, DefectCodeAndMessage> {
+        hasher: &OperationHasher,
+    ) -> std::result::Result<HashedKeyOperation, BareDefect> {
         let RevisionKey { revision, tombstone } =
-            RevisionKey::parse_database_key(element.key).map_err(|error| ("revision-malformed", error))?;
+            RevisionKey::parse(element.key).map_err(|error| ("revision-malformed", error))?;
         let Revision { main, sub } = revision;
         self.revisions += 1;
         self.first.get_or_insert(revision);
@@ -459,7 +450,7 @@ impl KeyBucketChecker {
         }
         // The API server can have another prefix (`--etcd-prefix`).
         self.has_kubernetes_keys |= key.starts_with(b"/registry/") || value.starts_with(b"k8s\0");
-        Ok(hasher.hash_key_and_check_lease(key, lease, tombstone))
+        Ok(hasher.operation(key, lease, tombstone))
     }
 }
 

@@ -17,15 +17,15 @@ pub(super) fn combine_crcs(first_crc: u32, second_crc: u32, second_len: usize) -
     let (mut crc, mut factor, mut rest) = (first_crc, FACTOR_FOR_BYTE, second_len);
     while rest > 0 {
         if rest & 1 == 1 {
-            crc = multiply_polynomials(crc, factor);
+            crc = multiply(crc, factor);
         }
-        factor = multiply_polynomials(factor, factor);
+        factor = multiply(factor, factor);
         rest >>= 1;
     }
     crc ^ second_crc
 }
 
-fn multiply_polynomials(left: u32, mut right: u32) -> u32 {
+fn multiply(left: u32, mut right: u32) -> u32 {
     let (mut product, mut term) = (0, ONE);
     while term != 0 {
         if left & term != 0 {

@@ -6,12 +6,12 @@ use std::sync::mpsc::Sender;
 
 use bbolt::{Defect, FileSource};
 
-use super::sha256::run_while_hashing_file;
-use super::temp_file::with_temp_file_elsewhere_if_full;
+use super::sha256::while_hashing;
+use super::temp_file::with_temp_file;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex;
 use crate::base::progress::Progress;
-use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo, read_database_lengths_and_trailer};
+use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo, read_info};
 
 /// Extracts the database of an archive into an unnamed temporary file, which exists until the returned value is
 /// dropped. Also returns the format and the manifest of the archive.
@@ -22,14 +22,14 @@ use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo, read_database_length
 /// # Errors
 /// [`Error::Corrupt`] for a damaged container or a wrong SHA-256; [`Error::NotASnapshot`]; [`Error::Io`];
 /// [`Error::Interrupted`].
-pub fn extract_to_temp_file_checking_hash(
+pub fn extract_to_temp(
     snapshot_file: &SnapshotFile,
     progress: &dyn Progress,
 ) -> Result<(FileSource, SnapshotFileInfo)> {
     let path = snapshot_file.path();
-    with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-        let database = run_on_extracted_database(snapshot_file, temp_file, progress, |_| Ok(()))?;
-        database.fail_on_hash_or_length_defect(path)?;
+    with_temp_file(path, |temp_file, _| {
+        let database = with_extracted(snapshot_file, temp_file, progress, |_| Ok(()))?;
+        database.check_hash(path)?;
         let file = temp_file.try_clone().map_err(Error::io("opening", path))?;
         Ok((FileSource::new(file, database.extracted.database_len), database.extracted))
     })
@@ -40,7 +40,7 @@ pub fn check_archive(archive: &SnapshotFile, progress: &dyn Progress) -> Result<
     if archive.check_blocks(progress)? {
         return Ok(());
     }
-    extract_to_temp_file_checking_hash(archive, progress).map(drop)
+    extract_to_temp(archive, progress).map(drop)
 }
 
 /// Compares the SHA-256 of the uncompressed database `file` with the hash at the end of the file. If there is no hash,
@@ -48,8 +48,8 @@ pub fn check_archive(archive: &SnapshotFile, progress: &dyn Progress) -> Result<
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the SHA-256 or the length is wrong; [`Error::Io`]; [`Error::Interrupted`].
-pub fn check_hash_or_length_alignment(path: &Path, file: &File, progress: &dyn Progress) -> Result<()> {
-    run_while_hashing_database(path, file, progress, |_| Ok(()))?.fail_on_hash_or_length_defect(path)
+pub fn check_file_hash(path: &Path, file: &File, progress: &dyn Progress) -> Result<()> {
+    with_hashed(path, file, progress, |_| Ok(()))?.check_hash(path)
 }
 
 /// A database with its SHA-256, and the result of the work that was done while the SHA-256 was computed.
@@ -62,8 +62,8 @@ pub(super) struct HashedDatabase<T> {
 impl<T> HashedDatabase<T> {
     /// Returns an error if the SHA-256 of the database differs from the hash at the end of the file. For a file without
     /// a hash, returns an error if its length is not a multiple of 512 bytes. `path` is used in error messages.
-    fn fail_on_hash_or_length_defect(&self, path: &Path) -> Result<()> {
-        let defect = find_hash_or_length_defect(&self.extracted, self.sha256, false);
+    fn check_hash(&self, path: &Path) -> Result<()> {
+        let defect = hash_defect(&self.extracted, self.sha256, false);
         defect.map_or(Ok(()), |defect| Err(Error::Corrupt { path: path.to_owned(), defects: vec![defect] }))
     }
 }
@@ -72,32 +72,32 @@ impl<T> HashedDatabase<T> {
 ///
 /// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
 /// because the extraction checks these hashes instead.
-pub(super) fn run_on_extracted_database<T>(
+pub(super) fn with_extracted<T>(
     snapshot_file: &SnapshotFile,
     target_file: &File,
     progress: &dyn Progress,
     work: impl FnOnce(u64) -> Result<T>,
 ) -> Result<HashedDatabase<T>> {
     let extract_and_work = |hashable_len: Sender<u64>| {
-        let extracted = snapshot_file.extract_database(target_file, &hashable_len, progress)?;
+        let extracted = snapshot_file.extract(target_file, &hashable_len, progress)?;
         let result = work(extracted.database_len)?;
         Ok((extracted, result))
     };
     let (computed_sha256, (extracted, result)) =
-        run_while_hashing_file(target_file, snapshot_file.path(), progress, extract_and_work)?;
+        while_hashing(target_file, snapshot_file.path(), progress, extract_and_work)?;
     Ok(HashedDatabase { sha256: extracted.sha256.unwrap_or(computed_sha256), extracted, result })
 }
 
 /// Calls `work` with the length of the uncompressed database `file`, while a second thread computes its SHA-256.
-pub(super) fn run_while_hashing_database<T>(
+pub(super) fn with_hashed<T>(
     path: &Path,
     file: &File,
     progress: &dyn Progress,
     work: impl FnOnce(u64) -> Result<T>,
 ) -> Result<HashedDatabase<T>> {
-    let extracted = read_database_lengths_and_trailer(path, file)?;
-    let (sha256, result) = run_while_hashing_file(file, path, progress, |hashable_len| {
-        // If sending fails, the hashing thread has ended, and `run_while_hashing_file` returns its error.
+    let extracted = read_info(path, file)?;
+    let (sha256, result) = while_hashing(file, path, progress, |hashable_len| {
+        // If sending fails, the hashing thread has ended, and `while_hashing` returns its error.
         let _ = hashable_len.send(extracted.database_len);
         work(extracted.database_len)
     })?;
@@ -107,11 +107,7 @@ pub(super) fn run_while_hashing_database<T>(
 /// Returns a defect if `sha256`, the hash of the database, differs from the hash at the end of the file. A file without
 /// a hash is only checked for a length that is a multiple of 512 bytes. This check misses a file that was truncated at
 /// such a multiple.
-pub(super) fn find_hash_or_length_defect(
-    extracted: &SnapshotFileInfo,
-    sha256: [u8; 32],
-    skip_hash_check: bool,
-) -> Option<Defect> {
+pub(super) fn hash_defect(extracted: &SnapshotFileInfo, sha256: [u8; 32], skip_hash_check: bool) -> Option<Defect> {
     let len = extracted.database_len;
     let defect = match extracted.trailer {
         Some(trailer) if trailer != sha256 && !skip_hash_check => {

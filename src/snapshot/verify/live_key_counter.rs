@@ -13,7 +13,7 @@ use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
 use hashbrown::HashSet;
 
 use crate::base::error::Result;
-use crate::base::progress::{Progress, check_pages_with_progress};
+use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{KeyValue, RevisionKey, buckets};
 
 /// Maximum number of lease ids that are kept in memory to find keys with missing leases. If a database has more leases,
@@ -32,15 +32,15 @@ pub(super) struct HashedKeyOperation {
 /// Hashes the keys of puts and deletions, and checks whether the leases of the keys exist. Each thread has its own
 /// clone of the hasher.
 #[derive(Debug, Clone)]
-pub(super) struct KeyHasherAndLeaseChecker {
+pub(super) struct OperationHasher {
     /// Hash function for keys. Its seed is random, so that a crafted file can't cause equal hashes.
     random_state: RandomState,
     /// Sorted ids of the leases in the database. `None` means that the leases of keys are not checked.
     leases: Option<Arc<[i64]>>,
 }
 
-impl KeyHasherAndLeaseChecker {
-    pub(super) fn hash_key_and_check_lease(&self, key: &[u8], lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
+impl OperationHasher {
+    pub(super) fn operation(&self, key: &[u8], lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
         let is_lease_stored = || self.leases.as_ref().is_none_or(|leases| leases.binary_search(&lease_id).is_ok());
         HashedKeyOperation {
             key_hash: self.random_state.hash_one(key),
@@ -53,7 +53,7 @@ impl KeyHasherAndLeaseChecker {
 /// Counts the live keys of a database. The caller passes the operations of all entries in order of revision.
 #[derive(Debug)]
 pub(super) struct LiveKeyCounter {
-    hasher: KeyHasherAndLeaseChecker,
+    hasher: OperationHasher,
     live: HashSet<u64>,
     with_missing_lease: HashSet<u64>,
 }
@@ -66,16 +66,16 @@ impl LiveKeyCounter {
             leases.sort_unstable();
             leases.into()
         });
-        let hasher = KeyHasherAndLeaseChecker { random_state: RandomState::new(), leases };
+        let hasher = OperationHasher { random_state: RandomState::new(), leases };
         Self { hasher, live: HashSet::default(), with_missing_lease: HashSet::default() }
     }
 
-    pub(super) fn hasher(&self) -> &KeyHasherAndLeaseChecker {
+    pub(super) fn hasher(&self) -> &OperationHasher {
         &self.hasher
     }
 
     /// Applies the operation of the next entry. Entries must come in order of revision.
-    pub(super) fn apply_operation(&mut self, operation: HashedKeyOperation) {
+    pub(super) fn apply(&mut self, operation: HashedKeyOperation) {
         let HashedKeyOperation { key_hash, is_put, has_missing_lease } = operation;
         for (keys, contains_key) in [(&mut self.live, is_put), (&mut self.with_missing_lease, has_missing_lease)] {
             if contains_key {
@@ -92,7 +92,7 @@ impl LiveKeyCounter {
     }
 
     /// Returns the number of live keys whose lease is missing from the database.
-    pub(super) fn keys_with_missing_lease_count(&self) -> u64 {
+    pub(super) fn missing_leases(&self) -> u64 {
         self.with_missing_lease.len() as u64
     }
 }
@@ -101,14 +101,14 @@ impl LiveKeyCounter {
 /// because damaged entries are not counted and cause no error.
 ///
 /// # Errors
-/// The errors of [`check_pages_with_progress`].
-pub(crate) fn count_matching_live_keys<R: ReadAt>(
+/// The errors of [`check_database`].
+pub(crate) fn count_matching<R: ReadAt>(
     database: &Database<R>,
     should_count_key: &dyn Fn(&[u8]) -> bool,
     progress: &dyn Progress,
 ) -> Result<u64> {
     let mut visitor = FilteredKeyVisitor { counter: LiveKeyCounter::new(None), is_key: false, should_count_key };
-    check_pages_with_progress(database, &mut visitor, &|| Ok(()), progress)?;
+    check_database(database, &mut visitor, &|| Ok(()), progress)?;
     Ok(visitor.counter.live_key_count())
 }
 
@@ -122,7 +122,7 @@ struct FilteredKeyVisitor<'a> {
 impl DatabaseVisitor for FilteredKeyVisitor<'_> {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+    fn enter_bucket(&mut self, name: &[u8]) {
         self.is_key = name == buckets::KEY;
     }
 
@@ -130,13 +130,12 @@ impl DatabaseVisitor for FilteredKeyVisitor<'_> {
         if !self.is_key {
             return;
         }
-        let (Ok(at), Ok(kv)) = (RevisionKey::parse_database_key(element.key), KeyValue::parse_message(element.value))
-        else {
+        let (Ok(at), Ok(kv)) = (RevisionKey::parse(element.key), KeyValue::parse_message(element.value)) else {
             return;
         };
         if (self.should_count_key)(kv.key) {
-            let operation = self.counter.hasher().hash_key_and_check_lease(kv.key, 0, at.tombstone);
-            self.counter.apply_operation(operation);
+            let operation = self.counter.hasher().operation(kv.key, 0, at.tombstone);
+            self.counter.apply(operation);
         }
     }
 
@@ -163,8 +162,8 @@ mod tests {
             for (key, lease) in records {
                 let hasher = counter.hasher();
                 let lease_id = lease.unwrap_or_default();
-                let operation = hasher.hash_key_and_check_lease(&key.to_be_bytes(), lease_id, lease.is_none());
-                counter.apply_operation(operation);
+                let operation = hasher.operation(&key.to_be_bytes(), lease_id, lease.is_none());
+                counter.apply(operation);
                 match lease {
                     Some(lease) => live.insert(key, lease),
                     None => live.remove(&key),
@@ -172,7 +171,7 @@ mod tests {
             }
             let with_missing_lease = live.values().filter(|lease| **lease != 0 && !leases.contains(lease)).count();
             prop_assert_eq!(counter.live_key_count(), live.len() as u64);
-            prop_assert_eq!(counter.keys_with_missing_lease_count(), with_missing_lease as u64);
+            prop_assert_eq!(counter.missing_leases(), with_missing_lease as u64);
         }
     }
 }

@@ -26,12 +26,12 @@ mod temp_file;
 mod tests;
 mod verified_snapshot;
 
-pub(crate) use bare_database::{warn_if_meta_page_is_damaged, warn_if_not_a_snapshot};
-pub(crate) use content::misnamed_bucket_defect;
+pub(crate) use bare_database::{warn_about_meta, warn_about_origin};
+pub(crate) use content::misnamed_bucket;
 pub use content::{DatabaseSummary, NO_KEYS_WARNING};
-pub use hashed::{check_archive, check_hash_or_length_alignment, extract_to_temp_file_checking_hash};
-pub(crate) use live_key_counter::count_matching_live_keys;
+pub use hashed::{check_archive, check_file_hash, extract_to_temp};
+pub(crate) use live_key_counter::count_matching;
 pub use report::{SnapshotStatus, VerifyReport};
-pub use status::{StatusAndWarnings, check_database_and_get_status};
-pub(crate) use temp_file::{temp_file_dirs, with_temp_file_elsewhere_if_full};
+pub use status::{StatusReport, snapshot_status};
+pub(crate) use temp_file::{temp_dirs, with_temp_file};
 pub use verified_snapshot::{VerifiedSnapshot, VerifyOptions, verify};

@@ -28,7 +28,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::Interrupted`], errors of `work`.
-pub(super) fn run_while_hashing_file<T>(
+pub(super) fn while_hashing<T>(
     file: &File,
     path: &Path,
     progress: &dyn Progress,
@@ -38,7 +38,7 @@ pub(super) fn run_while_hashing_file<T>(
     thread::scope(|scope| {
         let (hashable_len, received_lens) = channel();
         let (sender, result) = sync_channel(1);
-        let hash = move || sender.send(hash_file_unless_cancelled(file, &received_lens, is_cancelled));
+        let hash = move || sender.send(hash_file(file, &received_lens, is_cancelled));
         let started = thread::Builder::new().name("dcos-etcd-hash".to_owned()).spawn_scoped(scope, hash);
         started.map_err(Error::io("starting the hashing thread for", path))?;
         let outcome = work(hashable_len).and_then(|done| {
@@ -61,11 +61,7 @@ pub(super) fn run_while_hashing_file<T>(
 
 /// Returns the SHA-256 of the first bytes of `file`, up to the last length in `hashable_lens`. Returns an error if
 /// `is_cancelled` becomes true before all of these bytes are hashed.
-fn hash_file_unless_cancelled(
-    file: &File,
-    hashable_lens: &Receiver<u64>,
-    is_cancelled: &AtomicBool,
-) -> io::Result<[u8; 32]> {
+fn hash_file(file: &File, hashable_lens: &Receiver<u64>, is_cancelled: &AtomicBool) -> io::Result<[u8; 32]> {
     let mut hash = Context::new(&SHA256);
     let mut buffer = vec![0; CHUNK_LEN];
     let mut offset = 0;

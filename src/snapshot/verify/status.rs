@@ -2,22 +2,20 @@
 
 use bbolt::{Database, FileSource};
 
-use super::checked::{
-    DatabaseAndDefects, SummarizedDatabase, extract_database_and_collect_defects, list_file_warnings,
-};
+use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_warnings};
 use super::content::DatabaseSummary;
-use super::hashed::{HashedDatabase, find_hash_or_length_defect};
+use super::hashed::{HashedDatabase, hash_defect};
 use super::report::SnapshotStatus;
-use super::temp_file::with_temp_file_elsewhere_if_full;
+use super::temp_file::with_temp_file;
 use crate::base::error::Result;
 use crate::base::progress::Progress;
-use crate::snapshot::file::{SnapshotFile, read_database_lengths_and_trailer};
+use crate::snapshot::file::{SnapshotFile, read_info};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 /// The values that `etcdutl snapshot status` prints for a file, and warnings about the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StatusAndWarnings {
+pub struct StatusReport {
     /// The values that `etcdutl snapshot status` prints.
     pub status: SnapshotStatus,
     /// Warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
@@ -31,42 +29,34 @@ pub struct StatusAndWarnings {
 ///
 /// # Errors
 /// [`Error::Corrupt`](crate::Error::Corrupt) if the database has defects.
-pub fn check_database_and_get_status(
-    location: &Location,
-    identities: &Identities,
-    progress: &dyn Progress,
-) -> Result<StatusAndWarnings> {
+pub fn snapshot_status(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<StatusReport> {
     let snapshot_file = SnapshotFile::open(location, identities)?;
-    snapshot_file
-        .write_detector()
-        .result_if_database_unchanged(check_open_file_and_get_status(&snapshot_file, progress))
+    snapshot_file.write_detector().confirm(file_status(&snapshot_file, progress))
 }
 
-fn check_open_file_and_get_status(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<StatusAndWarnings> {
+fn file_status(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<StatusReport> {
     let path = snapshot_file.path();
-    let (extracted, checked, hash_defect) = if let Some(file) = snapshot_file.local_uncompressed_database_file() {
-        let extracted = read_database_lengths_and_trailer(path, file)?;
-        let checked = DatabaseAndDefects::open_and_collect_defects(path, file, extracted.database_len, progress)?;
+    let (extracted, checked, hash_defect) = if let Some(file) = snapshot_file.plain_file() {
+        let extracted = read_info(path, file)?;
+        let checked = CheckedDatabase::open(path, file, extracted.database_len, progress)?;
         (extracted, checked, None)
     } else {
-        let HashedDatabase { extracted, sha256, result } = with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-            extract_database_and_collect_defects(snapshot_file, temp_file, progress)
-        })?;
-        let hash_defect = find_hash_or_length_defect(&extracted, sha256, false);
+        let HashedDatabase { extracted, sha256, result } =
+            with_temp_file(path, |temp_file, _| extract_checked(snapshot_file, temp_file, progress))?;
+        let hash_defect = hash_defect(&extracted, sha256, false);
         (extracted, result, hash_defect)
     };
-    let SummarizedDatabase { database, contents, .. } =
-        checked.into_valid_database(path, Vec::from_iter(hash_defect))?;
-    let warnings = list_file_warnings(path, &extracted, &database);
-    Ok(StatusAndWarnings { status: build_snapshot_status(&database, &contents), warnings })
+    let SummarizedDatabase { database, contents, .. } = checked.into_valid(path, Vec::from_iter(hash_defect))?;
+    let warnings = file_warnings(path, &extracted, &database);
+    Ok(StatusReport { status: build_status(&database, &contents), warnings })
 }
 
-pub(super) fn build_snapshot_status(database: &Database<FileSource>, contents: &DatabaseSummary) -> SnapshotStatus {
+pub(super) fn build_status(database: &Database<FileSource>, contents: &DatabaseSummary) -> SnapshotStatus {
     SnapshotStatus {
         hash: contents.hash,
         revision: contents.last_revision,
         total_key: contents.total_key,
-        total_size: database.size_up_to_high_water_mark(),
+        total_size: database.size(),
         version: contents.meta.storage_version.clone().unwrap_or_default(),
     }
 }

@@ -5,12 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::base::error::{Error, Result};
-use crate::storage::disk::create_unnamed_file;
+use crate::storage::disk::create_unnamed;
 
 /// Returns the directories in which a temporary copy of the snapshot can be created, in order of preference.
 ///
 /// The directory of the snapshot is preferred, because `/tmp` is often in memory and has less space.
-pub(crate) fn temp_file_dirs(snapshot_path: &Path) -> [PathBuf; 2] {
+pub(crate) fn temp_dirs(snapshot_path: &Path) -> [PathBuf; 2] {
     let next_to_snapshot = match snapshot_path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -18,23 +18,19 @@ pub(crate) fn temp_file_dirs(snapshot_path: &Path) -> [PathBuf; 2] {
     [next_to_snapshot.to_owned(), std::env::temp_dir()]
 }
 
-/// Calls `run_with_file_and_dir` with an unnamed temporary file in the first of [`temp_file_dirs`], and with the path
-/// of this directory. If the directory has no free space, `run_with_file_and_dir` is called again with a file in the
-/// second directory.
+/// Calls `work` with an unnamed temporary file in the first of [`temp_dirs`], and with the path of this directory. If
+/// the directory has no free space, `work` is called again with a file in the second directory.
 ///
 /// The kernel deletes the file when it is closed, even if the process is killed.
-pub(crate) fn with_temp_file_elsewhere_if_full<T>(
-    snapshot_path: &Path,
-    run_with_file_and_dir: impl Fn(&File, &Path) -> Result<T>,
-) -> Result<T> {
-    let [next_to_snapshot, temp_dir] = temp_file_dirs(snapshot_path);
-    if let Ok(file) = create_unnamed_file(&next_to_snapshot) {
-        match run_with_file_and_dir(&file, &next_to_snapshot) {
+pub(crate) fn with_temp_file<T>(snapshot_path: &Path, work: impl Fn(&File, &Path) -> Result<T>) -> Result<T> {
+    let [next_to_snapshot, temp_dir] = temp_dirs(snapshot_path);
+    if let Ok(file) = create_unnamed(&next_to_snapshot) {
+        match work(&file, &next_to_snapshot) {
             Err(Error::Io { source, .. })
                 if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
             done => return done,
         }
     }
-    let file = create_unnamed_file(&temp_dir).map_err(Error::io("making a temporary file in", &temp_dir))?;
-    run_with_file_and_dir(&file, &temp_dir)
+    let file = create_unnamed(&temp_dir).map_err(Error::io("making a temporary file in", &temp_dir))?;
+    work(&file, &temp_dir)
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::base::error::Error;
 use crate::base::progress::NoProgress;
-use crate::snapshot::schema::proto::{append_bytes_field, append_uint_field};
+use crate::snapshot::schema::proto::{append_bytes, append_uint};
 use crate::snapshot::schema::{Revision, buckets};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -24,13 +24,13 @@ const PAGE_SIZE: u32 = 4096;
 
 fn key_value(key: &[u8], create: u64, modified: u64, version: u64, value: &[u8], lease: u64) -> Vec<u8> {
     let mut out = Vec::new();
-    append_bytes_field(&mut out, 1, key);
-    append_uint_field(&mut out, 2, create);
-    append_uint_field(&mut out, 3, modified);
-    append_uint_field(&mut out, 4, version);
-    append_bytes_field(&mut out, 5, value);
+    append_bytes(&mut out, 1, key);
+    append_uint(&mut out, 2, create);
+    append_uint(&mut out, 3, modified);
+    append_uint(&mut out, 4, version);
+    append_bytes(&mut out, 5, value);
     if lease != 0 {
-        append_uint_field(&mut out, 6, lease);
+        append_uint(&mut out, 6, lease);
     }
     out
 }
@@ -98,7 +98,7 @@ fn verify_buckets(buckets: &Buckets) -> std::result::Result<VerifyReport, Vec<&'
 
 /// Returns the codes of all defects in a database.
 fn defect_codes(database: &Vec<u8>) -> Vec<&'static str> {
-    let (.., defects) = DatabaseSummary::read_and_check(&Database::open(database).unwrap(), &NoProgress).unwrap();
+    let (.., defects) = DatabaseSummary::read(&Database::open(database).unwrap(), &NoProgress).unwrap();
     defects.iter().map(|defect| defect.code).collect()
 }
 
@@ -118,7 +118,7 @@ proptest! {
             let (modified, lease) = match what {
                 0..3 => {
                     let mut deletion = Vec::new();
-                    append_bytes_field(&mut deletion, 1, &key);
+                    append_bytes(&mut deletion, 1, &key);
                     put(&mut buckets, buckets::KEY, tombstone(revision), deletion);
                     live.remove(key.as_slice());
                     continue;
@@ -149,7 +149,7 @@ proptest! {
             let database = build_database(page_size, &buckets).unwrap();
             prop_assert!(database.len() > 8 << 20, "the database is too small for worker threads");
             let opened = Database::open(&database).unwrap();
-            let (summary, _, defects) = DatabaseSummary::read_and_check(&opened, &NoProgress).unwrap();
+            let (summary, _, defects) = DatabaseSummary::read(&opened, &NoProgress).unwrap();
             prop_assert_eq!(defects, []);
             let DatabaseSummary { hash, total_key, keys_with_missing_lease, wrong_mod_revisions, revisions, .. } =
                 summary;
@@ -170,7 +170,7 @@ fn build_small_pages(twice: Option<u64>) -> Vec<u8> {
         put(&mut buckets, buckets::KEY, at(revision, 0), key_value(&key, main, main, 1, b"", 0));
         if twice == Some(main) {
             let mut deletion = Vec::new();
-            append_bytes_field(&mut deletion, 1, &key);
+            append_bytes(&mut deletion, 1, &key);
             put(&mut buckets, buckets::KEY, tombstone(revision), deletion);
         }
     }
@@ -371,19 +371,15 @@ fn status_agrees_with_verify_and_needs_no_hash() {
 
     assert_eq!(
         expected,
-        check_database_and_get_status(&Location::local(directory.file(&database)), &Identities::default(), &NoProgress)
+        snapshot_status(&Location::local(directory.file(&database)), &Identities::default(), &NoProgress)
             .unwrap()
             .status
     );
     assert_eq!(
         expected,
-        check_database_and_get_status(
-            &Location::local(directory.file(&with_trailer(database))),
-            &Identities::default(),
-            &NoProgress
-        )
-        .unwrap()
-        .status
+        snapshot_status(&Location::local(directory.file(&with_trailer(database))), &Identities::default(), &NoProgress)
+            .unwrap()
+            .status
     );
 }
 
@@ -405,7 +401,7 @@ fn uses_the_second_temporary_directory_if_the_first_is_full() {
     let directory = TestDirectory::new();
     let snapshot_path = directory.file(b"");
     for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-        let used_dir = with_temp_file_elsewhere_if_full(&snapshot_path, |_, dir| match snapshot_path.parent() {
+        let used_dir = with_temp_file(&snapshot_path, |_, dir| match snapshot_path.parent() {
             Some(first_dir) if first_dir == dir => Err(Error::io("writing", dir)(kind.into())),
             _ => Ok(dir.to_owned()),
         });

@@ -9,22 +9,18 @@ use crate::base::error::{Error, Result};
 use crate::base::hex::hex;
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
-use crate::snapshot::file::{
-    Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_database_lengths_and_trailer,
-};
+use crate::snapshot::file::{Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_info};
 use crate::snapshot::schema::NEWEST_STORAGE_VERSION;
 use crate::storage::Location;
-use crate::storage::disk::run_while_repeatedly_syncing_file;
+use crate::storage::disk::while_syncing;
 use crate::storage::encryption::Identities;
 
-use super::checked::{
-    DatabaseAndDefects, SummarizedDatabase, extract_database_and_collect_defects, list_file_warnings,
-};
+use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_warnings};
 use super::content::DatabaseSummary;
-use super::hashed::{HashedDatabase, find_hash_or_length_defect, run_while_hashing_database};
+use super::hashed::{HashedDatabase, hash_defect, with_hashed};
 use super::report::{SnapshotStatus, VerifyReport};
-use super::status::build_snapshot_status;
-use super::temp_file::with_temp_file_elsewhere_if_full;
+use super::status::build_status;
+use super::temp_file::with_temp_file;
 
 /// Options for the verification of a snapshot.
 #[derive(Debug, Clone, Default)]
@@ -61,61 +57,53 @@ impl VerifiedSnapshot {
     /// # Errors
     /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
     /// verified.
-    pub fn open_and_verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<Self> {
-        Self::verify_open_file(&SnapshotFile::open(location, &options.identities)?, options.skip_hash_check, progress)
+    pub fn open(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<Self> {
+        Self::from_file(&SnapshotFile::open(location, &options.identities)?, options.skip_hash_check, progress)
     }
 
-    /// Does the same as [`VerifiedSnapshot::open_and_verify`] for a file that is already open.
-    pub fn verify_open_file(
-        snapshot_file: &SnapshotFile,
-        skip_hash_check: bool,
-        progress: &dyn Progress,
-    ) -> Result<Self> {
+    /// Does the same as [`VerifiedSnapshot::open`] for a file that is already open.
+    pub fn from_file(snapshot_file: &SnapshotFile, skip_hash_check: bool, progress: &dyn Progress) -> Result<Self> {
         let path = snapshot_file.path();
-        let Some(file) = snapshot_file.local_uncompressed_database_file() else {
-            return with_temp_file_elsewhere_if_full(path, |temp_file, _| {
-                let database = extract_database_and_collect_defects(snapshot_file, temp_file, progress)?;
-                Self::new_if_valid(path, database, skip_hash_check)
+        let Some(file) = snapshot_file.plain_file() else {
+            return with_temp_file(path, |temp_file, _| {
+                let database = extract_checked(snapshot_file, temp_file, progress)?;
+                Self::new(path, database, skip_hash_check)
             });
         };
-        let database = run_while_hashing_database(path, file, progress, |database_len| {
-            DatabaseAndDefects::open_and_collect_defects(path, file, database_len, progress)
-        });
-        let verified = database.and_then(|database| Self::new_if_valid(path, database, skip_hash_check));
+        let database =
+            with_hashed(path, file, progress, |database_len| CheckedDatabase::open(path, file, database_len, progress));
+        let verified = database.and_then(|database| Self::new(path, database, skip_hash_check));
         let write_detector = snapshot_file.write_detector().clone();
-        let snapshot = write_detector.result_if_database_unchanged(verified)?;
+        let snapshot = write_detector.confirm(verified)?;
         Ok(Self { write_detector, ..snapshot })
     }
 
     /// Extracts the database of `snapshot_file` into the empty `target_file`, and verifies the extracted database.
     /// `target_file` is synced to disk at the same time.
-    pub fn extract_database_and_verify(
+    pub fn extract(
         snapshot_file: &SnapshotFile,
         target_file: &File,
         skip_hash_check: bool,
         progress: &dyn Progress,
     ) -> Result<Self> {
         let path = snapshot_file.path();
-        let (database, synced) = run_while_repeatedly_syncing_file(target_file, || {
-            extract_database_and_collect_defects(snapshot_file, target_file, progress)
-        });
+        let (database, synced) = while_syncing(target_file, || extract_checked(snapshot_file, target_file, progress));
         // If the disk of `target_file` fails, both syncing and reading this file can fail. The sync error is reported,
         // because the read error would wrongly suggest that the snapshot is unreadable.
         if !matches!(database, Err(Error::Interrupted)) {
             synced.map_err(Error::io("syncing the copy of", path))?;
         }
-        let verified = database.and_then(|database| Self::new_if_valid(path, database, skip_hash_check));
-        snapshot_file.write_detector().result_if_database_unchanged(verified)
+        let verified = database.and_then(|database| Self::new(path, database, skip_hash_check));
+        snapshot_file.write_detector().confirm(verified)
     }
 
     /// Verifies the pages and entries of the database in `file`, which this process has built from this snapshot and
     /// later changes. etcd has never hashed this database, so the result has the SHA-256 of this snapshot. It has no
     /// manifest, because the size and the revision in the manifest are those of the snapshot.
-    pub fn verify_database_with_changes(&self, file: &File, progress: &dyn Progress) -> Result<Self> {
-        let extracted = read_database_lengths_and_trailer(&self.path, file)?;
-        let checked = DatabaseAndDefects::open_and_collect_defects(&self.path, file, extracted.database_len, progress)?;
-        let SummarizedDatabase { database, contents, page_usage } =
-            checked.into_valid_database(&self.path, Vec::new())?;
+    pub fn verify_composite(&self, file: &File, progress: &dyn Progress) -> Result<Self> {
+        let extracted = read_info(&self.path, file)?;
+        let checked = CheckedDatabase::open(&self.path, file, extracted.database_len, progress)?;
+        let SummarizedDatabase { database, contents, page_usage } = checked.into_valid(&self.path, Vec::new())?;
         Ok(Self {
             path: self.path.clone(),
             database,
@@ -134,27 +122,27 @@ impl VerifiedSnapshot {
     ///
     /// # Errors
     /// [`Error::Changed`], and the error of `result`.
-    pub(crate) fn result_if_database_unchanged<T>(&self, result: Result<T>) -> Result<T> {
-        self.write_detector.result_if_database_unchanged(result)
+    pub(crate) fn confirm<T>(&self, result: Result<T>) -> Result<T> {
+        self.write_detector.confirm(result)
     }
 
     /// Creates a verified snapshot from a checked database. Returns an error if the database has a defect, the SHA-256
     /// is wrong, the SHA-256 is missing, or the storage version is not supported.
-    fn new_if_valid(path: &Path, database: HashedDatabase<DatabaseAndDefects>, skip_hash_check: bool) -> Result<Self> {
+    fn new(path: &Path, database: HashedDatabase<CheckedDatabase>, skip_hash_check: bool) -> Result<Self> {
         let HashedDatabase { extracted, sha256, result: checked } = database;
-        let mut defects = Vec::from_iter(find_hash_or_length_defect(&extracted, sha256, skip_hash_check));
-        defects.extend(find_manifest_size_and_hash_defects(&extracted, sha256));
-        let SummarizedDatabase { database, contents, page_usage } = checked.into_valid_database(path, defects)?;
-        if let Some(found) = contents.meta.unsupported_storage_version() {
+        let mut defects = Vec::from_iter(hash_defect(&extracted, sha256, skip_hash_check));
+        defects.extend(manifest_defects(&extracted, sha256));
+        let SummarizedDatabase { database, contents, page_usage } = checked.into_valid(path, defects)?;
+        if let Some(found) = contents.meta.unsupported_version() {
             let (path, found) = (path.to_owned(), found.to_owned());
             return Err(Error::StorageVersion { path, found, supported: NEWEST_STORAGE_VERSION });
         }
         if extracted.trailer.is_none() && !skip_hash_check {
             return Err(Error::MissingHash { path: path.to_owned() });
         }
-        let mut file_warnings = list_file_warnings(path, &extracted, &database);
+        let mut file_warnings = file_warnings(path, &extracted, &database);
         if let Some(manifest) = &extracted.manifest {
-            file_warnings.extend(warn_if_release_can_lose_writes(&manifest.etcd_version));
+            file_warnings.extend(warn_about_release(&manifest.etcd_version));
         }
         let hash_checked = extracted.trailer.is_some() && !skip_hash_check;
         Ok(Self {
@@ -210,7 +198,7 @@ impl VerifiedSnapshot {
     /// Returns the values that `etcdutl snapshot status` prints for the snapshot.
     #[must_use]
     pub fn status(&self) -> SnapshotStatus {
-        build_snapshot_status(&self.database, &self.contents)
+        build_status(&self.database, &self.contents)
     }
 
     /// Returns the results of the verification with all warnings.
@@ -233,7 +221,7 @@ impl VerifiedSnapshot {
         }
         VerifyReport {
             path: self.path.clone(),
-            kind: self.extracted.format.extension_without_dot(),
+            kind: self.extracted.format.extension(),
             file_size: self.extracted.file_len,
             database_size: self.database_size(),
             sha256: self.database_sha256(),
@@ -253,11 +241,11 @@ impl VerifiedSnapshot {
 /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
 /// verified.
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
-    VerifiedSnapshot::open_and_verify(location, options, progress).map(|snapshot| snapshot.report())
+    VerifiedSnapshot::open(location, options, progress).map(|snapshot| snapshot.report())
 }
 
 /// Compares the manifest of an archive with the size and the SHA-256 of the extracted database.
-fn find_manifest_size_and_hash_defects(extracted: &SnapshotFileInfo, sha256: [u8; 32]) -> Vec<Defect> {
+fn manifest_defects(extracted: &SnapshotFileInfo, sha256: [u8; 32]) -> Vec<Defect> {
     let Some(manifest) = &extracted.manifest else { return Vec::new() };
     let (size, sha256) = (extracted.database_len, hex(&sha256));
     let size_message = format!("manifest.json says {} bytes, the database has {size}", manifest.size);
@@ -275,8 +263,8 @@ fn find_manifest_size_and_hash_defects(extracted: &SnapshotFileInfo, sha256: [u8
 
 /// Returns a warning if the etcd release `etcd_version` can lose writes in a crash. The loss can't be detected in a
 /// snapshot.
-fn warn_if_release_can_lose_writes(etcd_version: &str) -> Option<String> {
-    EtcdVersion::parse_version(etcd_version).is_some_and(EtcdVersion::has_data_loss_bug).then(|| {
+fn warn_about_release(etcd_version: &str) -> Option<String> {
+    EtcdVersion::parse(etcd_version).is_some_and(EtcdVersion::has_data_loss_bug).then(|| {
         format!(
             "taken from etcd {etcd_version}, whose members can lose writes in a crash; compare them with `etcdctl \
              endpoint hashkv --cluster`"

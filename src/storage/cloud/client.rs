@@ -20,11 +20,11 @@ use object_store::{
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
-use super::failure::{aborted_request_error, error_while, wrong_length_error};
+use super::failure::{aborted, error_while, wrong_length};
 use super::http::HttpsClient;
 use super::url::{ObjectService, ObjectUrl};
-use crate::base::error::{Error, Result, innermost_message};
-use crate::base::threads::is_this_thread_cancelled;
+use crate::base::error::{Error, Result, root_cause};
+use crate::base::threads::is_cancelled;
 use crate::storage::ListedFile;
 
 /// Number of threads that send and receive data.
@@ -51,7 +51,7 @@ const MAX_ATTEMPTS: &str = "AWS_MAX_ATTEMPTS";
 
 /// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
 /// request, so a large frame would time out on a slow connection.
-pub(super) fn split_into_frames(body: Vec<u8>) -> PutPayload {
+pub(super) fn into_frames(body: Vec<u8>) -> PutPayload {
     let body = Bytes::from(body);
     body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
 }
@@ -80,21 +80,21 @@ impl Drop for ObjectClient {
     }
 }
 
-/// A request that runs on a thread of an [`ObjectClient`]. It is cancelled if the `CancelOnDropRequest` is dropped.
-pub(super) struct CancelOnDropRequest<T> {
+/// A request that runs on a thread of an [`ObjectClient`]. It is cancelled if the `PendingRequest` is dropped.
+pub(super) struct PendingRequest<T> {
     task: Option<AbortHandle>,
     result: Receiver<object_store::Result<T>>,
 }
 
-impl<T> CancelOnDropRequest<T> {
+impl<T> PendingRequest<T> {
     /// Waits for the result. Returns an error as soon as the work of this thread is cancelled.
-    pub(super) fn wait_for_result(self) -> object_store::Result<T> {
+    pub(super) fn wait(self) -> object_store::Result<T> {
         loop {
             match self.result.recv_timeout(CANCEL_POLL_INTERVAL) {
                 Ok(result) => return result,
-                Err(RecvTimeoutError::Disconnected) => return Err(aborted_request_error("its thread has ended")),
-                Err(RecvTimeoutError::Timeout) if is_this_thread_cancelled() => {
-                    return Err(aborted_request_error("it was cancelled"));
+                Err(RecvTimeoutError::Disconnected) => return Err(aborted("its thread has ended")),
+                Err(RecvTimeoutError::Timeout) if is_cancelled() => {
+                    return Err(aborted("it was cancelled"));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -103,12 +103,12 @@ impl<T> CancelOnDropRequest<T> {
 
     /// Waits at most `max_wait` for the end of the request, even if the work of this thread is cancelled. Ignores
     /// errors.
-    pub(super) fn block_even_if_cancelled(self, max_wait: Duration) {
+    pub(super) fn wait_at_most(self, max_wait: Duration) {
         let _ = self.result.recv_timeout(max_wait);
     }
 }
 
-impl<T> Drop for CancelOnDropRequest<T> {
+impl<T> Drop for PendingRequest<T> {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
             task.abort();
@@ -125,14 +125,14 @@ impl ObjectClient {
             .enable_all()
             .build()
             .map_err(Error::io("connecting to", &url.to_path()))?;
-        Ok(Self { runtime: Some(runtime), store: build_bucket_client(url)? })
+        Ok(Self { runtime: Some(runtime), store: build_client(url)? })
     }
 
     /// Starts `request` on a thread of the client.
     pub(super) fn start_request<T: Send + 'static>(
         &self,
         request: impl Future<Output = object_store::Result<T>> + Send + 'static,
-    ) -> CancelOnDropRequest<T> {
+    ) -> PendingRequest<T> {
         let (sender, result) = sync_channel(1);
         let task = self.runtime.as_ref().map(|runtime| {
             let task = runtime.spawn(async move {
@@ -141,7 +141,7 @@ impl ObjectClient {
             });
             task.abort_handle()
         });
-        CancelOnDropRequest { task, result }
+        PendingRequest { task, result }
     }
 
     /// Runs `request` on a thread of the client, and waits for its result.
@@ -149,15 +149,11 @@ impl ObjectClient {
         &self,
         request: impl Future<Output = object_store::Result<T>> + Send + 'static,
     ) -> object_store::Result<T> {
-        self.start_request(request).wait_for_result()
+        self.start_request(request).wait()
     }
 
     /// Reads a part of an object, and the metadata of the object.
-    pub(super) fn read_range_and_metadata(
-        &self,
-        url: &ObjectUrl,
-        range: Range<u64>,
-    ) -> object_store::Result<(Bytes, ObjectMeta)> {
+    pub(super) fn read_range(&self, url: &ObjectUrl, range: Range<u64>) -> object_store::Result<(Bytes, ObjectMeta)> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         let options = GetOptions { range: Some(GetRange::Bounded(range)), ..GetOptions::default() };
         self.run_request(async move {
@@ -168,12 +164,12 @@ impl ObjectClient {
     }
 
     /// Starts to read a part of an object. If `e_tag` is given, the request fails if the object has another ETag.
-    pub(super) fn start_reading_range(
+    pub(super) fn start_read(
         &self,
         url: &ObjectUrl,
         range: Range<u64>,
         e_tag: Option<String>,
-    ) -> CancelOnDropRequest<Bytes> {
+    ) -> PendingRequest<Bytes> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
         self.start_request(async move { receive_body(store.get_opts(&name, options).await?).await })
@@ -195,15 +191,15 @@ impl ObjectClient {
 
     /// Creates or replaces an object. The request has no condition, so it can be sent again after a
     /// network error.
-    pub(super) fn create_or_replace_object(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
+    pub(super) fn put(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
         let (store, name, content) = (Arc::clone(&self.store), url.object_name(), content.to_vec());
-        self.run_request(async move { store.put(&name, split_into_frames(content)).await })
+        self.run_request(async move { store.put(&name, into_frames(content)).await })
             .map(drop)
             .map_err(error_while("writing", url))
     }
 
     /// Starts to upload a new object in parts.
-    pub(super) fn start_multipart_upload(&self, url: &ObjectUrl) -> Result<Box<dyn MultipartUpload>> {
+    pub(super) fn start_upload(&self, url: &ObjectUrl) -> Result<Box<dyn MultipartUpload>> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         self.run_request(async move { store.put_multipart(&name).await }).map_err(error_while("writing", url))
     }
@@ -237,7 +233,7 @@ impl ObjectClient {
     }
 
     /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
-    pub(super) fn start_deleting_object(&self, url: &ObjectUrl) -> CancelOnDropRequest<()> {
+    pub(super) fn start_delete(&self, url: &ObjectUrl) -> PendingRequest<()> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
         self.start_request(async move { store.delete(&name).await })
     }
@@ -254,7 +250,7 @@ impl ObjectClient {
             {
                 let mut later: Vec<ObjectMeta> = store.list_with_offset(Some(&prefix), &last).try_collect().await?;
                 if later.iter().any(|object| object.location < last) {
-                    return Err(aborted_request_error("the store sent only the first part of the list"));
+                    return Err(aborted("the store sent only the first part of the list"));
                 }
                 later.retain(|object| object.location != last);
                 if later.is_empty() {
@@ -279,11 +275,11 @@ impl ObjectClient {
 async fn receive_body(answer: GetResult) -> object_store::Result<Bytes> {
     let announced_len = answer.range.end - answer.range.start;
     let body = answer.bytes().await?;
-    if body.len() as u64 == announced_len { Ok(body) } else { Err(wrong_length_error()) }
+    if body.len() as u64 == announced_len { Ok(body) } else { Err(wrong_length()) }
 }
 
 /// Returns [`RETRIES`] with the number of attempts in the environment.
-fn read_s3_retries() -> Result<RetryConfig> {
+fn s3_retries() -> Result<RetryConfig> {
     let Some(text) = env::var_os(MAX_ATTEMPTS).filter(|text| !text.is_empty()) else { return Ok(RETRIES) };
     let max_retries = text.to_string_lossy().trim().parse::<usize>().ok().and_then(|attempts| attempts.checked_sub(1));
     let invalid =
@@ -292,13 +288,13 @@ fn read_s3_retries() -> Result<RetryConfig> {
 }
 
 /// Creates a client for the bucket of `url`. Sends no request.
-fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
+fn build_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
     check_endpoint(url.service.endpoint_variable())?;
-    let https = HttpsClient::from_environment()?;
+    let https = HttpsClient::from_env()?;
     let bucket = url.bucket.as_str();
     let built: object_store::Result<Arc<dyn ObjectStore>> = match url.service {
         ObjectService::S3 => {
-            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(read_s3_retries()?);
+            let builder = AmazonS3Builder::from_env().with_http_connector(https).with_retry(s3_retries()?);
             // Objects are deleted one by one, and not every S3 server has the request that deletes several.
             let builder = builder.with_disable_bulk_delete(true);
             builder.with_bucket_name(bucket).build().map(|store| Arc::new(store) as _)
@@ -313,7 +309,7 @@ fn build_bucket_client(url: &ObjectUrl) -> Result<Arc<dyn ObjectStore>> {
         }
     };
     built.map_err(|error| {
-        let (reason, credentials) = (innermost_message(&error), url.service.credential_variables());
+        let (reason, credentials) = (root_cause(&error), url.service.credential_variables());
         Error::invalid_argument(format!("{url}: {reason}; check {credentials} in the environment"))
     })
 }
@@ -338,7 +334,7 @@ mod tests {
     fn splits_a_body_into_small_frames() {
         let body: Vec<u8> = (0..=250).cycle().take(2 * MAX_FRAME_LEN + 1).collect();
 
-        let frames = split_into_frames(body.clone());
+        let frames = into_frames(body.clone());
 
         assert_eq!(frames.iter().map(Bytes::len).collect::<Vec<_>>(), [MAX_FRAME_LEN, MAX_FRAME_LEN, 1]);
         assert_eq!(Bytes::from(frames), body);

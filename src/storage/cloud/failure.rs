@@ -4,9 +4,9 @@ use std::io;
 
 use object_store::client::{HttpError, HttpErrorKind};
 
-use super::http::NoMetadataServiceError;
+use super::http::NoMetadataService;
 use super::url::ObjectUrl;
-use crate::base::error::{Error, innermost_message};
+use crate::base::error::{Error, root_cause};
 
 /// Returns a function for `map_err`. It converts an error of an object store to an [`Error`] that contains the failed
 /// action, for example `reading`, and the URL.
@@ -15,20 +15,16 @@ pub(super) fn error_while(
     url: &ObjectUrl,
 ) -> impl FnOnce(object_store::Error) -> Error + use<> {
     let url = url.clone();
-    move |error| Error::Io {
-        action: failed_action,
-        path: url.to_path(),
-        source: convert_to_io_error_with_advice(&error, &url),
-    }
+    move |error| Error::Io { action: failed_action, path: url.to_path(), source: to_io_error(&error, &url) }
 }
 
 /// Creates the error for a request that failed on this machine, for example because it was cancelled.
-pub(super) fn aborted_request_error(reason: &'static str) -> object_store::Error {
+pub(super) fn aborted(reason: &'static str) -> object_store::Error {
     object_store::Error::Generic { store: "client", source: format!("the request was aborted: {reason}").into() }
 }
 
 /// Creates the error for an answer whose body was cut on its way.
-pub(super) fn wrong_length_error() -> object_store::Error {
+pub(super) fn wrong_length() -> object_store::Error {
     let source = "the store sent only a part of the requested bytes; try again".into();
     object_store::Error::Generic { store: "client", source }
 }
@@ -36,34 +32,34 @@ pub(super) fn wrong_length_error() -> object_store::Error {
 /// The store has rejected a session token. The field is the error code of the store.
 #[derive(Debug, thiserror::Error)]
 #[error("the credentials have expired ({0}); get new ones")]
-struct ExpiredCredentialsError(String);
+struct ExpiredCredentials(String);
 
 /// Returns whether a request has failed because of expired credentials. A running process can't get new ones from its
 /// environment.
 pub fn has_expired_credentials(error: &Error) -> bool {
     let Error::Io { source, .. } = error else { return false };
-    source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<ExpiredCredentialsError>)
+    source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<ExpiredCredentials>)
 }
 
 /// Converts an error of an object store to an I/O error. Its message says what to change, and contains no secrets.
-pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: &ObjectUrl) -> io::Error {
+pub(super) fn to_io_error(error: &object_store::Error, url: &ObjectUrl) -> io::Error {
     use object_store::Error as StoreError;
     let answer = error.to_string();
-    let code = find_xml_element_text(&answer, "Code").unwrap_or_default();
+    let code = xml_text(&answer, "Code").unwrap_or_default();
     if matches!(code, "ExpiredToken" | "TokenRefreshRequired") {
-        return io::Error::new(io::ErrorKind::PermissionDenied, ExpiredCredentialsError(code.to_owned()));
+        return io::Error::new(io::ErrorKind::PermissionDenied, ExpiredCredentials(code.to_owned()));
     }
     let bucket = &url.bucket;
     let credentials = url.service.credential_variables();
     let endpoint = url.service.endpoint_variable();
-    let (kind, message) = if let Some(message) = explain_xml_error_code(code, url, &answer) {
+    let (kind, message) = if let Some(message) = explain_code(code, url, &answer) {
         message
-    } else if find_cause::<NoMetadataServiceError>(error).is_some() {
+    } else if find_cause::<NoMetadataService>(error).is_some() {
         (io::ErrorKind::PermissionDenied, format!("no credentials were found; set {credentials} in the environment"))
     } else if let Some(cause) = find_cause::<HttpError>(error) {
         let advice = format!("check the network and {endpoint}");
         let kind = if cause.kind() == HttpErrorKind::Timeout { io::ErrorKind::TimedOut } else { io::ErrorKind::Other };
-        (kind, format!("the store can't be reached: {}; {advice}", innermost_message(cause)))
+        (kind, format!("the store can't be reached: {}; {advice}", root_cause(cause)))
     } else {
         match error {
             StoreError::NotFound { .. } => (
@@ -81,7 +77,7 @@ pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: 
             StoreError::AlreadyExists { .. } => {
                 (io::ErrorKind::Other, "the store reports a conflict with another request; try again".to_owned())
             }
-            _ => (io::ErrorKind::Other, innermost_message(error)),
+            _ => (io::ErrorKind::Other, root_cause(error)),
         }
     };
     io::Error::new(kind, message)
@@ -89,7 +85,7 @@ pub(super) fn convert_to_io_error_with_advice(error: &object_store::Error, url: 
 
 /// Explains the error code in the XML answer of a store. Returns `None` if there is no code, or if the HTTP status of
 /// the answer says more.
-fn explain_xml_error_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(io::ErrorKind, String)> {
+fn explain_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(io::ErrorKind, String)> {
     let (bucket, credentials) = (&url.bucket, url.service.credential_variables());
     Some(match code {
         "" | "AccessDenied" | "AuthorizationFailure" | "NoSuchKey" | "BlobNotFound" | "PreconditionFailed" => {
@@ -118,12 +114,10 @@ fn explain_xml_error_code(code: &str, url: &ObjectUrl, answer: &str) -> Option<(
         }
         "InvalidRange" => (io::ErrorKind::Other, "the object is empty".to_owned()),
         "PermanentRedirect" | "AuthorizationHeaderMalformed" => {
-            let region = find_xml_element_text(answer, "Region").unwrap_or("its region");
+            let region = xml_text(answer, "Region").unwrap_or("its region");
             (io::ErrorKind::Other, format!("the bucket {bucket} is in another region; set AWS_REGION to {region}"))
         }
-        _ => {
-            (io::ErrorKind::Other, format!("{code}: {}", find_xml_element_text(answer, "Message").unwrap_or_default()))
-        }
+        _ => (io::ErrorKind::Other, format!("{code}: {}", xml_text(answer, "Message").unwrap_or_default())),
     })
 }
 
@@ -133,7 +127,7 @@ fn find_cause<'a, E: std::error::Error + 'static>(error: &'a (dyn std::error::Er
 }
 
 /// Returns the text of the first XML element `name` in `text`, which is the error message of a store.
-fn find_xml_element_text<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+fn xml_text<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     rest.split_once("</").map(|(content, _)| content)
 }

@@ -23,7 +23,7 @@ use object_store::client::{
 use reqwest::{Certificate, Client, Request, StatusCode};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
-use crate::base::error::{Error, Result, innermost_message};
+use crate::base::error::{Error, Result, root_cause};
 use crate::storage::disk::read_key_file;
 
 /// Time limit for opening a connection to an object store.
@@ -53,11 +53,11 @@ pub(super) struct HttpsClient {
 /// machines have no such service.
 #[derive(Debug, thiserror::Error)]
 #[error("this machine has no service for credentials")]
-pub(super) struct NoMetadataServiceError;
+pub(super) struct NoMetadataService;
 
 impl HttpsClient {
     /// Creates a client with the proxy and the CA certificates that the environment selects. Opens no connection.
-    pub(super) fn from_environment() -> Result<Self> {
+    pub(super) fn from_env() -> Result<Self> {
         // `install_default` only fails if a TLS provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut builder = Client::builder().http1_only().connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
@@ -70,8 +70,7 @@ impl HttpsClient {
             };
             builder = builder.tls_certs_only(certificates.ok_or_else(no_certificate)?);
         }
-        let https_error =
-            |error| Error::invalid_argument(format!("HTTPS can't be used: {}", innermost_message(&error)));
+        let https_error = |error| Error::invalid_argument(format!("HTTPS can't be used: {}", root_cause(&error)));
         Ok(Self {
             client: builder.build().map_err(https_error)?,
             metadata_client: Client::builder().no_proxy().build().map_err(https_error)?,
@@ -99,7 +98,7 @@ impl HttpService for HttpsClient {
                 let level = if is_transient { Level::Warn } else { Level::Debug };
                 log::log!(level, "{method} {target}: {status} after {seconds:.3} s");
             }
-            Err(error) => log::warn!("{method} {target} failed after {seconds:.3} s: {}", innermost_message(error)),
+            Err(error) => log::warn!("{method} {target} failed after {seconds:.3} s: {}", root_cause(error)),
         }
         answer
     }
@@ -128,15 +127,15 @@ impl HttpsClient {
         *request.headers_mut() = parts.headers;
         *request.body_mut() =
             Some(reqwest::Body::wrap(BodyWithStallTimer::new(body, identity, Arc::clone(&stall_timer))));
-        let answered = stall_timer.run_with_stall_timeout(client.execute(request)).await;
-        let answer = match answered.and_then(|answer| answer.map_err(convert_request_error)) {
+        let answered = stall_timer.watch(client.execute(request)).await;
+        let answer = match answered.and_then(|answer| answer.map_err(http_error)) {
             Ok(answer) if !is_for_metadata || answer.status().is_success() => answer,
             Err(error) if !is_for_metadata => return Err(error),
             // A request that fails with the kind `Unknown` is not sent again.
-            _ => return Err(HttpError::new(HttpErrorKind::Unknown, NoMetadataServiceError)),
+            _ => return Err(HttpError::new(HttpErrorKind::Unknown, NoMetadataService)),
         };
         let (mut parts, body) = http::Response::<reqwest::Body>::from(answer).into_parts();
-        let body = HttpResponseBody::new(BodyWithStallTimer::new(body, convert_request_error, stall_timer));
+        let body = HttpResponseBody::new(BodyWithStallTimer::new(body, http_error, stall_timer));
         if !matches!(parts.status, StatusCode::BAD_REQUEST | StatusCode::CONFLICT) {
             return Ok(HttpResponse::from_parts(parts, body));
         }
@@ -181,7 +180,7 @@ impl StallTimer {
     }
 
     /// Waits for the result of `work`. Returns an error if no byte is sent or received within the timeout.
-    async fn run_with_stall_timeout<T>(&self, work: impl Future<Output = T>) -> std::result::Result<T, HttpError> {
+    async fn watch<T>(&self, work: impl Future<Output = T>) -> std::result::Result<T, HttpError> {
         let mut work = std::pin::pin!(work);
         loop {
             let deadline = self.deadline();
@@ -240,7 +239,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for BodyWithStallTimer<B> {
 
 /// Converts an error of the crate `reqwest`. The crate `object_store` uses the new error kind to decide whether to send
 /// the request again.
-fn convert_request_error(error: reqwest::Error) -> HttpError {
+fn http_error(error: reqwest::Error) -> HttpError {
     let kind = if error.is_timeout() {
         HttpErrorKind::Timeout
     } else if error.is_connect() {

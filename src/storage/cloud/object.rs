@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bbolt::ReadAt;
 use bytes::Bytes;
 
-use super::client::{CancelOnDropRequest, ObjectClient};
-use super::failure::{aborted_request_error, convert_to_io_error_with_advice, error_while};
+use super::client::{ObjectClient, PendingRequest};
+use super::failure::{aborted, error_while, to_io_error};
 use super::remote::Remote;
 use super::url::ObjectUrl;
 use crate::base::error::Result;
@@ -31,8 +31,7 @@ const PARTS_KEPT: u64 = 4;
 /// An object in an object store that can be read at any offset. Several threads can read it at the same time.
 ///
 /// The start and the end of the object are kept in memory. Each read of another part is one request. To read the whole
-/// object, use [`ReadAt::clone_with_read_ahead`]. If the object is replaced while it is read, later reads return an
-/// error.
+/// object, use [`ReadAt::read_ahead`]. If the object is replaced while it is read, later reads return an error.
 pub struct ObjectSource {
     client: Arc<ObjectClient>,
     url: ObjectUrl,
@@ -49,7 +48,7 @@ pub struct ObjectSource {
 
 /// Part of an object, which was requested before it is needed. A thread that waits for the part holds its lock.
 enum ReadAheadPart {
-    Requested(CancelOnDropRequest<Bytes>),
+    Requested(PendingRequest<Bytes>),
     Complete(Bytes),
     Failed,
 }
@@ -59,12 +58,12 @@ impl ObjectSource {
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) with advice, for example for a missing bucket or a wrong key.
-    pub fn open_for_reading(Remote { url, client }: &Remote) -> Result<Self> {
-        url.fail_if_object_name_is_missing()?;
+    pub fn open(Remote { url, client }: &Remote) -> Result<Self> {
+        url.require_object()?;
         let client = Arc::clone(client);
         // The end is read with a second request, because not every store can read the last bytes of an object whose
         // length is unknown.
-        let answer = client.read_range_and_metadata(url, 0..EDGE_LEN);
+        let answer = client.read_range(url, 0..EDGE_LEN);
         let (start, metadata) = answer.map_err(error_while("reading", url))?;
         let mut source = Self {
             client,
@@ -78,18 +77,18 @@ impl ObjectSource {
         };
         let end_len = EDGE_LEN.min(source.len.saturating_sub(source.start.len() as u64));
         if end_len > 0 {
-            let end = source.start_reading(source.len - end_len..source.len).wait_for_result();
+            let end = source.start_reading(source.len - end_len..source.len).wait();
             source.end = end.map_err(error_while("reading", url))?;
         }
         Ok(source)
     }
 
-    fn start_reading(&self, range: std::ops::Range<u64>) -> CancelOnDropRequest<Bytes> {
-        self.client.start_reading_range(&self.url, range, self.e_tag.clone())
+    fn start_reading(&self, range: std::ops::Range<u64>) -> PendingRequest<Bytes> {
+        self.client.start_read(&self.url, range, self.e_tag.clone())
     }
 
     /// Returns `len` bytes at `offset` if they are at the start or at the end of the object.
-    fn get_cached_bytes(&self, offset: u64, len: usize) -> Option<&[u8]> {
+    fn cached(&self, offset: u64, len: usize) -> Option<&[u8]> {
         let end_offset = self.len - self.end.len() as u64;
         let (edge, edge_offset) = if offset >= end_offset { (&self.end, end_offset) } else { (&self.start, 0) };
         let start = usize::try_from(offset - edge_offset).ok()?;
@@ -97,18 +96,18 @@ impl ObjectSource {
     }
 
     /// Fills `buf` with the bytes that begin at `offset`, and requests the next parts of the object.
-    fn read_exact_and_request_next_parts(&self, mut buf: &mut [u8], mut offset: u64) -> object_store::Result<()> {
+    fn read_ahead_at(&self, mut buf: &mut [u8], mut offset: u64) -> object_store::Result<()> {
         while !buf.is_empty() {
-            let part = self.get_part_and_request_next_parts(offset / PART_LEN)?;
+            let part = self.part(offset / PART_LEN)?;
             let start = usize::try_from(offset % PART_LEN).unwrap_or(usize::MAX);
             let found = part.get(start..).filter(|found| !found.is_empty());
-            let found = found.ok_or_else(|| aborted_request_error("the store sent too few bytes"))?;
+            let found = found.ok_or_else(|| aborted("the store sent too few bytes"))?;
             offset += buf.write(found).unwrap_or_default() as u64;
         }
         Ok(())
     }
 
-    fn get_part_and_request_next_parts(&self, number: u64) -> object_store::Result<Bytes> {
+    fn part(&self, number: u64) -> object_store::Result<Bytes> {
         let part = {
             let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
             *parts = parts.split_off(&number.saturating_sub(PARTS_KEPT));
@@ -116,13 +115,13 @@ impl ObjectSource {
                 let request = || self.start_reading(number * PART_LEN..self.len.min((number + 1) * PART_LEN));
                 parts.entry(number).or_insert_with(|| Arc::new(Mutex::new(ReadAheadPart::Requested(request()))));
             }
-            parts.get(&number).cloned().ok_or_else(|| aborted_request_error("it is after the end of the object"))?
+            parts.get(&number).cloned().ok_or_else(|| aborted("it is after the end of the object"))?
         };
         let mut state = part.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = match mem::replace(&mut *state, ReadAheadPart::Failed) {
-            ReadAheadPart::Requested(request) => request.wait_for_result()?,
+            ReadAheadPart::Requested(request) => request.wait()?,
             ReadAheadPart::Complete(bytes) => bytes,
-            ReadAheadPart::Failed => return Err(aborted_request_error("another thread could not read this part")),
+            ReadAheadPart::Failed => return Err(aborted("another thread could not read this part")),
         };
         *state = ReadAheadPart::Complete(bytes.clone());
         Ok(bytes)
@@ -134,7 +133,7 @@ impl ReadAt for ObjectSource {
         self.len
     }
 
-    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+    fn read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
         Some(Arc::new(Self {
             client: Arc::clone(&self.client),
             url: self.url.clone(),
@@ -150,15 +149,15 @@ impl ReadAt for ObjectSource {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         let end = offset.checked_add(buf.len() as u64).filter(|end| *end <= self.len);
         let end = end.ok_or(io::ErrorKind::UnexpectedEof)?;
-        if let Some(cached) = self.get_cached_bytes(offset, buf.len()) {
+        if let Some(cached) = self.cached(offset, buf.len()) {
             buf.copy_from_slice(cached);
             return Ok(());
         }
-        let add_advice = |error| convert_to_io_error_with_advice(&error, &self.url);
+        let add_advice = |error| to_io_error(&error, &self.url);
         if self.reads_ahead {
-            return self.read_exact_and_request_next_parts(buf, offset).map_err(add_advice);
+            return self.read_ahead_at(buf, offset).map_err(add_advice);
         }
-        let bytes = self.start_reading(offset..end).wait_for_result().map_err(add_advice)?;
+        let bytes = self.start_reading(offset..end).wait().map_err(add_advice)?;
         if bytes.len() != buf.len() {
             return Err(io::Error::other("the store sent another number of bytes than requested"));
         }

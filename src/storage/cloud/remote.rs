@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::client::ObjectClient;
-use super::failure::{error_while, wrong_length_error};
+use super::failure::{error_while, wrong_length};
 use super::url::ObjectUrl;
 use crate::base::error::Result;
 use crate::storage::ListedFile;
@@ -59,24 +59,24 @@ impl Remote {
         if self.client.find_object(&self.url)?.is_some_and(|object| object.size == len) {
             return Ok(());
         }
-        Err(error_while("reading", &self.url)(wrong_length_error()))
+        Err(error_while("reading", &self.url)(wrong_length()))
     }
 
     /// Reads the first byte of the object.
     pub(in crate::storage) fn check_readable(&self) -> Result<()> {
-        let read = self.client.start_reading_range(&self.url, 0..1, None).wait_for_result();
+        let read = self.client.start_read(&self.url, 0..1, None).wait();
         read.map(drop).map_err(error_while("reading", &self.url))
     }
 
     /// Creates or replaces the object.
     pub(in crate::storage) fn write(&self, content: &[u8]) -> Result<()> {
-        self.client.create_or_replace_object(&self.url, content)
+        self.client.put(&self.url, content)
     }
 
     /// Deletes `name` below this prefix. A missing object is no error.
     pub(in crate::storage) fn delete(&self, name: &str) -> Result<()> {
         let url = self.url.join(name);
-        match self.client.start_deleting_object(&url).wait_for_result() {
+        match self.client.start_delete(&url).wait() {
             Err(object_store::Error::NotFound { .. }) if !self.is_listed(name)? => Ok(()),
             deleted => deleted.map_err(error_while("deleting", &url)),
         }

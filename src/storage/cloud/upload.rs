@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use object_store::{MultipartUpload, ObjectMeta};
 
-use super::client::{CancelOnDropRequest, ObjectClient, split_into_frames};
-use super::failure::{convert_to_io_error_with_advice, error_while};
+use super::client::{ObjectClient, PendingRequest, into_frames};
+use super::failure::{error_while, to_io_error};
 use super::remote::Remote;
 use super::url::ObjectUrl;
 use crate::base::error::{Error, Result};
-use crate::base::threads::run_despite_cancellation;
+use crate::base::threads::uncancellable;
 
 /// Length of an uploaded part in bytes. S3 allows 10,000 parts, so an object can have 80 GB.
 const PART_LEN: usize = 8 << 20;
@@ -39,7 +39,7 @@ pub struct ObjectUpload {
     multipart: Option<Box<dyn MultipartUpload>>,
     /// Bytes that were written, but not sent yet. They become the next part.
     next_part: Vec<u8>,
-    running_parts: VecDeque<CancelOnDropRequest<()>>,
+    running_parts: VecDeque<PendingRequest<()>>,
     len: u64,
 }
 
@@ -58,12 +58,12 @@ impl ObjectUpload {
     /// [`Error::ArchiveExists`] if the object exists; [`Error::InvalidArgument`] if `url` names only a bucket;
     /// [`Error::Io`].
     pub fn start_upload(Remote { url, client }: &Remote) -> Result<Self> {
-        url.fail_if_object_name_is_missing()?;
+        url.require_object()?;
         let client = Arc::clone(client);
-        let multipart = Some(client.start_multipart_upload(url)?);
+        let multipart = Some(client.start_upload(url)?);
         let (next_part, running_parts) = (Vec::with_capacity(PART_LEN), VecDeque::new());
         let upload = Self { client, url: url.clone(), multipart, next_part, running_parts, len: 0 };
-        upload.fail_if_object_exists()?;
+        upload.check_absent()?;
         Ok(upload)
     }
 
@@ -77,26 +77,26 @@ impl ObjectUpload {
     /// [`Error::ArchiveExists`] if another client has created the object in the meantime; [`Error::Io`] if a part can't
     /// be sent, or if the object can't be read back. If the store returns other data than was sent, the object is also
     /// deleted.
-    pub fn finish_and_check_upload(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
+    pub fn finish(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
         let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
         let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
-        let sent = self.start_sending_next_part().and_then(|()| self.wait_for_running_parts(0));
+        let sent = self.send_part().and_then(|()| self.wait_for_parts(0));
         sent.map_err(Error::io("writing", &self.url.to_path()))?;
         // Checks again that the object does not exist, because not every store checks this when it completes an object.
-        self.fail_if_object_exists()?;
+        self.check_absent()?;
         mark_commit_started()?;
-        run_despite_cancellation(|| self.complete_and_check_object(&expected_suffix))
+        uncancellable(|| self.complete(&expected_suffix))
     }
 
     /// Completes the object, and checks that it has the sent length and ends with `expected_suffix`. Returns its length
     /// in bytes.
-    fn complete_and_check_object(&mut self, expected_suffix: &[u8]) -> Result<u64> {
+    fn complete(&mut self, expected_suffix: &[u8]) -> Result<u64> {
         let Some(mut multipart) = self.multipart.take() else { return Ok(self.len) };
         let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
         let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
         let path = self.url.to_path();
-        match (self.compare_stored_object(expected_suffix, own_e_tag), completed) {
+        match (self.compare(expected_suffix, own_e_tag), completed) {
             // An error of `complete` is ignored, because the answer can be lost after the object was completed.
             (Ok(StoredObject::Correct), _) => Ok(self.len),
             (_, Err(error)) => {
@@ -106,7 +106,7 @@ impl ObjectUpload {
             // The object is not deleted, because the other backup may have reported success.
             (Ok(StoredObject::OfOtherUpload), _) => Err(Error::ArchiveExists { path }),
             (Ok(StoredObject::Damaged { len }), _) => {
-                self.client.start_deleting_object(&self.url).block_even_if_cancelled(CLEANUP_TIME);
+                self.client.start_delete(&self.url).wait_at_most(CLEANUP_TIME);
                 let message = format!(
                     "the store has {len} bytes of {}, or other data than was sent, so the file was deleted; try again, \
                      and check the server if this happens again",
@@ -125,18 +125,18 @@ impl ObjectUpload {
         }
     }
 
-    fn fail_if_object_exists(&self) -> Result<()> {
+    fn check_absent(&self) -> Result<()> {
         let exists = self.client.find_object(&self.url)?.is_some();
         if exists { Err(Error::ArchiveExists { path: self.url.to_path() }) } else { Ok(()) }
     }
 
     /// Compares the length and the end of the stored object with the sent data. An error says nothing about the object.
-    fn compare_stored_object(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<StoredObject> {
+    fn compare(&self, expected_suffix: &[u8], own_e_tag: Option<&str>) -> Result<StoredObject> {
         let not_found = || Error::io("checking", &self.url.to_path())(io::Error::other("the store does not find it"));
         let ObjectMeta { size, e_tag, .. } = self.client.find_object(&self.url)?.ok_or_else(not_found)?;
         if size == self.len && !expected_suffix.is_empty() {
             let range = self.len - expected_suffix.len() as u64..self.len;
-            let stored_suffix = self.client.start_reading_range(&self.url, range, e_tag.clone()).wait_for_result();
+            let stored_suffix = self.client.start_read(&self.url, range, e_tag.clone()).wait();
             if stored_suffix.map_err(error_while("checking", &self.url))? == expected_suffix {
                 return Ok(StoredObject::Correct);
             }
@@ -151,20 +151,20 @@ impl ObjectUpload {
 
     /// Starts to send the bytes in `next_part`, even if the part is not full. Waits first if too many parts are being
     /// sent.
-    fn start_sending_next_part(&mut self) -> io::Result<()> {
-        self.wait_for_running_parts(MAX_RUNNING_PARTS - 1)?;
+    fn send_part(&mut self) -> io::Result<()> {
+        self.wait_for_parts(MAX_RUNNING_PARTS - 1)?;
         let part = mem::replace(&mut self.next_part, Vec::with_capacity(PART_LEN));
         if let Some(multipart) = self.multipart.as_mut().filter(|_| !part.is_empty()) {
-            self.running_parts.push_back(self.client.start_request(multipart.put_part(split_into_frames(part))));
+            self.running_parts.push_back(self.client.start_request(multipart.put_part(into_frames(part))));
         }
         Ok(())
     }
 
     /// Waits while more than `max_running` parts are being sent.
-    fn wait_for_running_parts(&mut self, max_running: usize) -> io::Result<()> {
+    fn wait_for_parts(&mut self, max_running: usize) -> io::Result<()> {
         while self.running_parts.len() > max_running {
             let Some(oldest) = self.running_parts.pop_front() else { break };
-            oldest.wait_for_result().map_err(|error| convert_to_io_error_with_advice(&error, &self.url))?;
+            oldest.wait().map_err(|error| to_io_error(&error, &self.url))?;
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ impl ObjectUpload {
 impl Write for ObjectUpload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.next_part.len() == PART_LEN {
-            self.start_sending_next_part()?;
+            self.send_part()?;
         }
         let count = bytes.len().min(PART_LEN - self.next_part.len());
         self.next_part.extend_from_slice(bytes.get(..count).unwrap_or_default());
@@ -192,7 +192,7 @@ impl Drop for ObjectUpload {
         // Parts that are being sent are cancelled first. Otherwise the store could receive them after the abort.
         self.running_parts.clear();
         if let Some(mut multipart) = self.multipart.take() {
-            self.client.start_request(async move { multipart.abort().await }).block_even_if_cancelled(CLEANUP_TIME);
+            self.client.start_request(async move { multipart.abort().await }).wait_at_most(CLEANUP_TIME);
         }
     }
 }

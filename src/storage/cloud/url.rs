@@ -59,11 +59,11 @@ impl ObjectUrl {
     /// contain a secret.
     pub fn parse(path: &Path) -> Result<Option<Self>> {
         let text = path.to_str().unwrap_or_default();
-        let Some((scheme, rest)) = text.split_once(":/") else { return fail_if_url_is_misspelled(text).map(|()| None) };
+        let Some((scheme, rest)) = text.split_once(":/") else { return check_spelling(text).map(|()| None) };
         let known = SCHEMES.iter().find(|(known, _)| scheme.eq_ignore_ascii_case(known));
         let Some((scheme, service)) = known else {
             let is_url = rest.starts_with('/') && !scheme.is_empty() && scheme.bytes().all(is_scheme_byte);
-            return if is_url { Err(unknown_scheme_error(scheme)) } else { Ok(None) };
+            return if is_url { Err(unknown_scheme(scheme)) } else { Ok(None) };
         };
         let rest = rest.strip_prefix('/').unwrap_or(rest);
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -94,7 +94,7 @@ impl ObjectUrl {
     }
 
     /// Returns an error if the URL names a bucket, and no object in it.
-    pub(super) fn fail_if_object_name_is_missing(&self) -> Result<()> {
+    pub(super) fn require_object(&self) -> Result<()> {
         if self.key.is_empty() {
             return Err(Error::invalid_argument(format!("{self} is a bucket; add the name of a file")));
         }
@@ -134,7 +134,7 @@ fn is_scheme_byte(byte: u8) -> bool {
 }
 
 /// Returns an error for `s3:bucket/name` and `s3//bucket/name`. Otherwise a backup would create a local directory.
-fn fail_if_url_is_misspelled(path: &str) -> Result<()> {
+fn check_spelling(path: &str) -> Result<()> {
     for (scheme, _) in SCHEMES {
         let (start, rest) = path.split_at_checked(scheme.len()).unwrap_or_default();
         if start.eq_ignore_ascii_case(scheme) && (rest.starts_with(':') || rest.starts_with("//")) {
@@ -146,7 +146,7 @@ fn fail_if_url_is_misspelled(path: &str) -> Result<()> {
     Ok(())
 }
 
-fn unknown_scheme_error(scheme: &str) -> Error {
+fn unknown_scheme(scheme: &str) -> Error {
     let advice = match scheme.to_ascii_lowercase().as_str() {
         "http" | "https" => {
             "; for an S3 server, set AWS_ENDPOINT_URL to its address and write s3://BUCKET/NAME".to_owned()

@@ -8,9 +8,9 @@ use std::path::{self, Path, PathBuf};
 use rustix::process::geteuid;
 
 use super::pinned_dir::PinnedDir;
-use super::private_dir::remove_stale_temp_dirs;
-use super::proc_tables::{find_exclusive_flock_holder_pid, find_mount_point_at_or_below};
-use super::temp_files::{build_temp_name_prefix, is_temp_name, is_temp_name_with_tag};
+use super::private_dir::remove_stale_dirs;
+use super::proc_tables::{find_mount, flock_holder};
+use super::temp_files::{has_temp_tag, is_temp_name, temp_prefix};
 use crate::base::error::{Error, Result};
 
 /// The word `restore` in the name of a temporary directory, `.NAME.restore-RANDOM`.
@@ -47,18 +47,14 @@ impl DirDestination {
     /// [`Error::DataDirNotEmpty`] if `path` has content or is not a directory, or if the content can't be replaced
     /// because of a mounted file system. [`Error::Io`] if the user has no permission, and for a symbolic link that root
     /// must not follow.
-    pub fn check_dir_is_missing_or_empty(
-        path: &Path,
-        label_in_errors: &'static str,
-        may_replace_content: bool,
-    ) -> Result<Self> {
+    pub fn check(path: &Path, label_in_errors: &'static str, may_replace_content: bool) -> Result<Self> {
         let absolute_path = path::absolute(path).map_err(Error::io("accessing", path))?;
         let state = DestinationState::Missing;
         let mut destination = Self { requested_path: path.to_owned(), label_in_errors, absolute_path, state };
         let content = match PinnedDir::open(path) {
             Ok(existing) => {
                 existing.real_path().clone_into(&mut destination.absolute_path);
-                list_names_without_restore_leftovers(&existing)
+                list_content(&existing)
             }
             // An error without an OS error code means that `path` contains a symbolic link that root must not follow,
             // or that `/proc` is not mounted.
@@ -75,9 +71,9 @@ impl DirDestination {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 return Err(Error::io("opening", path)(error));
             }
-            _ => return Err(destination.not_an_empty_dir_error()),
+            _ => return Err(destination.not_empty()),
         };
-        destination.fail_if_old_dir_has_mount()?;
+        destination.check_mounts()?;
         Ok(destination)
     }
 
@@ -89,7 +85,7 @@ impl DirDestination {
 
     /// Returns true if the destination does not exist yet.
     #[must_use]
-    pub fn is_destination_missing(&self) -> bool {
+    pub fn is_missing(&self) -> bool {
         self.state == DestinationState::Missing
     }
 
@@ -100,28 +96,28 @@ impl DirDestination {
     }
 
     /// Returns the path of the parent directory of the destination, and the name of the destination in it.
-    pub(super) fn split_parent_and_name(&self) -> Result<(&Path, &OsStr)> {
+    pub(super) fn split(&self) -> Result<(&Path, &OsStr)> {
         self.absolute_path.parent().zip(self.absolute_path.file_name()).ok_or_else(|| {
             Error::invalid_argument(format!("\"{}\" does not name a directory", self.requested_path.display()))
         })
     }
 
     /// Returns the name prefix of the temporary directories for this destination.
-    pub(super) fn build_temp_dir_name_prefix(&self) -> OsString {
+    pub(super) fn temp_prefix(&self) -> OsString {
         match self.state {
             DestinationState::Empty => PREFIX_IN_EMPTY_DIR.into(),
-            _ => build_temp_name_prefix(self.absolute_path.file_name().unwrap_or_default(), RESTORE_TAG),
+            _ => temp_prefix(self.absolute_path.file_name().unwrap_or_default(), RESTORE_TAG),
         }
     }
 
     /// Returns an error if the old directory is a mount point or contains one, because the mounted file system would
     /// move with the old directory.
-    pub(super) fn fail_if_old_dir_has_mount(&self) -> Result<()> {
+    pub(super) fn check_mounts(&self) -> Result<()> {
         if !self.has_content() {
             return Ok(());
         }
-        let Some(mount_point) = find_mount_point_at_or_below(&self.absolute_path) else { return Ok(()) };
-        Err(self.data_dir_not_empty_error(&if mount_point == self.absolute_path {
+        let Some(mount_point) = find_mount(&self.absolute_path) else { return Ok(()) };
+        Err(self.refusal(&if mount_point == self.absolute_path {
             "is a mount point with content, and can't be replaced: move its content away and run the restore again"
                 .to_owned()
         } else {
@@ -135,15 +131,14 @@ impl DirDestination {
 
     /// Opens and locks the existing directory, so that two restores can't fill or replace it at the same time. Returns
     /// `None` if the destination does not exist.
-    pub(super) fn open_and_lock_dir_if_exists(&self) -> Result<Option<PinnedDir>> {
-        if self.is_destination_missing() {
+    pub(super) fn lock(&self) -> Result<Option<PinnedDir>> {
+        if self.is_missing() {
             return Ok(None);
         }
         let existing = PinnedDir::open(&self.absolute_path).map_err(Error::io("opening", &self.absolute_path))?;
         if matches!(existing.file().try_lock(), Err(TryLockError::WouldBlock)) {
             let path = self.absolute_path.clone();
-            let holder = find_exclusive_flock_holder_pid(existing.file())
-                .map_or("it".to_owned(), |pid| format!("process {pid}"));
+            let holder = flock_holder(existing.file()).map_or("it".to_owned(), |pid| format!("process {pid}"));
             let message = format!(
                 "another restore is replacing {}, or another program has locked it: wait until {holder} has finished",
                 path.display()
@@ -153,12 +148,12 @@ impl DirDestination {
         Ok(Some(existing))
     }
 
-    pub(super) fn not_an_empty_dir_error(&self) -> Error {
-        self.data_dir_not_empty_error("is not an empty directory")
+    pub(super) fn not_empty(&self) -> Error {
+        self.refusal("is not an empty directory")
     }
 
     /// Creates an error with the message `LABEL "PATH" MESSAGE_AFTER_PATH`.
-    fn data_dir_not_empty_error(&self, message_after_path: &str) -> Error {
+    fn refusal(&self, message_after_path: &str) -> Error {
         let message = format!("{} \"{}\" {message_after_path}", self.label_in_errors, self.requested_path.display());
         Error::DataDirNotEmpty { path: self.requested_path.clone(), message }
     }
@@ -167,20 +162,20 @@ impl DirDestination {
 /// Deletes the temporary directories that killed restores left in the existing directory `path`, and next to it.
 ///
 /// Both places are searched, because the killed restore may have created or filled the directory.
-pub fn remove_restore_leftovers(path: &Path) {
+pub fn remove_leftovers(path: &Path) {
     let Ok(dir) = PinnedDir::open(path) else { return };
     let owner = geteuid().as_raw();
-    remove_stale_temp_dirs(&dir, PREFIX_IN_EMPTY_DIR.as_ref(), owner);
+    remove_stale_dirs(&dir, PREFIX_IN_EMPTY_DIR.as_ref(), owner);
     if let Some((parent, name)) = dir.real_path().parent().zip(dir.real_path().file_name())
         && let Ok(parent) = PinnedDir::open(parent)
     {
-        remove_stale_temp_dirs(&parent, &build_temp_name_prefix(name, RESTORE_TAG), owner);
+        remove_stale_dirs(&parent, &temp_prefix(name, RESTORE_TAG), owner);
     }
 }
 
 /// Returns the sorted names of the files and directories in `directory`, without those that an unfinished restore left.
-pub fn list_names_without_restore_leftovers(directory: &PinnedDir) -> io::Result<Vec<OsString>> {
-    let mut names = directory.list_entry_names()?;
+pub fn list_content(directory: &PinnedDir) -> io::Result<Vec<OsString>> {
+    let mut names = directory.names()?;
     names.retain(|name| !name.as_encoded_bytes().starts_with(PREFIX_IN_EMPTY_DIR.as_bytes()));
     names.sort_unstable();
     Ok(names)
@@ -189,7 +184,6 @@ pub fn list_names_without_restore_leftovers(directory: &PinnedDir) -> io::Result
 /// Returns true if a part of `path` looks like the name of a temporary directory of a restore. The next restore to the
 /// same destination deletes such a directory.
 #[must_use]
-pub fn is_in_restore_temp_dir(path: &Path) -> bool {
-    path.iter()
-        .any(|name| is_temp_name(name, OsStr::new(PREFIX_IN_EMPTY_DIR)) || is_temp_name_with_tag(name, RESTORE_TAG))
+pub fn is_in_temp_dir(path: &Path) -> bool {
+    path.iter().any(|name| is_temp_name(name, OsStr::new(PREFIX_IN_EMPTY_DIR)) || has_temp_tag(name, RESTORE_TAG))
 }

@@ -31,17 +31,15 @@ mod staged_dir;
 mod sync;
 mod temp_files;
 
-pub use dir_destination::{
-    DirDestination, is_in_restore_temp_dir, list_names_without_restore_leftovers, remove_restore_leftovers,
-};
+pub use dir_destination::{DirDestination, is_in_temp_dir, list_content, remove_leftovers};
 pub use new_file::NewFile;
-pub use pinned_dir::{PinnedDir, open_regular_file_in, open_regular_file_unless_untrusted_symlink};
-pub use private_dir::create_dir_and_missing_parents;
-pub(crate) use proc_tables::find_exclusive_flock_holder_pid;
+pub use pinned_dir::{PinnedDir, open_in, open_trusted};
+pub use private_dir::create_all;
+pub(crate) use proc_tables::flock_holder;
 #[cfg(test)]
 pub(crate) use proc_tables::tests::rerun_test_with_mounted_dir;
 pub(crate) use small_file::read_at_most;
-pub use small_file::{FileContentAndAttributes, create_or_replace_file, read_key_file, read_small_file};
-pub use staged_dir::{OldDirDeletionError, StagedDir, is_old_dir_name};
-pub use sync::{WritebackWriter, run_while_repeatedly_syncing_file, sync_dir};
-pub use temp_files::{create_unnamed_file, read_free_bytes};
+pub use small_file::{SmallFile, read_key_file, read_small_file, replace_file};
+pub use staged_dir::{DeletionError, StagedDir, is_old_dir_name};
+pub use sync::{WritebackWriter, sync_dir, while_syncing};
+pub use temp_files::{create_unnamed, free_space};

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::pinned_dir::{PinnedDir, proc_fd_path};
 use super::sync::sync_dir;
-use super::temp_files::{create_and_lock_temp_file, remove_all_stale_temp_files, try_create_unnamed_file};
+use super::temp_files::{create_temp_file, remove_stale_files, try_unnamed};
 use crate::base::error::{Error, Result};
 
 /// The word `partial` in the name of a temporary file, `.NAME.partial-RANDOM`.
@@ -22,7 +22,7 @@ const PARTIAL_TAG: &str = "partial";
 /// While the file is written, it has no name (`O_TMPFILE`), so a killed process leaves nothing. If the file system
 /// doesn't support `O_TMPFILE`, or `/proc` isn't mounted, the file has the temporary name `.NAME.partial-RANDOM` in the
 /// same directory. The mode of the file is 0600. The file is deleted if the `NewFile` is dropped before
-/// [`NewFile::commit_without_overwriting`].
+/// [`NewFile::commit`].
 #[derive(Debug)]
 pub struct NewFile {
     file: File,
@@ -58,17 +58,14 @@ impl NewFile {
     /// # Errors
     /// [`Error::ArchiveExists`] if `path` exists, even as a broken symbolic link. [`Error::InvalidArgument`] if `path`
     /// has no file name. [`Error::Io`] if the directory is missing, or is not readable and writable.
-    pub fn create_uncommitted(path: &Path) -> Result<Self> {
-        Self::create_uncommitted_with(path, try_create_linkable_temp_file)
+    pub fn create(path: &Path) -> Result<Self> {
+        Self::create_with(path, try_linkable)
     }
 
-    /// Creates the new file like [`NewFile::create_uncommitted`], but with the function `create_unnamed_file`, which
-    /// returns `None` if the file system can't create files without a name.
-    fn create_uncommitted_with(
-        path: &Path,
-        create_unnamed_file: fn(&Path) -> io::Result<Option<File>>,
-    ) -> Result<Self> {
-        let (parent, name) = get_absolute_dir_and_file_name(path)?;
+    /// Creates the new file like [`NewFile::create`], but with the function `create_unnamed`, which returns `None` if
+    /// the file system can't create files without a name.
+    fn create_with(path: &Path, create_unnamed: fn(&Path) -> io::Result<Option<File>>) -> Result<Self> {
+        let (parent, name) = split_path(path)?;
         // Syncing the directory at the end needs read permission. The directory is opened now, so that a missing
         // permission is reported before the file is written.
         let directory = PinnedDir::open(&parent).map_err(Error::io("opening directory", &parent))?;
@@ -78,12 +75,12 @@ impl NewFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(Error::Io { action: "accessing", path: path.to_owned(), source }),
         }
-        let create = || match create_unnamed_file(&pinned)? {
+        let create = || match create_unnamed(&pinned)? {
             Some(file) => Ok((file, None)),
-            None => create_and_lock_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
+            None => create_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
         let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
-        remove_all_stale_temp_files(&pinned, PARTIAL_TAG, &name, &file);
+        remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
         let temporary = temp_path.map(|path| TempNameGuard { _directory: directory, path });
         Ok(Self { file, requested_path: path.to_owned(), parent, name, temporary })
     }
@@ -99,13 +96,13 @@ impl NewFile {
     /// # Errors
     /// [`Error::ArchiveExists`] if a file with this name was created in the meantime, [`Error::Io`] otherwise. After an
     /// error, neither the file nor its temporary file exists.
-    pub fn commit_without_overwriting(mut self) -> Result<()> {
+    pub fn commit(mut self) -> Result<()> {
         // The content is synced before the file gets its name. Otherwise a power failure could leave the name without
         // the content.
         self.sync_content()?;
         let directory = PinnedDir::open(&self.parent).map_err(Error::io("opening directory", &self.parent))?;
         let destination = directory.proc_fd_path().join(&self.name);
-        self.link_or_rename_to_destination(&destination).map_err(|source| match source.kind() {
+        self.publish(&destination).map_err(|source| match source.kind() {
             io::ErrorKind::AlreadyExists => Error::ArchiveExists { path: self.requested_path.clone() },
             _ => Error::Io { action: "creating", path: self.requested_path.clone(), source },
         })?;
@@ -125,7 +122,7 @@ impl NewFile {
     /// Gives the file the name `destination`. Returns an error if `destination` exists. The kernel checks and creates
     /// the name in one step, so another process can't create the same name in between. On file systems without hard
     /// links, the name belongs to an empty file for a moment.
-    fn link_or_rename_to_destination(&self, destination: &Path) -> io::Result<()> {
+    fn publish(&self, destination: &Path) -> io::Result<()> {
         let Some(temporary) = &self.temporary else {
             // `linkat` accepts a file descriptor only from root (`AT_EMPTY_PATH`), so the path of the file in
             // `/proc/self/fd` is used.
@@ -133,7 +130,7 @@ impl NewFile {
         };
         match linkat(CWD, &temporary.path, CWD, destination, AtFlags::empty()) {
             // `EPERM`, `ENOSYS` and `EOPNOTSUPP` mean that the file system has no hard links.
-            Err(Errno::PERM | Errno::NOSYS | Errno::OPNOTSUPP) => reserve_name_and_rename(&temporary.path, destination),
+            Err(Errno::PERM | Errno::NOSYS | Errno::OPNOTSUPP) => rename_reserved(&temporary.path, destination),
             linked => Ok(linked?),
         }
     }
@@ -143,7 +140,7 @@ impl NewFile {
 ///
 /// First creates an empty file at `destination`, because a rename alone could overwrite the file of another process. If
 /// this process is killed before the rename, the empty file and the temporary file stay.
-fn reserve_name_and_rename(temp_path: &Path, destination: &Path) -> io::Result<()> {
+fn rename_reserved(temp_path: &Path, destination: &Path) -> io::Result<()> {
     File::create_new(destination)?;
     fs::rename(temp_path, destination).inspect_err(|_| {
         let _ = fs::remove_file(destination);
@@ -152,12 +149,12 @@ fn reserve_name_and_rename(temp_path: &Path, destination: &Path) -> io::Result<(
 
 /// Creates a file without a name that can get a name later. Returns `None` if the file system doesn't support
 /// `O_TMPFILE`, or if `/proc` isn't mounted.
-fn try_create_linkable_temp_file(directory: &Path) -> io::Result<Option<File>> {
-    Ok(try_create_unnamed_file(directory)?.filter(|file| fs::symlink_metadata(proc_fd_path(file)).is_ok()))
+fn try_linkable(directory: &Path) -> io::Result<Option<File>> {
+    Ok(try_unnamed(directory)?.filter(|file| fs::symlink_metadata(proc_fd_path(file)).is_ok()))
 }
 
 /// Returns the absolute path of the directory that contains the file `path`, and the name of the file.
-pub(super) fn get_absolute_dir_and_file_name(path: &Path) -> Result<(PathBuf, OsString)> {
+pub(super) fn split_path(path: &Path) -> Result<(PathBuf, OsString)> {
     let bytes = path.as_os_str().as_bytes();
     let names_a_directory = bytes.ends_with(b"/") || bytes.ends_with(b"/.");
     match (path.file_name(), path.parent()) {
@@ -183,13 +180,13 @@ mod tests {
     use super::*;
 
     /// Both ways to create the file: without a name, and with a temporary name.
-    const WAYS: [Way; 2] = [try_create_linkable_temp_file, |_| Ok(None)];
+    const WAYS: [Way; 2] = [try_linkable, |_| Ok(None)];
 
     type Way = fn(&Path) -> io::Result<Option<File>>;
 
     /// Creates the file with a temporary name.
     fn create_named(path: &Path) -> NewFile {
-        NewFile::create_uncommitted_with(path, WAYS[1]).unwrap()
+        NewFile::create_with(path, WAYS[1]).unwrap()
     }
 
     fn read_entry_names(directory: &Path) -> Vec<OsString> {
@@ -203,12 +200,12 @@ mod tests {
         for (way, hidden) in WAYS.into_iter().zip([0, 1]) {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("x.tar.gz");
-            let new = NewFile::create_uncommitted_with(&path, way).unwrap();
+            let new = NewFile::create_with(&path, way).unwrap();
             new.file().write_all(b"content").unwrap();
 
             assert!(!path.exists());
             assert_eq!(hidden, read_entry_names(dir.path()).len());
-            new.commit_without_overwriting().unwrap();
+            new.commit().unwrap();
             assert_eq!(b"content", fs::read(&path).unwrap().as_slice());
             assert_eq!(0o600, fs::metadata(&path).unwrap().permissions().mode() & 0o777);
             assert_eq!(vec![OsString::from("x.tar.gz")], read_entry_names(dir.path()));
@@ -219,7 +216,7 @@ mod tests {
     fn a_drop_without_commit_leaves_no_file() {
         for way in WAYS {
             let dir = tempfile::tempdir().unwrap();
-            drop(NewFile::create_uncommitted_with(&dir.path().join("x"), way).unwrap());
+            drop(NewFile::create_with(&dir.path().join("x"), way).unwrap());
 
             assert!(read_entry_names(dir.path()).is_empty());
         }
@@ -231,13 +228,12 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let [asked, moved] = ["asked", "moved"].map(|name| dir.path().join(name));
             fs::create_dir(&asked).unwrap();
-            let [lost, kept] =
-                ["lost", "kept"].map(|name| NewFile::create_uncommitted_with(&asked.join(name), way).unwrap());
+            let [lost, kept] = ["lost", "kept"].map(|name| NewFile::create_with(&asked.join(name), way).unwrap());
             fs::rename(&asked, &moved).unwrap();
 
-            assert!(matches!(lost.commit_without_overwriting().unwrap_err(), Error::Io { .. }));
+            assert!(matches!(lost.commit().unwrap_err(), Error::Io { .. }));
             fs::create_dir(&asked).unwrap();
-            kept.commit_without_overwriting().unwrap();
+            kept.commit().unwrap();
             assert_eq!(vec![OsString::from("kept")], read_entry_names(&asked));
             assert_eq!(read_entry_names(&moved), [""; 0]);
         }
@@ -251,7 +247,7 @@ mod tests {
         symlink("nowhere", dir.path().join("dangling")).unwrap();
 
         for name in ["file", "directory", "dangling", "directory/"] {
-            let error = NewFile::create_uncommitted(&dir.path().join(name)).unwrap_err();
+            let error = NewFile::create(&dir.path().join(name)).unwrap_err();
             assert!(matches!(error, Error::ArchiveExists { .. }), "{name}: {error}");
         }
         assert_eq!(3, read_entry_names(dir.path()).len());
@@ -268,12 +264,12 @@ mod tests {
         for (way, (what, rival)) in WAYS.into_iter().flat_map(|way| rivals.map(|rival| (way, rival))) {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("x");
-            let new = NewFile::create_uncommitted_with(&path, way).unwrap();
+            let new = NewFile::create_with(&path, way).unwrap();
             new.file().write_all(b"ours").unwrap();
             rival(&path);
             let before = fs::symlink_metadata(&path).unwrap();
 
-            let error = new.commit_without_overwriting().unwrap_err();
+            let error = new.commit().unwrap_err();
             assert!(matches!(error, Error::ArchiveExists { .. }), "{what}: {error}");
             assert_eq!(before.file_type(), fs::symlink_metadata(&path).unwrap().file_type(), "{what}");
             assert_eq!(vec![OsString::from("x")], read_entry_names(dir.path()), "{what}");
@@ -286,9 +282,9 @@ mod tests {
         let [first, second, destination] = ["first", "second", "x"].map(|name| dir.path().join(name));
         fs::write(&first, b"first").unwrap();
         fs::write(&second, b"second").unwrap();
-        reserve_name_and_rename(&first, &destination).unwrap();
+        rename_reserved(&first, &destination).unwrap();
 
-        let refused = reserve_name_and_rename(&second, &destination).unwrap_err();
+        let refused = rename_reserved(&second, &destination).unwrap_err();
 
         assert_eq!(io::ErrorKind::AlreadyExists, refused.kind());
         assert_eq!(b"first", fs::read(&destination).unwrap().as_slice());
@@ -300,13 +296,13 @@ mod tests {
         for (way, hidden) in WAYS.into_iter().zip([0, 2]) {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("x");
-            let [first, second] = [0; 2].map(|_| NewFile::create_uncommitted_with(&path, way).unwrap());
+            let [first, second] = [0; 2].map(|_| NewFile::create_with(&path, way).unwrap());
             assert_eq!(hidden, read_entry_names(dir.path()).len(), "the temporary file of a running process must stay");
             first.file().write_all(b"first").unwrap();
             second.file().write_all(b"second").unwrap();
-            first.commit_without_overwriting().unwrap();
+            first.commit().unwrap();
 
-            assert!(matches!(second.commit_without_overwriting().unwrap_err(), Error::ArchiveExists { .. }));
+            assert!(matches!(second.commit().unwrap_err(), Error::ArchiveExists { .. }));
             assert_eq!(b"first", fs::read(&path).unwrap().as_slice());
             assert_eq!(1, read_entry_names(dir.path()).len());
         }
@@ -332,7 +328,7 @@ mod tests {
                 // On tmpfs an unlocked file must also be old to count as stale.
                 file.set_modified(SystemTime::now() - 2 * MIN_IDLE_TIME).unwrap();
             }
-            drop(NewFile::create_uncommitted_with(&dir.path().join("x"), way).unwrap());
+            drop(NewFile::create_with(&dir.path().join("x"), way).unwrap());
 
             assert_eq!(before, read_entry_names(dir.path()));
             drop(live);
@@ -348,7 +344,7 @@ mod tests {
     fn the_next_run_removes_the_temporary_file_of_a_killed_process() {
         if let Some(path) = std::env::var_os(CHILD) {
             let way = WAYS[usize::from(path.as_bytes().ends_with(b"named"))];
-            let new = NewFile::create_uncommitted_with(Path::new(&path), way).unwrap();
+            let new = NewFile::create_with(Path::new(&path), way).unwrap();
             new.file().write_all(b"half").unwrap();
             std::io::stderr().write_all(b"ready\n").unwrap();
             // The parent process never writes to the pipe. If the parent ends, this process ends too.
@@ -368,14 +364,14 @@ mod tests {
                 .unwrap();
             let lines = BufReader::new(child.stderr.take().unwrap()).lines();
             assert!(lines.map_while(std::result::Result::ok).any(|line| line == "ready"));
-            drop(NewFile::create_uncommitted(&path).unwrap());
+            drop(NewFile::create(&path).unwrap());
             assert_eq!(hidden, read_entry_names(dir.path()).len(), "the temporary file of the running child stays");
             child.kill().unwrap();
             child.wait().unwrap();
 
             assert!(!path.exists());
             assert_eq!(hidden, read_entry_names(dir.path()).len());
-            NewFile::create_uncommitted(&path).unwrap().commit_without_overwriting().unwrap();
+            NewFile::create(&path).unwrap().commit().unwrap();
             assert_eq!(vec![OsString::from(name)], read_entry_names(dir.path()));
         }
     }
@@ -387,7 +383,7 @@ mod tests {
         fs::write(&file, b"").unwrap();
         // No user can create files in `/proc`, not even root.
         for parent in [dir.path().join("missing"), file.clone(), file.join("below"), PathBuf::from("/proc/self")] {
-            let error = NewFile::create_uncommitted(&parent.join("x.tar.gz")).unwrap_err();
+            let error = NewFile::create(&parent.join("x.tar.gz")).unwrap_err();
             let Error::Io { path, .. } = &error else { panic!("{}: {error}", parent.display()) };
             assert_eq!(&parent, path);
         }
@@ -397,24 +393,21 @@ mod tests {
     #[test]
     fn rejects_paths_without_a_file_name() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(matches!(NewFile::create_uncommitted(Path::new("")).unwrap_err(), Error::InvalidArgument { .. }));
-        assert!(matches!(NewFile::create_uncommitted(Path::new("/")).unwrap_err(), Error::ArchiveExists { .. }));
-        assert!(matches!(
-            NewFile::create_uncommitted(&dir.path().join("..")).unwrap_err(),
-            Error::ArchiveExists { .. }
-        ));
+        assert!(matches!(NewFile::create(Path::new("")).unwrap_err(), Error::InvalidArgument { .. }));
+        assert!(matches!(NewFile::create(Path::new("/")).unwrap_err(), Error::ArchiveExists { .. }));
+        assert!(matches!(NewFile::create(&dir.path().join("..")).unwrap_err(), Error::ArchiveExists { .. }));
         for name in ["new/", "new/."] {
-            let error = NewFile::create_uncommitted(&dir.path().join(name)).unwrap_err();
+            let error = NewFile::create(&dir.path().join(name)).unwrap_err();
             assert!(matches!(error, Error::InvalidArgument { .. }), "{name}: {error}");
         }
     }
 
     #[test]
     fn resolves_relative_paths_in_the_working_directory() {
-        let (parent, name) = get_absolute_dir_and_file_name(Path::new("x.tar.gz")).unwrap();
+        let (parent, name) = split_path(Path::new("x.tar.gz")).unwrap();
         assert_eq!(std::env::current_dir().unwrap(), parent.components().as_path());
         assert_eq!("x.tar.gz", name);
-        let (parent, _) = get_absolute_dir_and_file_name(Path::new("a/../x.tar.gz")).unwrap();
+        let (parent, _) = split_path(Path::new("a/../x.tar.gz")).unwrap();
         assert_eq!(std::env::current_dir().unwrap().join("a/.."), parent);
     }
 
@@ -423,11 +416,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for name in [b"\xff\xfe.tar.gz".to_vec(), vec![b'n'; 255], [[b'n'; 254].as_slice(), b"m"].concat()] {
             let path = dir.path().join(OsStr::from_bytes(&name));
-            NewFile::create_uncommitted(&path).unwrap().commit_without_overwriting().unwrap();
+            NewFile::create(&path).unwrap().commit().unwrap();
             assert!(path.is_file());
         }
         assert_eq!(3, read_entry_names(dir.path()).len());
-        let error = NewFile::create_uncommitted(&dir.path().join("n".repeat(256))).unwrap_err();
+        let error = NewFile::create(&dir.path().join("n".repeat(256))).unwrap_err();
         assert!(matches!(error, Error::Io { .. }), "{error}");
     }
 }

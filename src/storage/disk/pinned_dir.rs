@@ -8,8 +8,7 @@
 //!    `PinnedDir` is dropped, even if the directory is renamed. The original path is not resolved again. Such a path
 //!    needs `/proc`, so root can't open a `PinnedDir` if `/proc` is not mounted.
 //! 2. While a path is resolved, root follows a symbolic link only if root owns it.
-//! 3. [`open_regular_file_unless_untrusted_symlink`] opens only regular files, and never waits for the other end of a
-//!    pipe.
+//! 3. [`open_trusted`] opens only regular files, and never waits for the other end of a pipe.
 //! 4. A new directory is built in a private directory: it has the mode 0700 and belongs to root (`private_dir.rs`). No
 //!    other user has access to the new files until the directory is moved to its destination.
 //! 5. Files and directories are renamed and deleted by their names in open directories. Before root deletes a directory
@@ -81,7 +80,7 @@ impl PinnedDir {
                 "/proc is not mounted, and root needs it to open files safely: run 'mount -t proc proc /proc'";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
         }
-        let ResolvedPath { parent, name, real_path } = resolve_path_and_open_parent(path)?;
+        let ResolvedPath { parent, name, real_path } = resolve(path)?;
         Ok(Self { directory: open_subdir(&parent, &name)?, real_path })
     }
 
@@ -92,7 +91,7 @@ impl PinnedDir {
     }
 
     /// Returns the names of the files and directories in this directory.
-    pub fn list_entry_names(&self) -> io::Result<Vec<OsString>> {
+    pub fn names(&self) -> io::Result<Vec<OsString>> {
         let names = Dir::read_from(self)?.map(|entry| Ok(OsString::from_vec(entry?.file_name().to_bytes().to_vec())));
         let names = names.filter(|name| !matches!(name, Ok(name) if name == "." || name == ".."));
         names.collect()
@@ -100,7 +99,7 @@ impl PinnedDir {
 
     /// Deletes the subdirectory `subdir` if it is empty. The subdirectory is found by its name, so if another directory
     /// has this name now, that one is deleted. Errors are ignored.
-    pub(super) fn remove_subdir_if_empty(&self, subdir: &Self) {
+    pub(super) fn remove_empty(&self, subdir: &Self) {
         let _ = unlinkat(self, subdir.real_path.file_name().unwrap_or_default(), AtFlags::REMOVEDIR);
     }
 
@@ -125,7 +124,7 @@ impl PinnedDir {
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`], or the error of the system call.
-    pub fn fail_if_moved_or_replaced(&self) -> io::Result<()> {
+    pub fn check_in_place(&self) -> io::Result<()> {
         let (there, here) = (Self::open(&self.real_path)?.directory.metadata()?, self.directory.metadata()?);
         if (there.dev(), there.ino()) == (here.dev(), here.ino()) {
             return Ok(());
@@ -158,31 +157,31 @@ pub(super) fn proc_fd_path(file: &File) -> PathBuf {
 /// # Errors
 /// [`io::ErrorKind::InvalidInput`] if it isn't a regular file, [`io::ErrorKind::PermissionDenied`] for a symbolic link
 /// that root must not follow, or the error of the system call.
-pub fn open_regular_file_unless_untrusted_symlink(path: &Path) -> io::Result<File> {
-    fail_unless_regular_file(open_unless_foreign_symlink(path, READ_FLAGS, Mode::empty())?)
+pub fn open_trusted(path: &Path) -> io::Result<File> {
+    require_regular(open_guarded(path, READ_FLAGS, Mode::empty())?)
 }
 
 /// Opens the regular file `name` in `directory` for reading. Returns an error if `name` is a symbolic link.
-pub fn open_regular_file_in(directory: impl AsFd, name: &OsStr) -> io::Result<File> {
-    fail_unless_regular_file(openat(directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty())?.into())
+pub fn open_in(directory: impl AsFd, name: &OsStr) -> io::Result<File> {
+    require_regular(openat(directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty())?.into())
 }
 
 /// Opens `path` like the system call `open`. If this process runs as the root user, it follows only symbolic links that
 /// the root user owns.
-pub(super) fn open_unless_foreign_symlink(path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
+pub(super) fn open_guarded(path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
     // If this process is not root, it opens `path` directly, because it may have no access to the parents of the
     // working directory. An empty path is opened directly too, so that the kernel rejects it.
     if !geteuid().is_root() || path.as_os_str().is_empty() {
         return Ok(openat(CWD, path, flags, mode)?.into());
     }
-    let ResolvedPath { parent, name, .. } = resolve_path_and_open_parent(path)?;
+    let ResolvedPath { parent, name, .. } = resolve(path)?;
     // If the path ends with a link in `/proc`, the kernel follows this link. That is safe, because no user can replace
     // the link. It is necessary, because the link can lead to a file without a name.
     let flags = if is_in_proc(&parent)? { flags } else { flags | OFlags::NOFOLLOW };
     Ok(openat(&parent, &name, flags, mode)?.into())
 }
 
-fn fail_unless_regular_file(file: File) -> io::Result<File> {
+fn require_regular(file: File) -> io::Result<File> {
     if file.metadata()?.is_file() {
         Ok(file)
     } else {
@@ -205,8 +204,8 @@ struct ResolvedPath {
 
 /// Resolves the symbolic links in `path`. Returns an error if root would follow a symbolic link that belongs to another
 /// user.
-fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPath> {
-    let mut rest = split_into_names_last_first(&absolute(path)?);
+fn resolve(path: &Path) -> io::Result<ResolvedPath> {
+    let mut rest = name_stack(&absolute(path)?);
     let mut directory = open_root_dir()?;
     let mut real_path = PathBuf::from("/");
     let mut links = 0;
@@ -245,7 +244,7 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPath> {
         // The link `/proc/self` is followed even if its owner is not user id 0. It belongs to the host's root user,
         // which has a different user id inside a container with a user namespace.
         if geteuid().is_root() && status.st_uid != 0 && !(is_proc_link && name == "self") {
-            return Err(foreign_symlink_error(&real_path.join(&name), status.st_uid));
+            return Err(foreign_link(&real_path.join(&name), status.st_uid));
         }
         let target = PathBuf::from(OsString::from_vec(readlinkat(&found, "", Vec::new())?.into_bytes()));
         if is_proc_link {
@@ -264,13 +263,13 @@ fn resolve_path_and_open_parent(path: &Path) -> io::Result<ResolvedPath> {
             directory = open_root_dir()?;
             real_path = PathBuf::from("/");
         }
-        rest.extend(split_into_names_last_first(&target));
+        rest.extend(name_stack(&target));
     }
     Ok(ResolvedPath { parent: directory, name: ".".into(), real_path })
 }
 
 /// Splits `path` into its names, the last name first.
-fn split_into_names_last_first(path: &Path) -> Vec<OsString> {
+fn name_stack(path: &Path) -> Vec<OsString> {
     let names = path.components().rev();
     let names = names.filter(|component| matches!(component, Component::Normal(_) | Component::ParentDir));
     names.map(|component| component.as_os_str().to_owned()).collect()
@@ -285,7 +284,7 @@ fn open_subdir(parent: impl AsFd, name: &OsStr) -> io::Result<File> {
     Ok(openat(parent, name, flags, Mode::empty())?.into())
 }
 
-fn foreign_symlink_error(path: &Path, link_owner: u32) -> io::Error {
+fn foreign_link(path: &Path, link_owner: u32) -> io::Error {
     let message = format!(
         "{} is a symbolic link of user {link_owner}, and root does not follow links of other users: use the path it \
          points to",
@@ -314,8 +313,8 @@ mod tests {
         fs::write(pinned.proc_fd_path().join("file"), b"").unwrap();
 
         assert!(new.join("file").exists() && !old.join("file").exists());
-        assert!(open_regular_file_unless_untrusted_symlink(&pinned.proc_fd_path().join("file")).is_ok());
-        assert_eq!(PinnedDir::open(&pinned.proc_fd_path()).unwrap().list_entry_names().unwrap(), ["file"]);
+        assert!(open_trusted(&pinned.proc_fd_path().join("file")).is_ok());
+        assert_eq!(PinnedDir::open(&pinned.proc_fd_path()).unwrap().names().unwrap(), ["file"]);
     }
 
     #[test]
@@ -328,7 +327,7 @@ mod tests {
         symlink(top.join("relative"), top.join("absolute")).unwrap();
         symlink("loop", top.join("loop")).unwrap();
 
-        let resolve = |path: &Path| resolve_path_and_open_parent(path).map(|resolved| resolved.real_path);
+        let resolve = |path: &Path| resolve(path).map(|resolved| resolved.real_path);
         for path in ["a", "a/b", "a/b/..", "relative", "absolute", "absolute/../b", "absolute/../file", "."] {
             let path = top.join(path);
             assert_eq!(resolve(&path).unwrap(), path.canonicalize().unwrap(), "{}", path.display());
@@ -348,17 +347,9 @@ mod tests {
         rustix::fs::mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
 
         for path in [&pipe, dir.path(), Path::new("/dev/zero")] {
-            assert_eq!(
-                open_regular_file_unless_untrusted_symlink(path).unwrap_err().kind(),
-                io::ErrorKind::InvalidInput,
-                "{}",
-                path.display()
-            );
+            assert_eq!(open_trusted(path).unwrap_err().kind(), io::ErrorKind::InvalidInput, "{}", path.display());
         }
-        assert_eq!(
-            open_regular_file_unless_untrusted_symlink(&dir.path().join("missing")).unwrap_err().kind(),
-            io::ErrorKind::NotFound
-        );
+        assert_eq!(open_trusted(&dir.path().join("missing")).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 
     #[test]
@@ -372,7 +363,7 @@ mod tests {
         symlink(&path, &link).unwrap();
 
         for path in [path, link] {
-            assert_eq!(open_regular_file_unless_untrusted_symlink(&path).unwrap().metadata().unwrap().len(), 7);
+            assert_eq!(open_trusted(&path).unwrap().metadata().unwrap().len(), 7);
         }
     }
 
@@ -385,13 +376,10 @@ mod tests {
         fs::write(dir.path().join("file"), b"").unwrap();
         let link = dir.path().join("link");
         symlink("file", &link).unwrap();
-        assert!(open_regular_file_unless_untrusted_symlink(&link).is_ok());
+        assert!(open_trusted(&link).is_ok());
 
         lchown(&link, Some(65534), None).unwrap();
 
-        assert_eq!(
-            open_regular_file_unless_untrusted_symlink(&link).unwrap_err().kind(),
-            io::ErrorKind::PermissionDenied
-        );
+        assert_eq!(open_trusted(&link).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }
 }

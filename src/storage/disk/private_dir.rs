@@ -18,8 +18,8 @@ use rustix::fs::{AtFlags, Mode, fremovexattr, mkdirat, renameat, unlinkat};
 use rustix::io::Errno;
 
 use super::pinned_dir::PinnedDir;
-use super::sync::{OwnerIds, set_owner_if_given, sync_dir};
-use super::temp_files::{create_and_lock_at_temp_path, create_unnamed_file, generate_temp_name, is_temp_name};
+use super::sync::{OwnerIds, set_owner, sync_dir};
+use super::temp_files::{create_locked, create_unnamed, is_temp_name, temp_name};
 use crate::base::error::{Error, Result};
 
 /// Name of the only directory in a private temporary directory. A restore builds the new data directory there.
@@ -38,10 +38,10 @@ fn create_private_dir(parent: &PinnedDir, name: &OsStr) -> io::Result<PinnedDir>
     let created = parent.open_dir(name)?;
     // A test file is created to find out which owner this process's files get, and whether the file system supports
     // permissions. On some network file systems, files that the root user creates get a different owner.
-    let (found, own_file) = (created.file().metadata()?, create_unnamed_file(&parent.proc_fd_path())?.metadata()?);
+    let (found, own_file) = (created.file().metadata()?, create_unnamed(&parent.proc_fd_path())?.metadata()?);
     let has_permissions = own_file.mode() & FOREIGN_PERMISSIONS == 0;
     let is_accessible_to_others = has_permissions && found.mode() & FOREIGN_PERMISSIONS != 0;
-    if found.uid() != own_file.uid() || is_accessible_to_others || !created.list_entry_names()?.is_empty() {
+    if found.uid() != own_file.uid() || is_accessible_to_others || !created.names()?.is_empty() {
         let message = "another process replaced or filled the new directory while it was created";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
     }
@@ -62,10 +62,10 @@ pub(super) struct PrivateTempDir {
 /// Creates a private temporary directory in `parent`. Its name is `prefix` and a random number.
 ///
 /// Deletes the temporary directories with the same prefix that killed processes left.
-pub(super) fn create_private_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<PrivateTempDir> {
+pub(super) fn create_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<PrivateTempDir> {
     let create = |path: &Path| create_private_dir(parent, path.file_name().unwrap_or_default());
-    let (_, outer_dir) = create_and_lock_at_temp_path(&parent.proc_fd_path(), prefix, create)?;
-    remove_stale_temp_dirs(parent, prefix, outer_dir.file().metadata()?.uid());
+    let (_, outer_dir) = create_locked(&parent.proc_fd_path(), prefix, create)?;
+    remove_stale_dirs(parent, prefix, outer_dir.file().metadata()?.uid());
     let inner_dir = create_private_dir(&outer_dir, INNER_DIR.as_ref())?;
     // The lock stays on the inner directory when it becomes the new data directory. On a file system without locks, the
     // error is ignored.
@@ -76,25 +76,25 @@ pub(super) fn create_private_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io:
 /// Deletes the private temporary directories of `owner` with this `prefix` that killed processes left in `parent`.
 ///
 /// Errors are ignored, because a stale directory does not prevent a restore.
-pub(super) fn remove_stale_temp_dirs(parent: &PinnedDir, prefix: &OsStr, owner: u32) {
-    for name in parent.list_entry_names().iter().flatten().filter(|name| is_temp_name(name, prefix)) {
-        let _ = remove_temp_dir_if_stale(parent, name, owner);
+pub(super) fn remove_stale_dirs(parent: &PinnedDir, prefix: &OsStr, owner: u32) {
+    for name in parent.names().iter().flatten().filter(|name| is_temp_name(name, prefix)) {
+        let _ = remove_stale_dir(parent, name, owner);
     }
 }
 
 /// Deletes the directory `name` in `parent` if it is a private temporary directory of `owner`, and if no process has
 /// locked it.
-fn remove_temp_dir_if_stale(parent: &PinnedDir, name: &OsStr, owner: u32) -> io::Result<()> {
+fn remove_stale_dir(parent: &PinnedDir, name: &OsStr, owner: u32) -> io::Result<()> {
     let found = parent.open_dir(name)?;
     if found.file().metadata()?.uid() != owner || found.file().try_lock().is_err() {
         return Ok(());
     }
-    if found.list_entry_names()? == [INNER_DIR] {
+    if found.names()? == [INNER_DIR] {
         let inner_dir = found.open_dir(INNER_DIR.as_ref())?;
-        remove_dir_content(&inner_dir, &|| true)?;
-        found.remove_subdir_if_empty(&inner_dir);
+        clear_dir(&inner_dir, &|| true)?;
+        found.remove_empty(&inner_dir);
     }
-    parent.remove_subdir_if_empty(&found);
+    parent.remove_empty(&found);
     Ok(())
 }
 
@@ -108,10 +108,10 @@ fn remove_temp_dir_if_stale(parent: &PinnedDir, name: &OsStr, owner: u32) -> io:
 /// # Errors
 /// [`io::ErrorKind::CrossesDevices`] if a file system is mounted in the tree, [`io::ErrorKind::Interrupted`] if the
 /// deletion was cancelled, or the error of the system call. Files that were already deleted stay deleted.
-pub(super) fn remove_dir_content(top: &PinnedDir, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
-    let mut pending = delete_files_and_move_subdirs(top, top, should_continue)?;
+pub(super) fn clear_dir(top: &PinnedDir, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
+    let mut pending = clear_level(top, top, should_continue)?;
     while let Some(name) = pending.pop() {
-        pending.extend(delete_files_and_move_subdirs(&top.open_dir(&name)?, top, should_continue)?);
+        pending.extend(clear_level(&top.open_dir(&name)?, top, should_continue)?);
         unlinkat(top, &name, AtFlags::REMOVEDIR)?;
     }
     Ok(())
@@ -119,13 +119,13 @@ pub(super) fn remove_dir_content(top: &PinnedDir, should_continue: &dyn Fn() -> 
 
 /// Deletes the files in `directory`, and moves its subdirectories into the directory `new_parent`. Returns the new
 /// random names of the subdirectories.
-fn delete_files_and_move_subdirs(
+fn clear_level(
     directory: &PinnedDir,
     new_parent: &PinnedDir,
     should_continue: &dyn Fn() -> bool,
 ) -> io::Result<Vec<OsString>> {
     let mut moved = Vec::new();
-    for name in directory.list_entry_names()? {
+    for name in directory.names()? {
         if !should_continue() {
             return Err(io::ErrorKind::Interrupted.into());
         }
@@ -139,7 +139,7 @@ fn delete_files_and_move_subdirs(
 
 /// Moves the subdirectory `name` of `directory` into `new_parent`. Returns its new random name.
 fn move_subdir(directory: &PinnedDir, name: &OsStr, new_parent: &PinnedDir) -> io::Result<OsString> {
-    let new_name = generate_temp_name(OsStr::new(".removed-"));
+    let new_name = temp_name(OsStr::new(".removed-"));
     match renameat(directory, name, new_parent, &new_name) {
         Err(Errno::BUSY | Errno::XDEV) => {
             let message = format!("it contains the mount point {}", name.display());
@@ -151,10 +151,10 @@ fn move_subdir(directory: &PinnedDir, name: &OsStr, new_parent: &PinnedDir) -> i
 
 /// Creates `directory` and its missing parent directories with mode 0700, and syncs them to disk. They are kept even if
 /// they stay empty.
-pub fn create_dir_and_missing_parents(directory: &Path) -> Result<()> {
+pub fn create_all(directory: &Path) -> Result<()> {
     let directory = absolute(directory).map_err(Error::io("creating directory", directory))?;
-    let mut created = CreatedParentsGuard::create_dir_and_missing_parents(&directory)?;
-    created.sync_parents_of_created_dirs()?;
+    let mut created = CreatedDirs::create_all(&directory)?;
+    created.sync()?;
     created.0.clear();
     Ok(())
 }
@@ -162,7 +162,7 @@ pub fn create_dir_and_missing_parents(directory: &Path) -> Result<()> {
 /// Parent directories that this process created, the outermost first. On drop, they are removed if they are still
 /// empty.
 #[derive(Debug, Default)]
-pub(super) struct CreatedParentsGuard(Vec<CreatedDir>);
+pub(super) struct CreatedDirs(Vec<CreatedDir>);
 
 /// A directory that this process created, with its open parent directory.
 #[derive(Debug)]
@@ -171,30 +171,30 @@ struct CreatedDir {
     directory: PinnedDir,
 }
 
-impl CreatedParentsGuard {
+impl CreatedDirs {
     /// Creates the directory at an absolute path and its missing parent directories with mode 0700. They are removed
     /// when the result is dropped, if they are still empty.
-    pub(super) fn create_dir_and_missing_parents(absolute_path: &Path) -> Result<Self> {
+    pub(super) fn create_all(absolute_path: &Path) -> Result<Self> {
         let mut created = Self::default();
         let ancestors: Vec<&Path> = absolute_path.ancestors().collect();
         for ancestor in ancestors.into_iter().rev() {
-            created.create_and_record_dir_if_missing(ancestor).map_err(Error::io("creating directory", ancestor))?;
+            created.ensure(ancestor).map_err(Error::io("creating directory", ancestor))?;
         }
         Ok(created)
     }
 
     /// Changes the owner of the created directories, unless `owner` is `None`.
-    pub(super) fn set_owner_of_created_dirs(&self, owner: Option<OwnerIds>) -> Result<()> {
+    pub(super) fn set_owner(&self, owner: Option<OwnerIds>) -> Result<()> {
         let mut directories = self.0.iter().map(|created| &created.directory);
-        directories.try_for_each(|directory| set_owner_if_given(directory.file(), directory.real_path(), owner))
+        directories.try_for_each(|directory| set_owner(directory.file(), directory.real_path(), owner))
     }
 
     /// Syncs the names of the created directories to disk.
-    pub(super) fn sync_parents_of_created_dirs(&self) -> Result<()> {
+    pub(super) fn sync(&self) -> Result<()> {
         self.0.iter().try_for_each(|created| sync_dir(&created.parent.proc_fd_path()))
     }
 
-    fn create_and_record_dir_if_missing(&mut self, path: &Path) -> io::Result<()> {
+    fn ensure(&mut self, path: &Path) -> io::Result<()> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
         // Only a missing directory is created. If the path exists but can't be opened, the caller gets this error when
         // it opens the directory.
@@ -212,10 +212,10 @@ impl CreatedParentsGuard {
     }
 }
 
-impl Drop for CreatedParentsGuard {
+impl Drop for CreatedDirs {
     fn drop(&mut self) {
         for CreatedDir { parent, directory } in self.0.iter().rev() {
-            parent.remove_subdir_if_empty(directory);
+            parent.remove_empty(directory);
         }
     }
 }
@@ -244,7 +244,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let top = create_tree(dir.path());
 
-        remove_dir_content(&PinnedDir::open(&top).unwrap(), &|| true).unwrap();
+        clear_dir(&PinnedDir::open(&top).unwrap(), &|| true).unwrap();
 
         assert_eq!(fs::read_dir(&top).unwrap().count(), 0);
         assert_eq!(fs::read(dir.path().join("precious")).unwrap(), b"kept");
@@ -260,7 +260,7 @@ mod tests {
             asked.get() < 3
         };
 
-        let error = remove_dir_content(&PinnedDir::open(&top).unwrap(), &twice).unwrap_err();
+        let error = clear_dir(&PinnedDir::open(&top).unwrap(), &twice).unwrap_err();
 
         assert_eq!((error.kind(), asked.get()), (io::ErrorKind::Interrupted, 3));
         assert!(fs::read_dir(&top).unwrap().next().is_some());
@@ -279,7 +279,7 @@ mod tests {
 
         // With this small stack, a recursive function would crash the test.
         let small_stack = thread::Builder::new().stack_size(LEVELS * 16);
-        small_stack.spawn(move || remove_dir_content(&top, &|| true)).unwrap().join().unwrap().unwrap();
+        small_stack.spawn(move || clear_dir(&top, &|| true)).unwrap().join().unwrap().unwrap();
 
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }

@@ -16,12 +16,12 @@ const MOUNT_POINT: usize = 4;
 /// Returns the path of a file system or bind mount that is mounted on `directory` or below it, if there is one.
 ///
 /// `directory` must be an absolute path without symbolic links.
-pub(super) fn find_mount_point_at_or_below(directory: &Path) -> Option<PathBuf> {
+pub(super) fn find_mount(directory: &Path) -> Option<PathBuf> {
     let mounted = fs::read(MOUNTINFO).unwrap_or_default();
-    parse_mount_points(&mounted).find(|point| point.starts_with(directory))
+    mount_points(&mounted).find(|point| point.starts_with(directory))
 }
 
-fn parse_mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
+fn mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
     let words =
         mountinfo.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(MOUNT_POINT));
     words.map(|word| PathBuf::from(OsString::from_vec(unescape_octal(word))))
@@ -46,8 +46,8 @@ fn unescape_octal(word: &[u8]) -> Vec<u8> {
 /// `None` if no process holds such a lock, or if the process is in another pid namespace.
 ///
 /// The function reads `/proc/locks`. It does not lock `file`, because that could delay an etcd server that is starting.
-pub(crate) fn find_exclusive_flock_holder_pid(file: &File) -> Option<u32> {
-    let file_id = read_file_id_for_proc_locks(file)?;
+pub(crate) fn flock_holder(file: &File) -> Option<u32> {
+    let file_id = lock_id(file)?;
     // If a lock is released between two reads, the kernel can skip the line of another lock. With an empty buffer, the
     // first read would return only one line.
     let mut locks = String::with_capacity(64 << 10);
@@ -63,7 +63,7 @@ pub(crate) fn find_exclusive_flock_holder_pid(file: &File) -> Option<u32> {
 ///
 /// The device number is read from the mount table, because `stat` returns another device number on btrfs and on overlay
 /// file systems.
-fn read_file_id_for_proc_locks(file: &File) -> Option<String> {
+fn lock_id(file: &File) -> Option<String> {
     let fd_info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
     let mount_id = fd_info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
     let mount_table = fs::read(MOUNTINFO).ok()?;
@@ -119,15 +119,15 @@ pub(crate) mod tests {
         let mountinfo = b"22 1 254:1 / / rw,relatime - ext4 /dev/vda1 rw\n\
                           40 22 0:33 / /var/lib/a\\040b\\134c rw shared:1 - tmpfs tmpfs rw\n";
 
-        let found: Vec<PathBuf> = parse_mount_points(mountinfo).collect();
+        let found: Vec<PathBuf> = mount_points(mountinfo).collect();
 
         assert_eq!(found, [PathBuf::from("/"), PathBuf::from("/var/lib/a b\\c")]);
     }
 
     #[test]
     fn finds_mounts_at_or_below_directory() {
-        assert!(find_mount_point_at_or_below(Path::new("/")).is_some());
-        assert_eq!(find_mount_point_at_or_below(Path::new("/nowhere")), None);
+        assert!(find_mount(Path::new("/")).is_some());
+        assert_eq!(find_mount(Path::new("/nowhere")), None);
     }
 
     #[test]
@@ -152,10 +152,10 @@ pub(crate) mod tests {
         let path = directory.join("db");
         let locked = File::create(&path).unwrap();
         let file = File::open(&path).unwrap();
-        assert_eq!(find_exclusive_flock_holder_pid(&file), None);
+        assert_eq!(flock_holder(&file), None);
         locked.lock_shared().unwrap();
-        assert_eq!(find_exclusive_flock_holder_pid(&file), None, "a reader's lock");
+        assert_eq!(flock_holder(&file), None, "a reader's lock");
         locked.lock().unwrap();
-        assert_eq!(find_exclusive_flock_holder_pid(&file), Some(std::process::id()));
+        assert_eq!(flock_holder(&file), Some(std::process::id()));
     }
 }

@@ -5,10 +5,10 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use super::new_file::get_absolute_dir_and_file_name;
-use super::pinned_dir::{PinnedDir, open_regular_file_unless_untrusted_symlink};
-use super::sync::{set_owner_if_given, sync_dir};
-use super::temp_files::{create_and_lock_temp_file, remove_all_stale_temp_files};
+use super::new_file::split_path;
+use super::pinned_dir::{PinnedDir, open_trusted};
+use super::sync::{set_owner, sync_dir};
+use super::temp_files::{create_temp_file, remove_stale_files};
 use crate::base::error::{Error, Result};
 
 /// Maximum size in bytes of a file that `read_small_file` accepts.
@@ -23,7 +23,7 @@ const TEMP_TAG: &str = "new";
 
 /// The content, permissions and owner of a file, as [`read_small_file`] returns them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FileContentAndAttributes {
+pub struct SmallFile {
     /// The bytes of the file.
     pub content: Vec<u8>,
     /// The permissions, without the setuid, setgid and sticky bits.
@@ -36,14 +36,14 @@ pub struct FileContentAndAttributes {
 ///
 /// # Errors
 /// [`Error::Io`] if the file can't be read or is larger.
-pub fn read_small_file(path: &Path) -> Result<FileContentAndAttributes> {
+pub fn read_small_file(path: &Path) -> Result<SmallFile> {
     let read = |file: File| {
         let metadata = file.metadata()?;
         let content = read_at_most(&file, MAX_LEN)?;
         let owner_ids = (metadata.uid(), metadata.gid());
-        Ok(FileContentAndAttributes { content, permissions: metadata.mode() & 0o777, owner_ids })
+        Ok(SmallFile { content, permissions: metadata.mode() & 0o777, owner_ids })
     };
-    open_regular_file_unless_untrusted_symlink(path).and_then(read).map_err(Error::io("reading", path))
+    open_trusted(path).and_then(read).map_err(Error::io("reading", path))
 }
 
 /// Reads a file with keys or certificates, of at most 16 MiB.
@@ -76,8 +76,8 @@ pub(crate) fn read_at_most(file: &File, max_len: u64) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// [`Error::Io`] if the file can't be written, or if `path` is a symbolic link, a directory or a device.
-pub fn create_or_replace_file(path: &Path, content: &[u8], mode: u32, owner_ids: Option<(u32, u32)>) -> Result<()> {
-    let (parent, name) = get_absolute_dir_and_file_name(path)?;
+pub fn replace_file(path: &Path, content: &[u8], mode: u32, owner_ids: Option<(u32, u32)>) -> Result<()> {
+    let (parent, name) = split_path(path)?;
     let directory = PinnedDir::open(&parent).map_err(Error::io("opening directory", &parent))?;
     let destination = directory.proc_fd_path().join(&name);
     if fs::symlink_metadata(&destination).is_ok_and(|found| !found.is_file()) {
@@ -85,11 +85,11 @@ pub fn create_or_replace_file(path: &Path, content: &[u8], mode: u32, owner_ids:
         return Err(Error::io("writing", path)(source));
     }
     let (temporary, mut file) =
-        create_and_lock_temp_file(&directory.proc_fd_path(), TEMP_TAG, &name).map_err(Error::io("creating", path))?;
-    remove_all_stale_temp_files(&directory.proc_fd_path(), TEMP_TAG, &name, &file);
+        create_temp_file(&directory.proc_fd_path(), TEMP_TAG, &name).map_err(Error::io("creating", path))?;
+    remove_stale_files(&directory.proc_fd_path(), TEMP_TAG, &name, &file);
     let mut write = || -> Result<()> {
         file.write_all(content).map_err(Error::io("writing", path))?;
-        set_owner_if_given(&file, path, owner_ids)?;
+        set_owner(&file, path, owner_ids)?;
         let finished = file.set_permissions(Permissions::from_mode(mode)).and_then(|()| file.sync_all());
         finished.and_then(|()| fs::rename(&temporary, &destination)).map_err(Error::io("writing", path))
     };
@@ -111,10 +111,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         for (content, mode, permissions) in [("one", 0o600, 0o600), ("two", 0o4644, 0o644)] {
-            create_or_replace_file(&path, content.as_bytes(), mode, None).unwrap();
+            replace_file(&path, content.as_bytes(), mode, None).unwrap();
             let found = path.metadata().unwrap();
             let (content, owner_ids) = (content.as_bytes().to_vec(), (found.uid(), found.gid()));
-            assert_eq!(read_small_file(&path).unwrap(), FileContentAndAttributes { content, permissions, owner_ids });
+            assert_eq!(read_small_file(&path).unwrap(), SmallFile { content, permissions, owner_ids });
             assert_eq!(found.mode() & 0o7777, mode);
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
@@ -128,7 +128,7 @@ mod tests {
         fs::create_dir(dir.path().join("directory")).unwrap();
 
         for name in ["link", "directory"] {
-            let error = create_or_replace_file(&dir.path().join(name), b"new", 0o600, None).unwrap_err();
+            let error = replace_file(&dir.path().join(name), b"new", 0o600, None).unwrap_err();
             assert!(error.to_string().contains("not a regular file"), "{error}");
         }
         assert_eq!(fs::read(dir.path().join("target")).unwrap(), b"kept");

@@ -10,14 +10,12 @@ use rustix::fs::{AtFlags, RenameFlags, renameat, renameat_with, statat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
-use super::dir_destination::{
-    DestinationState, DirDestination, list_names_without_restore_leftovers, remove_restore_leftovers,
-};
+use super::dir_destination::{DestinationState, DirDestination, list_content, remove_leftovers};
 use super::pinned_dir::PinnedDir;
-use super::private_dir::{CreatedParentsGuard, INNER_DIR, create_private_temp_dir, remove_dir_content};
-use super::proc_tables::find_mount_point_at_or_below;
-use super::sync::{OwnerIds, set_owner_and_sync_tree, set_owner_if_given, sync_dir};
-use crate::base::clock::{current_unix_seconds, format_file_name_timestamp};
+use super::private_dir::{CreatedDirs, INNER_DIR, clear_dir, create_temp_dir};
+use super::proc_tables::find_mount;
+use super::sync::{OwnerIds, seal_tree, set_owner, sync_dir};
+use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::{Error, Result};
 
 /// The text between the name of a replaced directory and the date.
@@ -57,9 +55,8 @@ pub struct StagedDir {
     /// Mode of the new directory.
     new_mode: u32,
     is_owner_given: bool,
-    created_parents: CreatedParentsGuard,
-    /// The files and directories that were moved to `public_dir`. [`StagedDir::undo_move_to_destination`] moves them
-    /// back.
+    created_parents: CreatedDirs,
+    /// The files and directories that were moved to `public_dir`. [`StagedDir::roll_back`] moves them back.
     moved: Vec<MovableEntry>,
     /// Name of the old directory in `public_dir` after the swap.
     old_dir_name: Option<OsString>,
@@ -91,8 +88,8 @@ impl StagedDir {
     /// [`Error::InUse`] if another restore fills or replaces the same directory. [`Error::InvalidArgument`] if the path
     /// has no file name. [`Error::Io`] otherwise.
     pub fn create(destination: DirDestination, owner_override: Option<OwnerIds>) -> Result<Self> {
-        let existing = destination.open_and_lock_dir_if_exists()?;
-        remove_restore_leftovers(destination.absolute_path());
+        let existing = destination.lock()?;
+        remove_leftovers(destination.absolute_path());
         let (new_owner, new_mode) = match &existing {
             Some(existing) if owner_override.is_none() => {
                 let found = existing.file().metadata().map_err(Error::io("accessing", existing.real_path()))?;
@@ -102,13 +99,13 @@ impl StagedDir {
             }
             _ => (owner_override, 0o700),
         };
-        let (parent, _) = destination.split_parent_and_name()?;
-        let created_parents = CreatedParentsGuard::create_dir_and_missing_parents(parent)?;
+        let (parent, _) = destination.split()?;
+        let created_parents = CreatedDirs::create_all(parent)?;
         let (public_dir, old_dir) = match existing {
             Some(empty) if destination.state == DestinationState::Empty => (empty, None),
             old_dir => (PinnedDir::open(parent).map_err(Error::io("opening directory", parent))?, old_dir),
         };
-        let temp_dirs = create_private_temp_dir(&public_dir, &destination.build_temp_dir_name_prefix())
+        let temp_dirs = create_temp_dir(&public_dir, &destination.temp_prefix())
             .map_err(Error::io("creating a directory in", public_dir.real_path()))?;
         Ok(Self {
             destination,
@@ -129,7 +126,7 @@ impl StagedDir {
     /// Returns a path of the new directory that is valid before and after the move to the destination. Only this
     /// process can use the path.
     #[must_use]
-    pub fn new_dir_proc_fd_path(&self) -> PathBuf {
+    pub fn pinned_path(&self) -> PathBuf {
         let is_moved_up = self.destination.state == DestinationState::Empty && !self.moved.is_empty();
         if is_moved_up { self.public_dir.proc_fd_path() } else { self.new_dir.proc_fd_path() }
     }
@@ -142,7 +139,7 @@ impl StagedDir {
 
     /// Returns the old directory, which the new one replaces, or `None` if the destination is missing or empty.
     #[must_use]
-    pub fn dir_to_replace(&self) -> Option<&PinnedDir> {
+    pub fn old_dir(&self) -> Option<&PinnedDir> {
         self.old_dir.as_ref()
     }
 
@@ -152,64 +149,61 @@ impl StagedDir {
     ///
     /// The sync must be complete before the directory is moved to its destination. Otherwise a power failure could
     /// leave empty files.
-    pub fn set_permissions_and_sync(&self) -> Result<()> {
+    pub fn seal(&self) -> Result<()> {
         let set_mode = |directory: &PinnedDir| {
             let changed = directory.file().set_permissions(Permissions::from_mode(self.new_mode));
             changed.map_err(Error::io("changing the mode of", directory.real_path()))
         };
         set_mode(&self.new_dir)?;
-        set_owner_and_sync_tree(&self.new_dir, self.new_owner)?;
+        seal_tree(&self.new_dir, self.new_owner)?;
         if self.destination.state == DestinationState::Empty && self.is_owner_given {
             set_mode(&self.public_dir)?;
-            set_owner_if_given(self.public_dir.file(), self.public_dir.real_path(), self.new_owner)?;
+            set_owner(self.public_dir.file(), self.public_dir.real_path(), self.new_owner)?;
         }
-        self.created_parents.set_owner_of_created_dirs(self.new_owner)
+        self.created_parents.set_owner(self.new_owner)
     }
 
     /// Moves the new directory to its destination.
     ///
     /// # Errors
     /// [`Error::DataDirNotEmpty`] if the destination got content in the meantime, [`Error::Io`] otherwise.
-    pub fn move_to_destination(&mut self) -> Result<()> {
-        self.public_dir.fail_if_moved_or_replaced().map_err(Error::io("accessing", self.public_dir.real_path()))?;
+    pub fn commit(&mut self) -> Result<()> {
+        self.public_dir.check_in_place().map_err(Error::io("accessing", self.public_dir.real_path()))?;
         // Mount points are checked again, because a file system may have been mounted during the restore.
-        self.destination.fail_if_old_dir_has_mount()?;
-        let name = self.destination.split_parent_and_name()?.1.to_owned();
+        self.destination.check_mounts()?;
+        let name = self.destination.split()?.1.to_owned();
         let moved = match self.destination.state {
-            DestinationState::Missing => self.move_from_private_to_public_dir(INNER_DIR.as_ref(), &name),
-            DestinationState::Empty => self.move_content_to_empty_destination(),
-            DestinationState::Filled => self.swap_with_old_dir(&name),
+            DestinationState::Missing => self.publish(INNER_DIR.as_ref(), &name),
+            DestinationState::Empty => self.move_content(),
+            DestinationState::Filled => self.swap(&name),
         };
         moved.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists
             | io::ErrorKind::DirectoryNotEmpty
             | io::ErrorKind::NotADirectory
-            | io::ErrorKind::ResourceBusy => self.destination.not_an_empty_dir_error(),
+            | io::ErrorKind::ResourceBusy => self.destination.not_empty(),
             _ => Error::io("creating", &self.destination.requested_path)(error),
         })
     }
 
     /// Syncs the parent directories, so that the name of the new directory survives a power failure.
-    pub fn sync_parent_dirs(&self) -> Result<()> {
-        self.created_parents.sync_parents_of_created_dirs()?;
+    pub fn sync_parents(&self) -> Result<()> {
+        self.created_parents.sync()?;
         sync_dir(&self.public_dir.proc_fd_path())
     }
 
     /// Moves the new directory back to the temporary directory, and an old directory back to the destination.
-    pub fn undo_move_to_destination(&mut self) -> Result<()> {
+    pub fn roll_back(&mut self) -> Result<()> {
         self.undo_renames().map_err(Error::io("putting back", &self.destination.requested_path))
     }
 
     fn undo_renames(&mut self) -> io::Result<()> {
         if let Some(old_dir_name) = &self.old_dir_name {
-            self.exchange_names_atomically_if_possible(
-                self.destination.absolute_path().file_name().unwrap_or_default(),
-                old_dir_name,
-            )?;
+            self.exchange(self.destination.absolute_path().file_name().unwrap_or_default(), old_dir_name)?;
             self.old_dir_name = None;
         }
         while let Some(entry) = self.moved.last() {
-            self.move_from_public_to_private_dir(entry)?;
+            self.withdraw(entry)?;
             self.moved.pop();
         }
         Ok(())
@@ -223,7 +217,7 @@ impl StagedDir {
 
     /// Returns the path to which the old directory was renamed, or `None` if no directory was replaced.
     #[must_use]
-    pub fn renamed_old_dir_path(&self) -> Option<PathBuf> {
+    pub fn old_dir_path(&self) -> Option<PathBuf> {
         self.old_dir_name.as_ref().map(|name| self.public_dir.real_path().join(name))
     }
 
@@ -232,27 +226,22 @@ impl StagedDir {
     ///
     /// Before the deletion, the old directory is moved to the temporary directory. If this process is killed, the next
     /// restore to the same destination deletes the remaining files.
-    pub fn delete_old_dir(&self, should_continue: &dyn Fn() -> bool) -> std::result::Result<(), OldDirDeletionError> {
-        let (Some(old_dir), Some(name), Some(path)) = (&self.old_dir, &self.old_dir_name, self.renamed_old_dir_path())
-        else {
+    pub fn delete_old(&self, should_continue: &dyn Fn() -> bool) -> std::result::Result<(), DeletionError> {
+        let (Some(old_dir), Some(name), Some(path)) = (&self.old_dir, &self.old_dir_name, self.old_dir_path()) else {
             return Ok(());
         };
-        let kept = |reason: String| OldDirDeletionError { path: path.clone(), is_partly_deleted: false, reason };
+        let kept = |reason: String| DeletionError { path: path.clone(), is_partly_deleted: false, reason };
         if !should_continue() {
             return Err(kept("the deletion was cancelled".to_owned()));
         }
-        if let Some(inner) = find_mount_point_at_or_below(&path) {
+        if let Some(inner) = find_mount(&path) {
             return Err(kept(format!("{} is mounted, unmount it first", inner.display())));
         }
-        let moved = read_device_and_inode(old_dir, "".as_ref()).and_then(|id| {
-            self.move_from_public_to_private_dir(&MovableEntry {
-                private_name: INNER_DIR.into(),
-                public_name: name.clone(),
-                id,
-            })
+        let moved = file_id(old_dir, "".as_ref()).and_then(|id| {
+            self.withdraw(&MovableEntry { private_name: INNER_DIR.into(), public_name: name.clone(), id })
         });
         moved.map_err(|error| kept(error.to_string()))?;
-        remove_dir_content(old_dir, should_continue).map_err(|error| OldDirDeletionError {
+        clear_dir(old_dir, should_continue).map_err(|error| DeletionError {
             path: self.temp_dir.real_path().join(INNER_DIR),
             is_partly_deleted: true,
             reason: match error.kind() {
@@ -269,8 +258,8 @@ impl StagedDir {
     }
 
     /// Moves a file or directory from the private directory to `public_dir`.
-    fn move_from_private_to_public_dir(&mut self, private_name: &OsStr, public_name: &OsStr) -> io::Result<()> {
-        let id = read_device_and_inode(self.private_dir(), private_name)?;
+    fn publish(&mut self, private_name: &OsStr, public_name: &OsStr) -> io::Result<()> {
+        let id = file_id(self.private_dir(), private_name)?;
         renameat(self.private_dir(), private_name, &self.public_dir, public_name)?;
         self.moved.push(MovableEntry { private_name: private_name.into(), public_name: public_name.into(), id });
         Ok(())
@@ -280,10 +269,10 @@ impl StagedDir {
     ///
     /// Returns an error if the name now belongs to another file or directory. Without this check, the owner of
     /// `public_dir` could swap in any directory, and this process could later delete it with root permissions.
-    fn move_from_public_to_private_dir(&self, entry: &MovableEntry) -> io::Result<()> {
+    fn withdraw(&self, entry: &MovableEntry) -> io::Result<()> {
         let (private_dir, MovableEntry { private_name, public_name, id }) = (self.private_dir(), entry);
         renameat(&self.public_dir, public_name, private_dir, private_name)?;
-        if read_device_and_inode(private_dir, private_name)? == *id {
+        if file_id(private_dir, private_name)? == *id {
             return Ok(());
         }
         renameat(private_dir, private_name, &self.public_dir, public_name)?;
@@ -291,11 +280,11 @@ impl StagedDir {
     }
 
     /// Moves the files and directories in the new directory up into the destination directory.
-    fn move_content_to_empty_destination(&mut self) -> io::Result<()> {
-        if !list_names_without_restore_leftovers(&self.public_dir)?.is_empty() {
+    fn move_content(&mut self) -> io::Result<()> {
+        if !list_content(&self.public_dir)?.is_empty() {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
-        self.new_dir.list_entry_names()?.iter().try_for_each(|name| self.move_from_private_to_public_dir(name, name))
+        self.new_dir.names()?.iter().try_for_each(|name| self.publish(name, name))
     }
 
     /// Swaps the new directory with the old directory `destination_name`, which gets the name `NAME.old-DATE`.
@@ -303,28 +292,26 @@ impl StagedDir {
     /// The new directory first gets the name `NAME.old-DATE`, and then the two directories exchange their names with
     /// one system call, if the file system supports this. Then there is a complete directory at the destination at all
     /// times. This is important, because an etcd that starts without a data directory begins as a new, empty member.
-    fn swap_with_old_dir(&mut self, destination_name: &OsStr) -> io::Result<()> {
-        let old_dir_name = choose_unused_old_dir_name(&self.public_dir.proc_fd_path(), destination_name);
-        self.move_from_private_to_public_dir(INNER_DIR.as_ref(), &old_dir_name)?;
-        self.exchange_names_atomically_if_possible(&old_dir_name, destination_name)?;
+    fn swap(&mut self, destination_name: &OsStr) -> io::Result<()> {
+        let old_dir_name = new_old_dir_name(&self.public_dir.proc_fd_path(), destination_name);
+        self.publish(INNER_DIR.as_ref(), &old_dir_name)?;
+        self.exchange(&old_dir_name, destination_name)?;
         self.old_dir_name = Some(old_dir_name);
         Ok(())
     }
 
     /// Exchanges the names of the new and the old directory in `public_dir`, if possible in one step. Otherwise, there
     /// is no directory at the destination for a moment. The parameters are the current names.
-    fn exchange_names_atomically_if_possible(&self, new_dir_name: &OsStr, old_dir_name: &OsStr) -> io::Result<()> {
+    fn exchange(&self, new_dir_name: &OsStr, old_dir_name: &OsStr) -> io::Result<()> {
         match renameat_with(&self.public_dir, new_dir_name, &self.public_dir, old_dir_name, RenameFlags::EXCHANGE) {
-            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-                self.exchange_names_with_three_renames(new_dir_name, old_dir_name)
-            }
+            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => self.exchange_in_steps(new_dir_name, old_dir_name),
             exchanged => Ok(exchanged?),
         }
     }
 
     /// Exchanges the names of the new and the old directory on file systems that can't do this in one step, for example
     /// NFS. Between the last two renames, there is no directory at the destination.
-    fn exchange_names_with_three_renames(&self, new_dir_name: &OsStr, old_dir_name: &OsStr) -> io::Result<()> {
+    fn exchange_in_steps(&self, new_dir_name: &OsStr, old_dir_name: &OsStr) -> io::Result<()> {
         let (public_dir, temp_dir) = (&self.public_dir, &self.temp_dir);
         renameat(public_dir, new_dir_name, temp_dir, INNER_DIR)?;
         renameat(public_dir, old_dir_name, public_dir, new_dir_name).inspect_err(|_| {
@@ -337,11 +324,11 @@ impl StagedDir {
 impl Drop for StagedDir {
     fn drop(&mut self) {
         // If the new directory can't be moved back, it stays at its current path with all its files.
-        if !self.is_kept && self.undo_move_to_destination().is_ok() {
-            let _ = remove_dir_content(&self.new_dir, &|| true);
+        if !self.is_kept && self.roll_back().is_ok() {
+            let _ = clear_dir(&self.new_dir, &|| true);
         }
-        self.temp_dir.remove_subdir_if_empty(&self.new_dir);
-        self.public_dir.remove_subdir_if_empty(&self.temp_dir);
+        self.temp_dir.remove_empty(&self.new_dir);
+        self.public_dir.remove_empty(&self.temp_dir);
         // Closing a directory does not always release its lock. If another thread is starting a program, the new
         // process has copies of all open files until it runs the program.
         for directory in [&self.public_dir, &self.temp_dir, &self.new_dir].into_iter().chain(&self.old_dir) {
@@ -352,7 +339,7 @@ impl Drop for StagedDir {
 
 /// The deletion of an old directory failed or was cancelled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OldDirDeletionError {
+pub struct DeletionError {
     /// Current path of the directory that was not deleted completely.
     pub path: PathBuf,
     /// True if some of the files in the directory are already deleted.
@@ -362,7 +349,7 @@ pub struct OldDirDeletionError {
 }
 
 /// Returns the id of the file `name` in `directory`, or of `directory` itself if `name` is empty.
-fn read_device_and_inode(directory: &PinnedDir, name: &OsStr) -> io::Result<FileId> {
+fn file_id(directory: &PinnedDir, name: &OsStr) -> io::Result<FileId> {
     let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH)?;
     Ok((found.st_dev, found.st_ino))
 }
@@ -376,9 +363,9 @@ pub fn is_old_dir_name(name: &OsStr, dir_name: &OsStr) -> bool {
 
 /// Returns an unused name `NAME.old-20261123T015900Z` in the directory `parent`. If this name exists, a number is
 /// appended to it.
-fn choose_unused_old_dir_name(parent: &Path, name: &OsStr) -> OsString {
+fn new_old_dir_name(parent: &Path, name: &OsStr) -> OsString {
     let mut dated = name.to_owned();
-    dated.push(format!("{OLD_DIR_INFIX}{}", format_file_name_timestamp(current_unix_seconds())));
+    dated.push(format!("{OLD_DIR_INFIX}{}", format_stamp(now_seconds())));
     let mut unused = dated.clone();
     let mut number = 1;
     while fs::symlink_metadata(parent.join(&unused)).is_ok() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::fs::{Advice, fadvise};
 
-use super::pinned_dir::{PinnedDir, open_regular_file_in};
+use super::pinned_dir::{PinnedDir, open_in};
 use crate::base::error::{Error, Result};
 
 /// Syncs the entries of a directory to disk. Without this sync, a new or renamed file can be missing after a power
@@ -33,26 +33,26 @@ pub(super) type OwnerIds = (u32, u32);
 ///
 /// Each file is opened relative to its open directory, and symbolic links are an error. The owner of `top_dir` is
 /// changed last. So the new owner can't replace a file by a link to another file while the owners are changed.
-pub(super) fn set_owner_and_sync_tree(top_dir: &PinnedDir, owner: Option<OwnerIds>) -> Result<()> {
-    for name in top_dir.list_entry_names().map_err(Error::io("reading directory", top_dir.real_path()))? {
+pub(super) fn seal_tree(top_dir: &PinnedDir, owner: Option<OwnerIds>) -> Result<()> {
+    for name in top_dir.names().map_err(Error::io("reading directory", top_dir.real_path()))? {
         let path = top_dir.real_path().join(&name);
         match top_dir.open_dir(&name) {
-            Ok(directory) => set_owner_and_sync_tree(&directory, owner)?,
+            Ok(directory) => seal_tree(&directory, owner)?,
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-                let file = open_regular_file_in(top_dir, &name).map_err(Error::io("syncing", &path))?;
-                set_owner_if_given(&file, &path, owner)?;
+                let file = open_in(top_dir, &name).map_err(Error::io("syncing", &path))?;
+                set_owner(&file, &path, owner)?;
                 file.sync_all().map_err(Error::io("syncing", &path))?;
             }
             Err(error) => return Err(Error::io("syncing directory", &path)(error)),
         }
     }
-    set_owner_if_given(top_dir.file(), top_dir.real_path(), owner)?;
+    set_owner(top_dir.file(), top_dir.real_path(), owner)?;
     sync_dir(&top_dir.proc_fd_path())
 }
 
 /// Changes the owner of an open file, unless `owner` is `None`. `path_in_errors` is the path of the file in error
 /// messages.
-pub(super) fn set_owner_if_given(file: &File, path_in_errors: &Path, owner: Option<OwnerIds>) -> Result<()> {
+pub(super) fn set_owner(file: &File, path_in_errors: &Path, owner: Option<OwnerIds>) -> Result<()> {
     let Some((user, group)) = owner else { return Ok(()) };
     fchown(file, Some(user), Some(group)).map_err(Error::io("changing the owner of", path_in_errors))
 }
@@ -65,7 +65,7 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// The caller must check the result of the syncs: the kernel reports a failed write only once, and a later sync of the
 /// same file would succeed.
-pub fn run_while_repeatedly_syncing_file<T>(file: &File, work: impl FnOnce() -> T) -> (T, io::Result<()>) {
+pub fn while_syncing<T>(file: &File, work: impl FnOnce() -> T) -> (T, io::Result<()>) {
     thread::scope(|scope| {
         let (work_is_running, work_has_ended) = channel::<()>();
         let sync_until_work_has_ended = move || -> io::Result<()> {
@@ -95,8 +95,8 @@ const WRITEBACK_STEP: u64 = 8 << 20;
 /// Writes a file sequentially, and asks the kernel to write finished parts to disk early. This makes the sync at the
 /// end faster.
 ///
-/// Unlike [`run_while_repeatedly_syncing_file`], it never syncs an incomplete file, because a mounted object store
-/// would upload the whole file at every sync.
+/// Unlike [`while_syncing`], it never syncs an incomplete file, because a mounted object store would upload the whole
+/// file at every sync.
 ///
 /// Do not use this writer in a restore, whose threads write many blocks at the same time: the kernel waits for all
 /// processors in each call of `fadvise`, which is too slow.
@@ -144,13 +144,13 @@ mod tests {
     #[test]
     fn returns_the_results_of_the_work_and_of_the_sync() {
         let file = tempfile::tempfile().unwrap();
-        let (done, synced) = run_while_repeatedly_syncing_file(&file, || 7);
+        let (done, synced) = while_syncing(&file, || 7);
         assert_eq!(7, done);
         synced.unwrap();
 
         // Syncing a pipe is an error.
         let (_, writer) = io::pipe().unwrap();
-        let (done, synced) = run_while_repeatedly_syncing_file(&File::from(OwnedFd::from(writer)), || "done");
+        let (done, synced) = while_syncing(&File::from(OwnedFd::from(writer)), || "done");
         assert_eq!("done", done);
         assert_eq!(io::ErrorKind::InvalidInput, synced.unwrap_err().kind());
     }

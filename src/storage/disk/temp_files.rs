@@ -15,9 +15,9 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, major, statvfs};
 use rustix::io::Errno;
 
-use super::pinned_dir::{PinnedDir, open_unless_foreign_symlink};
+use super::pinned_dir::{PinnedDir, open_guarded};
 use crate::base::error::{Error, Result};
-use crate::base::hex::generate_random_hex;
+use crate::base::hex::random_hex;
 
 /// Maximum length of a file name on Linux file systems, in bytes.
 const MAX_NAME_LEN: usize = 255;
@@ -40,27 +40,27 @@ const MAX_ATTEMPTS: u32 = 16;
 ///
 /// # Errors
 /// [`io::ErrorKind::PermissionDenied`] for a symbolic link that root must not follow, or the error of the system call.
-pub fn create_unnamed_file(directory: &Path) -> io::Result<File> {
-    if let Some(file) = try_create_unnamed_file(directory)? {
+pub fn create_unnamed(directory: &Path) -> io::Result<File> {
+    if let Some(file) = try_unnamed(directory)? {
         return Ok(file);
     }
     let directory = PinnedDir::open(directory)?;
-    let (path, file) = create_and_lock_temp_file(&directory.proc_fd_path(), "unnamed", OsStr::new("dcos-etcd"))?;
+    let (path, file) = create_temp_file(&directory.proc_fd_path(), "unnamed", OsStr::new("dcos-etcd"))?;
     fs::remove_file(path)?;
     Ok(file)
 }
 
 /// Returns the number of free bytes on the file system of `existing_path`, without the space that is reserved for root.
 /// Returns `None` for file systems that don't report their size, for example some network file systems.
-pub fn read_free_bytes(existing_path: &Path) -> Result<Option<u64>> {
+pub fn free_space(existing_path: &Path) -> Result<Option<u64>> {
     let found = statvfs(existing_path).map_err(|errno| Error::io("accessing", existing_path)(errno.into()))?;
     Ok((found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize)))
 }
 
 /// Creates a file without a name, with mode 0600. Returns `None` if the file system doesn't support `O_TMPFILE`.
-pub(super) fn try_create_unnamed_file(directory: &Path) -> io::Result<Option<File>> {
+pub(super) fn try_unnamed(directory: &Path) -> io::Result<Option<File>> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    match open_unless_foreign_symlink(directory, flags, Mode::RUSR | Mode::WUSR) {
+    match open_guarded(directory, flags, Mode::RUSR | Mode::WUSR) {
         Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL)) => {
             Ok(None)
         }
@@ -70,21 +70,21 @@ pub(super) fn try_create_unnamed_file(directory: &Path) -> io::Result<Option<Fil
 
 /// Creates and locks the temporary file `.NAME.TAG-RANDOM` in `directory`, with mode 0600. Returns the path and the
 /// open file.
-pub(super) fn create_and_lock_temp_file(directory: &Path, tag: &str, name: &OsStr) -> io::Result<(PathBuf, File)> {
-    create_and_lock_at_temp_path(directory, &build_temp_name_prefix(name, tag), |path| {
+pub(super) fn create_temp_file(directory: &Path, tag: &str, name: &OsStr) -> io::Result<(PathBuf, File)> {
+    create_locked(directory, &temp_prefix(name, tag), |path| {
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
     })
 }
 
 /// Calls `create` with a new temporary path in `directory`, and locks the created file or directory. Returns the path
 /// and the result of `create`.
-pub(super) fn create_and_lock_at_temp_path<T: AsFd>(
+pub(super) fn create_locked<T: AsFd>(
     directory: &Path,
     prefix: &OsStr,
     create: impl Fn(&Path) -> io::Result<T>,
 ) -> io::Result<(PathBuf, T)> {
     for _ in 0..MAX_ATTEMPTS {
-        let path = directory.join(generate_temp_name(prefix));
+        let path = directory.join(temp_name(prefix));
         let created = create(&path)?;
         // Until the new file is locked, another process may consider it stale and remove it. In that case, the loop
         // tries a new name.
@@ -100,16 +100,16 @@ pub(super) fn create_and_lock_at_temp_path<T: AsFd>(
 ///
 /// A long `file_name` is truncated so that the result fits into [`MAX_NAME_LEN`]. Two long file names can get the same
 /// prefix, but the locks still protect their temporary files.
-pub(super) fn build_temp_name_prefix(file_name: &OsStr, tag: &str) -> OsString {
+pub(super) fn temp_prefix(file_name: &OsStr, tag: &str) -> OsString {
     let room = MAX_NAME_LEN - RANDOM_LEN - tag.len() - ".".len() - ".".len() - "-".len();
     let kept = file_name.as_bytes().get(..room).unwrap_or(file_name.as_bytes());
     OsString::from_vec([b".", kept, b".", tag.as_bytes(), b"-"].concat())
 }
 
 /// Returns a new temporary name: `prefix` followed by 16 random hexadecimal digits.
-pub(super) fn generate_temp_name(prefix: &OsStr) -> OsString {
+pub(super) fn temp_name(prefix: &OsStr) -> OsString {
     let mut name = prefix.to_owned();
-    name.push(generate_random_hex(RANDOM_LEN));
+    name.push(random_hex(RANDOM_LEN));
     name
 }
 
@@ -119,7 +119,7 @@ pub(super) fn is_temp_name(name: &OsStr, prefix: &OsStr) -> bool {
 }
 
 /// Returns true if `name` has the form `.NAME.TAG-RANDOM`, with the given `tag` and any `NAME`.
-pub(super) fn is_temp_name_with_tag(name: &OsStr, tag: &str) -> bool {
+pub(super) fn has_temp_tag(name: &OsStr, tag: &str) -> bool {
     let Some((rest, random)) = name.as_bytes().split_last_chunk::<RANDOM_LEN>() else { return false };
     let rest = rest.strip_suffix(b"-").and_then(|rest| rest.strip_suffix(tag.as_bytes()));
     let file_name = rest.and_then(|rest| rest.strip_prefix(b".")?.strip_suffix(b"."));
@@ -137,9 +137,9 @@ fn is_random_suffix(bytes: &[u8]) -> bool {
 /// Temporary files for other final names are removed only if they belong to the same user as `new_file`. On a network
 /// file system, a process may not see the locks of other machines. So on file systems without a local block device, the
 /// temporary files for other names must also be unchanged for [`MIN_IDLE_TIME`].
-pub(super) fn remove_all_stale_temp_files(directory: &Path, tag: &str, new_file_name: &OsStr, new_file: &File) {
+pub(super) fn remove_stale_files(directory: &Path, tag: &str, new_file_name: &OsStr, new_file: &File) {
     let Ok(new_file) = new_file.metadata() else { return };
-    let new_file_prefix = build_temp_name_prefix(new_file_name, tag);
+    let new_file_prefix = temp_prefix(new_file_name, tag);
     let is_stale = |found: &Metadata| {
         let idle_time = || new_file.modified().ok()?.duration_since(found.modified().ok()?).ok();
         let is_idle = major(found.dev()) != 0 || idle_time().is_some_and(|idle_time| idle_time >= MIN_IDLE_TIME);
@@ -147,15 +147,15 @@ pub(super) fn remove_all_stale_temp_files(directory: &Path, tag: &str, new_file_
     };
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        if is_temp_name_with_tag(&name, tag) {
+        if has_temp_tag(&name, tag) {
             let is_removable = |found: &Metadata| is_temp_name(&name, &new_file_prefix) || is_stale(found);
-            let _ = remove_temp_file_if_unlocked(&entry.path(), is_removable);
+            let _ = remove_unlocked(&entry.path(), is_removable);
         }
     }
 }
 
 /// Removes the regular file at `path` if no process has locked it and `is_removable` returns true for its metadata.
-fn remove_temp_file_if_unlocked(path: &Path, is_removable: impl Fn(&Metadata) -> bool) -> io::Result<()> {
+fn remove_unlocked(path: &Path, is_removable: impl Fn(&Metadata) -> bool) -> io::Result<()> {
     // With the flag `NOFOLLOW`, opening a symbolic link fails. With the flag `NONBLOCK`, opening a named pipe does not
     // wait. Network file systems need write access for a lock.
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
@@ -178,14 +178,14 @@ mod tests {
     #[test]
     fn an_unnamed_file_is_usable_and_not_visible() {
         let dir = tempfile::tempdir().unwrap();
-        let file = create_unnamed_file(dir.path()).unwrap();
+        let file = create_unnamed(dir.path()).unwrap();
         file.write_all_at(b"bytes", 3).unwrap();
         let mut read = [0; 8];
         file.read_exact_at(&mut read, 0).unwrap();
 
         assert_eq!(b"\0\0\0bytes", &read);
         assert_eq!(0, fs::read_dir(dir.path()).unwrap().count());
-        assert!(create_unnamed_file(&dir.path().join("absent")).is_err());
+        assert!(create_unnamed(&dir.path().join("absent")).is_err());
     }
 
     #[test]
@@ -196,24 +196,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         symlink(".", &link).unwrap();
-        assert!(create_unnamed_file(&link).is_ok());
+        assert!(create_unnamed(&link).is_ok());
 
         lchown(&link, Some(65534), None).unwrap();
 
-        assert_eq!(create_unnamed_file(&link).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
+        assert_eq!(create_unnamed(&link).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }
 
     #[test]
     fn truncates_long_names() {
         let name = OsString::from_vec(vec![0xff; MAX_NAME_LEN]);
-        assert_eq!(MAX_NAME_LEN, generate_temp_name(&build_temp_name_prefix(&name, "partial")).len());
+        assert_eq!(MAX_NAME_LEN, temp_name(&temp_prefix(&name, "partial")).len());
     }
 
     #[test]
     fn matches_only_temporary_names_with_the_prefix() {
-        let prefix = build_temp_name_prefix(OsStr::new("a.tar.gz"), "partial");
+        let prefix = temp_prefix(OsStr::new("a.tar.gz"), "partial");
         assert_eq!(OsStr::new(".a.tar.gz.partial-"), prefix);
-        assert!(is_temp_name(&generate_temp_name(&prefix), &prefix));
+        assert!(is_temp_name(&temp_name(&prefix), &prefix));
 
         for other_name in [
             "a.tar.gz",
@@ -230,20 +230,8 @@ mod tests {
     #[test]
     fn matches_only_temporary_names_with_the_tag() {
         for name in ["x", "etcd-2026.tar.zst", "..", "\u{e9}"] {
-            assert!(
-                is_temp_name_with_tag(
-                    &generate_temp_name(&build_temp_name_prefix(OsStr::new(name), "partial")),
-                    "partial"
-                ),
-                "{name}"
-            );
-            assert!(
-                !is_temp_name_with_tag(
-                    &generate_temp_name(&build_temp_name_prefix(OsStr::new(name), "restore")),
-                    "partial"
-                ),
-                "{name}"
-            );
+            assert!(has_temp_tag(&temp_name(&temp_prefix(OsStr::new(name), "partial")), "partial"), "{name}");
+            assert!(!has_temp_tag(&temp_name(&temp_prefix(OsStr::new(name), "restore")), "partial"), "{name}");
         }
         for other_name in [
             "",
@@ -257,7 +245,7 @@ mod tests {
             ".x.partial-0123456789abcdef0",
             ".x.partial-0123456789abcdef~",
         ] {
-            assert!(!is_temp_name_with_tag(OsStr::new(other_name), "partial"), "{other_name}");
+            assert!(!has_temp_tag(OsStr::new(other_name), "partial"), "{other_name}");
         }
     }
 
@@ -273,12 +261,7 @@ mod tests {
         held.0.lock().unwrap();
         held.0.set_modified(long_ago).unwrap();
         still.0.set_modified(long_ago).unwrap();
-        remove_all_stale_temp_files(
-            dir.path(),
-            "partial",
-            "y".as_ref(),
-            &File::create(dir.path().join("new")).unwrap(),
-        );
+        remove_stale_files(dir.path(), "partial", "y".as_ref(), &File::create(dir.path().join("new")).unwrap());
 
         assert_eq!([true, true, false], [held, fresh, still].map(|(_, path)| path.exists()));
     }

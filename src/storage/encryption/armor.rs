@@ -9,9 +9,9 @@ use age::armor::ArmoredReader;
 use bbolt::{FileSource, ReadAt};
 
 use super::cursor::{Cursor, classify};
-use crate::base::error::{Error, Result, convert_read_error};
-use crate::base::threads::is_this_thread_cancelled;
-use crate::storage::disk::create_unnamed_file;
+use crate::base::error::{Error, Result, read_error};
+use crate::base::threads::is_cancelled;
+use crate::storage::disk::create_unnamed;
 
 const MAGIC: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
@@ -35,23 +35,23 @@ pub(super) fn decode(
     offset: u64,
     check: impl FnOnce(&[u8]) -> Result<()>,
 ) -> Result<Arc<dyn ReadAt>> {
-    let source = source.clone_with_read_ahead().unwrap_or_else(|| Arc::clone(source));
+    let source = source.read_ahead().unwrap_or_else(|| Arc::clone(source));
     let text = Cursor::new(source, offset, Arc::new(STEP_LEN.into()));
     let mut decoder = ArmoredReader::new(ShortLines { text, line_len: 0 });
     let mut decode_next = |len: u64| {
-        if is_this_thread_cancelled() {
+        if is_cancelled() {
             return Err(Error::Interrupted);
         }
         let mut bytes = Vec::with_capacity(STEP_LEN);
         let read = decoder.by_ref().take(STEP_LEN as u64).read_to_end(&mut bytes);
-        read.map(|_| bytes).map_err(|error| convert_read_error(classify(error, len), path))
+        read.map(|_| bytes).map_err(|error| read_error(classify(error, len), path))
     };
     let (mut bytes, mut len) = (decode_next(0)?, 0);
     check(&bytes)?;
 
     let directory = env::temp_dir();
     let write_error = |error| Error::io("removing the armor in $TMPDIR,", &directory)(error);
-    let mut file = create_unnamed_file(&directory).map_err(write_error)?;
+    let mut file = create_unnamed(&directory).map_err(write_error)?;
     while !bytes.is_empty() {
         file.write_all(&bytes).map_err(write_error)?;
         len += bytes.len() as u64;

@@ -59,7 +59,7 @@ impl Recipients {
             Err(reason) => Err(invalid(&format!("has an unusable key in line {number}: {reason}"))),
         };
         let text = String::from_utf8_lossy(&content);
-        // One key more than the limit is enough for the error of `parse_public_keys`.
+        // One key more than the limit is enough for the error of `parse`.
         let keys: Vec<_> = key_lines(&text).take(MAX_RECIPIENTS + 1).map(check).collect::<Result<_>>()?;
         if keys.is_empty() { Err(invalid("contains no public key")) } else { Ok(keys) }
     }
@@ -68,7 +68,7 @@ impl Recipients {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for the first invalid key, and for keys that can't be in one header.
-    pub fn parse_public_keys(public_keys: &[String]) -> Result<Self> {
+    pub fn parse(public_keys: &[String]) -> Result<Self> {
         let invalid = |reason: String| Error::invalid_argument(format!("--recipient: {reason}"));
         if public_keys.len() > MAX_RECIPIENTS {
             return Err(invalid(format!("more than {MAX_RECIPIENTS} keys are not supported")));

@@ -28,16 +28,16 @@ const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 const MAX_HEADER_LEN: usize = 64 << 10;
 
 /// Writes a file that is encrypted if it has recipients.
-pub enum OptionallyEncryptedWriter<W: Write> {
+pub enum MaybeEncrypted<W: Write> {
     /// There are no recipients.
     Plain(W),
     /// There are recipients.
     Encrypted(StreamWriter<BufWriter<W>>),
 }
 
-impl<W: Write> OptionallyEncryptedWriter<W> {
+impl<W: Write> MaybeEncrypted<W> {
     /// Starts a new file. If there are recipients, writes the header of the encryption.
-    pub fn start_output_file(out: W, recipients: &Recipients) -> io::Result<Self> {
+    pub fn new(out: W, recipients: &Recipients) -> io::Result<Self> {
         if recipients.is_empty() {
             return Ok(Self::Plain(out));
         }
@@ -47,7 +47,7 @@ impl<W: Write> OptionallyEncryptedWriter<W> {
     }
 
     /// Writes the end of the file, and returns the output.
-    pub fn finish_file(self) -> io::Result<W> {
+    pub fn finish(self) -> io::Result<W> {
         match self {
             Self::Plain(out) => Ok(out),
             Self::Encrypted(stream) => stream.finish()?.into_inner().map_err(IntoInnerError::into_error),
@@ -55,7 +55,7 @@ impl<W: Write> OptionallyEncryptedWriter<W> {
     }
 }
 
-impl<W: Write> Write for OptionallyEncryptedWriter<W> {
+impl<W: Write> Write for MaybeEncrypted<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(out) => out.write(bytes),

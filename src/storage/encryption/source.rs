@@ -11,7 +11,7 @@ use bbolt::ReadAt;
 
 use super::cursor::{Cursor, classify, damage};
 use super::{Identities, MAGIC, MAX_HEADER_LEN, armor};
-use crate::base::error::{Error, Result, convert_read_error};
+use crate::base::error::{Error, Result, read_error};
 
 /// Maximum number of lines in a header. The crate parses the header again after each line.
 const MAX_HEADER_LINES: usize = 2048;
@@ -41,10 +41,10 @@ impl DecryptedSource {
     /// # Errors
     /// [`Error::NoKey`] if no private key fits; [`Error::Corrupt`] if the start or the end is damaged;
     /// [`Error::Io`].
-    pub fn open_if_encrypted(path: &Path, source: &Arc<dyn ReadAt>, identities: &Identities) -> Result<Option<Self>> {
+    pub fn try_open(path: &Path, source: &Arc<dyn ReadAt>, identities: &Identities) -> Result<Option<Self>> {
         let read_start = |len: usize| {
             let mut start = vec![0; usize::try_from(source.len()).map_or(len, |all| all.min(len))];
-            source.read_exact_at(&mut start, 0).map(|()| start).map_err(|error| convert_read_error(error, path))
+            source.read_exact_at(&mut start, 0).map(|()| start).map_err(|error| read_error(error, path))
         };
         let start = read_start(armor::PROBE_LEN)?;
         let encrypted = if start.starts_with(MAGIC) {
@@ -55,7 +55,7 @@ impl DecryptedSource {
         } else {
             return Ok(None);
         };
-        let (reader, len) = Reader::open(&encrypted, identities).map_err(|error| convert_read_error(error, path))?;
+        let (reader, len) = Reader::open(&encrypted, identities).map_err(|error| read_error(error, path))?;
         Ok(Some(Self { encrypted, identities: identities.clone(), len, idle: Mutex::new(vec![reader]) }))
     }
 
@@ -69,8 +69,8 @@ impl ReadAt for DecryptedSource {
         self.len
     }
 
-    fn clone_with_read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
-        let encrypted = self.encrypted.clone_with_read_ahead()?;
+    fn read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+        let encrypted = self.encrypted.read_ahead()?;
         Some(Arc::new(Self { encrypted, identities: self.identities.clone(), len: self.len, idle: Mutex::default() }))
     }
 

@@ -36,15 +36,15 @@ fn read_private_key(content: &str) -> Result<Identities> {
 }
 
 fn encrypt(content: &[u8]) -> Vec<u8> {
-    let recipients = Recipients::parse_public_keys(&[OTHER_KEY.to_owned(), PUBLIC_KEY.to_owned()]).unwrap();
-    let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
+    let recipients = Recipients::parse(&[OTHER_KEY.to_owned(), PUBLIC_KEY.to_owned()]).unwrap();
+    let mut writer = MaybeEncrypted::new(Vec::new(), &recipients).unwrap();
     writer.write_all(content).unwrap();
-    writer.finish_file().unwrap()
+    writer.finish().unwrap()
 }
 
 fn open(file: &[u8], identities: &Identities) -> Result<DecryptedSource> {
     let source: Arc<dyn ReadAt> = Arc::new(file.to_vec());
-    DecryptedSource::open_if_encrypted(Path::new("x.age"), &source, identities).map(Option::unwrap)
+    DecryptedSource::try_open(Path::new("x.age"), &source, identities).map(Option::unwrap)
 }
 
 fn add_armor(file: &[u8]) -> Vec<u8> {
@@ -75,7 +75,7 @@ impl ReadAt for WatchedSource {
 fn open_watched(file: &[u8], failure: (usize, io::ErrorKind)) -> (Arc<WatchedSource>, Result<DecryptedSource>) {
     let watched = Arc::new(WatchedSource { bytes: file.to_vec(), reads: Mutex::default(), failure });
     let (source, identities) = (Arc::clone(&watched) as _, read_private_key(PRIVATE_KEY).unwrap());
-    (watched, DecryptedSource::open_if_encrypted(Path::new("x.age"), &source, &identities).map(Option::unwrap))
+    (watched, DecryptedSource::try_open(Path::new("x.age"), &source, &identities).map(Option::unwrap))
 }
 
 #[test]
@@ -91,12 +91,12 @@ fn decrypts_a_file_of_age() {
 #[test]
 fn decrypts_a_file_with_the_maximum_number_of_recipients() {
     let mut public_keys = vec![PUBLIC_KEY.to_owned(); keys::MAX_RECIPIENTS];
-    let recipients = Recipients::parse_public_keys(&public_keys).unwrap();
-    let writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
-    open(&writer.finish_file().unwrap(), &read_private_key(PRIVATE_KEY).unwrap()).unwrap();
+    let recipients = Recipients::parse(&public_keys).unwrap();
+    let writer = MaybeEncrypted::new(Vec::new(), &recipients).unwrap();
+    open(&writer.finish().unwrap(), &read_private_key(PRIVATE_KEY).unwrap()).unwrap();
 
     public_keys.push(PUBLIC_KEY.to_owned());
-    assert!(Recipients::parse_public_keys(&public_keys).is_err());
+    assert!(Recipients::parse(&public_keys).is_err());
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn errors_name_the_missing_key_and_contain_no_private_key() {
 
     let mistyped = PUBLIC_KEY.replace("gf9", "fg9");
     for (recipient, part) in [(mistyped.as_str(), mistyped.as_str()), (PRIVATE_KEY, "the text is not")] {
-        let error = Recipients::parse_public_keys(&[recipient.to_owned()]).unwrap_err().to_string();
+        let error = Recipients::parse(&[recipient.to_owned()]).unwrap_err().to_string();
         assert!(error.contains(part) && !error.contains("SECRET"), "{error}");
     }
     for content in [&PRIVATE_KEY.replace("1FG", "1GF"), PUBLIC_KEY, "# empty"] {
@@ -195,7 +195,7 @@ fn a_failed_read_is_no_damage() {
         let read = |failure| {
             let (watched, opened) = open_watched(&file, failure);
             let read = opened?.read_exact_at(&mut vec![0; 200_000], 100_000);
-            read.map_err(|error| crate::base::error::convert_read_error(error, Path::new("x.age")))?;
+            read.map_err(|error| crate::base::error::read_error(error, Path::new("x.age")))?;
             Ok(watched.reads.lock().unwrap().len())
         };
         for number in 1..=read((0, io::ErrorKind::Other)).unwrap() {
@@ -240,9 +240,9 @@ fn limits_the_header() {
 
     let key = age::pq::Identity::generate();
     let keys = vec![key.to_public().to_string(); 42];
-    assert!(Recipients::parse_public_keys(&keys).unwrap_err().to_string().contains("give fewer keys"));
-    let recipients = Recipients::parse_public_keys(&keys[..41]).unwrap();
-    let file = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap().finish_file().unwrap();
+    assert!(Recipients::parse(&keys).unwrap_err().to_string().contains("give fewer keys"));
+    let recipients = Recipients::parse(&keys[..41]).unwrap();
+    let file = MaybeEncrypted::new(Vec::new(), &recipients).unwrap().finish().unwrap();
     open(&file, &read_private_key(key.to_string().expose_secret()).unwrap()).unwrap();
 }
 
@@ -258,7 +258,7 @@ fn names_unusable_public_keys() {
         (vec!["age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z"], "has no private key"),
     ] {
         let keys: Vec<_> = keys.into_iter().map(str::to_owned).collect();
-        let error = Recipients::parse_public_keys(&keys).unwrap_err().to_string();
+        let error = Recipients::parse(&keys).unwrap_err().to_string();
         assert!(error.contains(part) && error.len() < 200 && !error.contains("SECRET"), "{error}");
     }
 }

@@ -8,7 +8,7 @@ use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::client::{ClusterAccess, member_list};
 use dcos_etcd::commands::backup::{BackupOptions, backup};
 use dcos_etcd::commands::diagnose::{DiagnoseOptions, diagnose};
-use dcos_etcd::snapshot::compose::{KeyChange, make_snapshot_and_get_last_revision};
+use dcos_etcd::snapshot::compose::{KeyChange, make_snapshot};
 use dcos_etcd::snapshot::verify::{VerifyOptions, verify};
 use dcos_etcd::storage::Location;
 use sha2::{Digest, Sha256};
@@ -201,7 +201,7 @@ fn stream_with_revision(last: i64) -> Vec<StreamStep> {
     let path = dir.path().join("saved.db");
     let changes: Vec<KeyChange> =
         (1..last).map(|number| KeyChange { key: number.to_be_bytes().to_vec(), value: Some(b"v".to_vec()) }).collect();
-    assert_eq!(make_snapshot_and_get_last_revision(&path, &changes).unwrap(), last);
+    assert_eq!(make_snapshot(&path, &changes).unwrap(), last);
     let mut database = std::fs::read(&path).unwrap();
     let hash = database.split_off(database.len() - 32);
     vec![StreamStep::Send { blob: database, remaining: 0 }, StreamStep::Send { blob: hash, remaining: 0 }]

@@ -27,7 +27,7 @@ use etcd_client::PutOptions;
 use sha2::{Digest, Sha256};
 
 use crate::real_etcd::{Cluster, etcd_programs};
-use crate::support::{Destination, extract_database, run};
+use crate::support::{Destination, extract, run};
 
 /// Page size of the databases.
 const PAGE: usize = 4096;
@@ -55,7 +55,7 @@ async fn back_up_real_database(program: &Path) -> Vec<u8> {
     client.compact(20, None).await.unwrap();
     let destination = Destination::new();
     backup(&Location::local(destination.path()), &cluster.backup_options(), Arc::new(NoProgress)).await.unwrap();
-    extract_database(&destination.path()).1
+    extract(&destination.path()).1
 }
 
 /// Copies a database and adds a freelist page. Current etcd versions on Linux don't write one, but older ones may.
@@ -68,7 +68,7 @@ fn with_freelist(database: &Vec<u8>) -> Vec<u8> {
             writer.write_entry(&key, &value).unwrap();
         }
     }
-    let (file, meta) = writer.write_remaining_pages_and_metas(0).unwrap();
+    let (file, meta) = writer.finish(0).unwrap();
     let mut bytes = file.into_inner();
     let free_pages = meta.high_water_mark..meta.high_water_mark + 6;
     let freelist = free_pages.end;
@@ -77,8 +77,8 @@ fn with_freelist(database: &Vec<u8>) -> Vec<u8> {
     bytes.extend(header.into_iter().chain(free_pages.flat_map(u64::to_le_bytes)));
     bytes.resize(bytes.len().next_multiple_of(PAGE), 0);
     let meta = Meta { freelist, high_water_mark: freelist + 1, ..meta };
-    bytes[..PAGE].copy_from_slice(&meta.encode_meta_page(0));
-    bytes[PAGE..2 * PAGE].copy_from_slice(&Meta { txid: meta.txid - 1, ..meta }.encode_meta_page(1));
+    bytes[..PAGE].copy_from_slice(&meta.encode(0));
+    bytes[PAGE..2 * PAGE].copy_from_slice(&Meta { txid: meta.txid - 1, ..meta }.encode(1));
     bytes
 }
 
@@ -208,8 +208,8 @@ fn verify_and_read(path: &Path, database: &[u8]) -> ReadOutcome {
     // etcd's key count can include the empty key, which clients can't read.
     assert!((rows.len()..=rows.len() + 1).contains(&usize::try_from(report.status.total_key).unwrap()));
     let mut replayed = BTreeMap::new();
-    let mut scan = RevisionScan::create_scan_of_all_revisions(Arc::clone(&store), KeyRange::with_prefix(b""));
-    scan.visit_remaining_entries_until_break(&NoProgress, &mut |stored| {
+    let mut scan = RevisionScan::all(Arc::clone(&store), KeyRange::with_prefix(b""));
+    scan.visit(&NoProgress, &mut |stored| {
         replayed.remove(stored.kv.key);
         if !stored.at.tombstone {
             replayed.insert(stored.kv.key.to_vec(), stored.kv.value.to_vec());
@@ -218,7 +218,7 @@ fn verify_and_read(path: &Path, database: &[u8]) -> ReadOutcome {
     })
     .unwrap();
     assert!(replayed.iter().eq(rows.iter().map(|row| (&row.key, &row.value))), "two ways to read disagree");
-    store.compute_size_in_use(&NoProgress).unwrap();
+    store.size_in_use(&NoProgress).unwrap();
     store.leases(&NoProgress).unwrap();
     ReadOutcome::Read(rows)
 }
@@ -227,7 +227,7 @@ fn read_all_rows(store: &Arc<SnapshotReader>) -> Result<Vec<KeyVersion>, Error> 
     let mut cursor = KeyCursor::new(Arc::clone(store), &KeyRange::with_prefix(b""), None, None, false, &NoProgress)?;
     let mut rows = Vec::new();
     loop {
-        let batch = cursor.next_key_values(&NoProgress)?;
+        let batch = cursor.next_versions(&NoProgress)?;
         if batch.is_empty() {
             return Ok(rows);
         }

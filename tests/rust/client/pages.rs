@@ -14,7 +14,7 @@ fn read_until_error(page: &'static [&'static str]) -> (Vec<Vec<u8>>, Error, Stri
         let mut keys = ClusterKeyReader::open(&backup_options(&[&endpoint]).access, b"b", None, None).await.unwrap();
         let mut found = Vec::new();
         loop {
-            match keys.read_next_page(None).await {
+            match keys.next_page(None).await {
                 Ok(page) => found.extend(page.into_iter().map(|one| one.key)),
                 Err(error) => return (found, error, endpoint),
             }
@@ -50,8 +50,8 @@ fn rejects_answers_of_another_cluster_behind_the_same_endpoint() {
         let mut writer = ClusterWriter::open(&access, b"b").await.unwrap();
         let write = ConditionalWrite { key: b"b".to_vec(), mod_revision: 0, write: WriteAction::Delete };
 
-        let read_error = keys.read_next_page(None).await.unwrap_err();
-        let write_error = writer.write_in_one_transaction(&[write]).await.unwrap_err();
+        let read_error = keys.next_page(None).await.unwrap_err();
+        let write_error = writer.commit(&[write]).await.unwrap_err();
 
         assert!(read_error.to_string().contains("cluster d executed the request Range instead of cluster c"));
         assert!(write_error.message.contains("cluster d executed the request Txn instead of cluster c"));

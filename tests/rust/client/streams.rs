@@ -10,9 +10,7 @@ use dcos_etcd::{Error, Result};
 use sha2::{Digest, Sha256};
 
 use crate::fake_etcd::{ServerScript, StreamStep, start_fake_server};
-use crate::support::{
-    Destination, ProgressRecorder, backup_options, extract_database, retry_with_longer_timeouts, run,
-};
+use crate::support::{Destination, ProgressRecorder, backup_options, extract, retry_with_longer_timeouts, run};
 
 const CHUNK: usize = 32768;
 
@@ -71,7 +69,7 @@ fn archives_a_complete_stream() {
             .unwrap();
 
         assert_eq!(destination.file_names(), ["etcd.tar.gz"]);
-        let (extracted, restored) = extract_database(&destination.path());
+        let (extracted, restored) = extract(&destination.path());
         assert_eq!(restored, database);
         assert_eq!(extracted.trailer.unwrap().to_vec(), sha256(&database));
         assert_eq!(extracted.manifest.as_ref(), Some(&report.manifest));

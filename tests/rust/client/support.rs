@@ -131,17 +131,17 @@ impl ProgressRecorder {
 }
 
 impl Progress for ProgressRecorder {
-    fn should_continue_after_report(&self, stage: ProgressStage, done: u64, total: Option<u64>) -> bool {
+    fn proceed(&self, stage: ProgressStage, done: u64, total: Option<u64>) -> bool {
         self.calls.send_modify(|calls| calls.push((stage, done, total)));
         self.cancel_at_bytes != Some(done)
     }
 }
 
 /// Extracts the database of an archive.
-pub(crate) fn extract_database(path: &Path) -> (SnapshotFileInfo, Vec<u8>) {
+pub(crate) fn extract(path: &Path) -> (SnapshotFileInfo, Vec<u8>) {
     let target = tempfile::tempfile().unwrap();
     let archive = SnapshotFile::open(&Location::local(path), &Identities::default()).unwrap();
-    let extracted = archive.extract_database(&target, &channel().0, &NoProgress).unwrap();
+    let extracted = archive.extract(&target, &channel().0, &NoProgress).unwrap();
     let mut database = vec![0; usize::try_from(extracted.database_len).unwrap()];
     target.read_exact_at(&mut database, 0).unwrap();
     (extracted, database)

@@ -7,12 +7,12 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bbolt::{EntryMap, build_database};
-use dcos_etcd::base::clock::{format_file_name_timestamp, format_rfc3339};
+use dcos_etcd::base::clock::{format_rfc3339, format_stamp};
 use dcos_etcd::base::hex::hex;
 use dcos_etcd::repository::changes::{ChangeFile, MergedChangeFile, RecordedChange, encode_revision};
 use dcos_etcd::snapshot::file::{ArchiveWriter, Codec, Manifest};
 use dcos_etcd::snapshot::schema::{KeyValue, Lease, Revision, RevisionKey, buckets};
-use dcos_etcd::storage::encryption::{OptionallyEncryptedWriter, Recipients};
+use dcos_etcd::storage::encryption::{MaybeEncrypted, Recipients};
 use prost::Message;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -95,11 +95,11 @@ impl Machine {
 
     fn store(self, name: &str, history: usize, plain: &[u8], now: Millis) -> Stored {
         let keys = Vec::from_iter(self.encrypts.then(|| PUBLIC_KEY.to_owned()));
-        let recipients = Recipients::parse_public_keys(&keys).unwrap();
-        let mut writer = OptionallyEncryptedWriter::start_output_file(Vec::new(), &recipients).unwrap();
+        let recipients = Recipients::parse(&keys).unwrap();
+        let mut writer = MaybeEncrypted::new(Vec::new(), &recipients).unwrap();
         writer.write_all(plain).unwrap();
         let name = format!("{name}.zst{}", if self.encrypts { ".age" } else { "" });
-        Stored { name, history, written_at: now, damage: None, content: writer.finish_file().unwrap() }
+        Stored { name, history, written_at: now, damage: None, content: writer.finish().unwrap() }
     }
 }
 
@@ -156,7 +156,7 @@ impl Backup {
         let snapshot = [&database, &sha256[..]].concat();
         let mut writer = ArchiveWriter::new(Vec::new(), Codec::Zstd, snapshot.len() as u64, stamp).unwrap();
         writer.write_snapshot(&snapshot).unwrap();
-        let name = format!("{}-r{start_revision}-{:06x}.tar", format_file_name_timestamp(stamp), now % (1 << 24));
+        let name = format!("{}-r{start_revision}-{:06x}.tar", format_stamp(stamp), now % (1 << 24));
         let file = machine.store(&name, number, &writer.finish(&manifest).unwrap(), now);
         fields["archive_size"] = file.content.len().into();
         Self {
@@ -186,8 +186,7 @@ impl Changes {
             parts[1..].iter().for_each(|part| merged.append_file(&part.content).unwrap());
             merged.to_bytes()
         };
-        let [start, end] =
-            [head.content.header.arrivals[0].1, tail.last_arrival].map(|at| format_file_name_timestamp(at / 1000));
+        let [start, end] = [head.content.header.arrivals[0].1, tail.last_arrival].map(|at| format_stamp(at / 1000));
         let name = format!("{start}-{end}.r{first}-r{last}.{previous_id:016x}-{id:016x}");
         Self { file: machine.store(&name, history, &bytes.unwrap(), now), first, last, previous_id, id, parts }
     }

@@ -139,7 +139,7 @@ impl Product {
         let input = Input::Stored { location: self.location(query), at: query.at, keep_history: false, identities };
         let Opened { reader, revision, warnings } = text(input.open(query.revision, "", &NoProgress))?;
         let revision = text(reader.resolve_revision(revision))?;
-        text(reader.get_or_build_index(&NoProgress))?;
+        text(reader.ensure_index(&NoProgress))?;
         let mut data = Data::new();
         for key in KEYS {
             let Some(entry) = text(reader.get_key(key.as_bytes(), Some(revision), &NoProgress))? else { continue };

@@ -115,7 +115,7 @@ impl Recorder {
             let content = ChangeFile::new(format!("{:x}", history.cluster_id), position.revision);
             (Part { id: scene.dice.next() >> 1, content, last_arrival: arrival }, scene.now + MAX_DELAY)
         });
-        part.content.append_encoded_revision(&encode(&history.changes[&position.revision]));
+        part.content.append(&encode(&history.changes[&position.revision]));
         part.last_arrival = arrival;
         let header = &mut part.content.header;
         header.leases.insert(LEASE, 600);

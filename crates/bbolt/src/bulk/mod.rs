@@ -15,7 +15,7 @@ mod tree_builder;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Seek, Write};
 
-use self::tree_builder::{FinishedBucket, PageWriter, TreeBuilder, new_invalid_input_error};
+use self::tree_builder::{FinishedBucket, PageWriter, TreeBuilder, invalid_input};
 use crate::encode::encode_bucket_header;
 use crate::layout::{BUCKET_LEAF_FLAG, MAX_PAGE_SIZE, MIN_PAGE_SIZE};
 use crate::meta::{Meta, PGID_NO_FREELIST};
@@ -33,7 +33,7 @@ pub struct NewDatabaseWriter<W> {
     output: PageWriter<W>,
     page_size: u32,
     /// True if small buckets are stored inline, as bbolt does. Only tests change this.
-    pub(crate) stores_small_buckets_inline: bool,
+    pub(crate) inlines_buckets: bool,
     /// The tree of the root bucket.
     root: TreeBuilder,
     /// The tree of the bucket to which entries are added.
@@ -51,7 +51,7 @@ impl<W: Write + Seek> NewDatabaseWriter<W> {
         Self {
             output: PageWriter::new(file, page_size),
             page_size,
-            stores_small_buckets_inline: true,
+            inlines_buckets: true,
             root: TreeBuilder::new(page_size as usize),
             tree: TreeBuilder::new(page_size as usize),
             open: None,
@@ -61,7 +61,7 @@ impl<W: Write + Seek> NewDatabaseWriter<W> {
     /// Begins the bucket `name` and ends the previous bucket. Set `sequence` to 0 for etcd, which does not use sequence
     /// numbers.
     pub fn begin_bucket(&mut self, name: &[u8], sequence: u64) -> io::Result<()> {
-        self.finish_current_bucket()?;
+        self.end_bucket()?;
         self.open = Some((name.to_vec(), sequence));
         Ok(())
     }
@@ -69,9 +69,9 @@ impl<W: Write + Seek> NewDatabaseWriter<W> {
     /// Adds a key and its value to the current bucket.
     pub fn write_entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if self.open.is_none() {
-            return Err(new_invalid_input_error("an entry was added before the first bucket".to_owned()));
+            return Err(invalid_input("an entry was added before the first bucket".to_owned()));
         }
-        self.tree.append_leaf_element(&mut self.output, 0, key, value)
+        self.tree.append(&mut self.output, 0, key, value)
     }
 
     /// Writes the remaining pages and both meta pages, which make the database valid. The database has no freelist
@@ -79,13 +79,13 @@ impl<W: Write + Seek> NewDatabaseWriter<W> {
     ///
     /// `root_sequence` is the sequence number of the root bucket. Returns the file, positioned at its end, and the
     /// newest meta. The file is not synced to disk.
-    pub fn write_remaining_pages_and_metas(mut self, root_sequence: u64) -> io::Result<(W, Meta)> {
-        self.finish_current_bucket()?;
+    pub fn finish(mut self, root_sequence: u64) -> io::Result<(W, Meta)> {
+        self.end_bucket()?;
         let FinishedBucket::Tree(root) = self.root.finish_tree(&mut self.output, false)? else {
-            return Err(new_invalid_input_error("the root bucket can't be stored inline".to_owned()));
+            return Err(invalid_input("the root bucket can't be stored inline".to_owned()));
         };
         let page_size = self.page_size;
-        self.output.write_metas_and_get_newest(|high_water_mark| Meta {
+        self.output.finish(|high_water_mark| Meta {
             page_size,
             root,
             sequence: root_sequence,
@@ -95,14 +95,14 @@ impl<W: Write + Seek> NewDatabaseWriter<W> {
         })
     }
 
-    fn finish_current_bucket(&mut self) -> io::Result<()> {
+    fn end_bucket(&mut self) -> io::Result<()> {
         let Some((name, sequence)) = self.open.take() else { return Ok(()) };
-        let ended = self.tree.finish_tree(&mut self.output, self.stores_small_buckets_inline)?;
+        let ended = self.tree.finish_tree(&mut self.output, self.inlines_buckets)?;
         let value = match ended {
             FinishedBucket::Tree(root_page) => encode_bucket_header(root_page, sequence),
             FinishedBucket::Inline(leaf_page) => [encode_bucket_header(0, sequence), leaf_page].concat(),
         };
-        self.root.append_leaf_element(&mut self.output, BUCKET_LEAF_FLAG, &name, &value)
+        self.root.append(&mut self.output, BUCKET_LEAF_FLAG, &name, &value)
     }
 }
 
@@ -121,5 +121,5 @@ pub fn build_database(page_size: u32, buckets: &BTreeMap<Vec<u8>, EntryMap>) -> 
             writer.write_entry(key, value)?;
         }
     }
-    Ok(writer.write_remaining_pages_and_metas(0)?.0.into_inner())
+    Ok(writer.finish(0)?.0.into_inner())
 }

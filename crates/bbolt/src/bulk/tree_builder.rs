@@ -3,12 +3,12 @@
 use std::io::{self, Seek, SeekFrom, Write};
 
 use crate::Defect;
-use crate::encode::{NewLeafElement, encode_branch_page, encode_leaf_page, set_page_id_and_pad};
+use crate::encode::{NewLeafElement, encode_branch, encode_leaf, finish_page};
 use crate::layout::{ELEMENT_SIZE, INLINE_FRACTION, MAX_ELEMENTS, MAX_KEY_SIZE, MAX_SPAN, PAGE_HEADER_SIZE};
 use crate::meta::Meta;
 
 /// Returns whether a page with `used_bytes` has room for `added_bytes` without another overflow page.
-fn can_fit_without_new_overflow_page(page_size: usize, used_bytes: usize, added_bytes: usize) -> bool {
+fn has_room(page_size: usize, used_bytes: usize, added_bytes: usize) -> bool {
     used_bytes + added_bytes <= used_bytes.next_multiple_of(page_size)
 }
 
@@ -27,19 +27,19 @@ pub(super) enum FinishedBucket {
 /// Builds the B+tree of one bucket. Each level of the tree has one unfinished page in memory.
 pub(super) struct TreeBuilder {
     page_size: usize,
-    leaf: UnfinishedLeafPage,
-    branches: Vec<UnfinishedBranchPage>,
+    leaf: OpenLeaf,
+    branches: Vec<OpenBranch>,
     last_key: Vec<u8>,
 }
 
 impl TreeBuilder {
     pub(super) fn new(page_size: usize) -> Self {
-        Self { page_size, leaf: UnfinishedLeafPage::default(), branches: Vec::new(), last_key: Vec::new() }
+        Self { page_size, leaf: OpenLeaf::default(), branches: Vec::new(), last_key: Vec::new() }
     }
 
     /// Appends a leaf element to the tree, and writes each page that is full. The key must be greater than all keys in
     /// the tree.
-    pub(super) fn append_leaf_element<W: Write + Seek>(
+    pub(super) fn append<W: Write + Seek>(
         &mut self,
         out: &mut PageWriter<W>,
         element_flags: u32,
@@ -47,22 +47,19 @@ impl TreeBuilder {
         value: &[u8],
     ) -> io::Result<()> {
         if key.is_empty() || key.len() > MAX_KEY_SIZE {
-            return Err(new_invalid_input_error(format!(
-                "a key has {} bytes, but must have 1 to {MAX_KEY_SIZE}",
-                key.len()
-            )));
+            return Err(invalid_input(format!("a key has {} bytes, but must have 1 to {MAX_KEY_SIZE}", key.len())));
         }
         // The first key of a bucket always passes the order check, because `last_key` is still empty.
         if key <= self.last_key.as_slice() {
-            return Err(new_invalid_input_error("the keys of a bucket are not in ascending order".to_owned()));
+            return Err(invalid_input("the keys of a bucket are not in ascending order".to_owned()));
         }
         let size = ELEMENT_SIZE.saturating_add(key.len()).saturating_add(value.len());
         if PAGE_HEADER_SIZE.saturating_add(size) as u64 > MAX_SPAN {
-            return Err(new_invalid_input_error(format!("an entry can't have {size} bytes, the limit is {MAX_SPAN}")));
+            return Err(invalid_input(format!("an entry can't have {size} bytes, the limit is {MAX_SPAN}")));
         }
-        if !self.leaf.can_push_element(self.page_size, size) {
-            let child = self.leaf.write_page_and_clear(out)?;
-            self.add_child_to_branches(out, 0, child)?;
+        if !self.leaf.fits(self.page_size, size) {
+            let child = self.leaf.flush(out)?;
+            self.add_child(out, 0, child)?;
         }
         self.leaf.push_element(element_flags, key, value);
         self.last_key.clear();
@@ -80,18 +77,18 @@ impl TreeBuilder {
         self.last_key.clear();
         if self.branches.is_empty() {
             if allow_inline && self.leaf.used_bytes() <= self.page_size / INLINE_FRACTION {
-                return Ok(FinishedBucket::Inline(self.leaf.take_encoded_page()?));
+                return Ok(FinishedBucket::Inline(self.leaf.take_page()?));
             }
-            return Ok(FinishedBucket::Tree(self.leaf.write_page_and_clear(out)?.pgid));
+            return Ok(FinishedBucket::Tree(self.leaf.flush(out)?.pgid));
         }
-        let mut child = self.leaf.write_page_and_clear(out)?;
+        let mut child = self.leaf.flush(out)?;
         let (mut level, mut root) = (0, child.pgid);
         loop {
-            // If the branch page has no room for the last child, `add_child_to_branches` adds a level to the tree. The
-            // next turn of this loop writes the new level.
-            self.add_child_to_branches(out, level, child)?;
+            // If the branch page has no room for the last child, `add_child` adds a level to the tree. The next turn of
+            // this loop writes the new level.
+            self.add_child(out, level, child)?;
             let Some(branch) = self.branches.get_mut(level) else { break };
-            child = branch.write_and_remove_first_children(out, branch.children.len())?;
+            child = branch.flush_first(out, branch.children.len())?;
             root = child.pgid;
             level += 1;
             if level == self.branches.len() {
@@ -104,7 +101,7 @@ impl TreeBuilder {
 
     /// Adds a written page as a child to the unfinished branch page of `level`. A full branch page is written first and
     /// becomes a child in the next level.
-    fn add_child_to_branches<W: Write + Seek>(
+    fn add_child<W: Write + Seek>(
         &mut self,
         out: &mut PageWriter<W>,
         mut level: usize,
@@ -112,16 +109,16 @@ impl TreeBuilder {
     ) -> io::Result<()> {
         loop {
             if level == self.branches.len() {
-                self.branches.push(UnfinishedBranchPage::default());
+                self.branches.push(OpenBranch::default());
             }
             let Some(branch) = self.branches.get_mut(level) else { return Ok(()) };
-            if branch.can_push_child(self.page_size, child.key.len()) {
+            if branch.fits(self.page_size, child.key.len()) {
                 branch.push_child(child);
                 return Ok(());
             }
             // The last child of a full branch page moves to the next branch page, so that no branch page has only one
             // child.
-            let full = branch.write_and_remove_first_children(out, branch.children.len() - 1)?;
+            let full = branch.flush_first(out, branch.children.len() - 1)?;
             branch.push_child(child);
             child = full;
             level += 1;
@@ -137,7 +134,7 @@ struct ChildPageRef {
 }
 
 /// The flags of a leaf element, and the sizes of its key and value in bytes.
-struct LeafElementFlagsAndSizes {
+struct LeafElementHeader {
     flags: u32,
     key: usize,
     value: usize,
@@ -145,41 +142,41 @@ struct LeafElementFlagsAndSizes {
 
 /// The leaf page to which elements are added. The page is not yet written to the file.
 #[derive(Default)]
-struct UnfinishedLeafPage {
-    entries: Vec<LeafElementFlagsAndSizes>,
+struct OpenLeaf {
+    entries: Vec<LeafElementHeader>,
     /// The keys and values of all elements, in key order.
     data: Vec<u8>,
 }
 
-impl UnfinishedLeafPage {
+impl OpenLeaf {
     fn used_bytes(&self) -> usize {
         PAGE_HEADER_SIZE + self.entries.len() * ELEMENT_SIZE + self.data.len()
     }
 
     /// Returns false if the element must begin a new page. The first two elements are accepted even if they exceed
     /// `page_size`. The page then gets overflow pages.
-    fn can_push_element(&self, page_size: usize, element_size: usize) -> bool {
+    fn fits(&self, page_size: usize, element_size: usize) -> bool {
         let count = self.entries.len();
         count == 0
             || count < usize::from(MAX_ELEMENTS)
                 && (self.used_bytes() + element_size) as u64 <= MAX_SPAN
-                && (count < MIN_KEYS || can_fit_without_new_overflow_page(page_size, self.used_bytes(), element_size))
+                && (count < MIN_KEYS || has_room(page_size, self.used_bytes(), element_size))
     }
 
     fn push_element(&mut self, flags: u32, key: &[u8], value: &[u8]) {
-        self.entries.push(LeafElementFlagsAndSizes { flags, key: key.len(), value: value.len() });
+        self.entries.push(LeafElementHeader { flags, key: key.len(), value: value.len() });
         self.data.extend_from_slice(key);
         self.data.extend_from_slice(value);
     }
 
-    fn write_page_and_clear<W: Write + Seek>(&mut self, out: &mut PageWriter<W>) -> io::Result<ChildPageRef> {
+    fn flush<W: Write + Seek>(&mut self, out: &mut PageWriter<W>) -> io::Result<ChildPageRef> {
         let first_key_size = self.entries.first().map_or(0, |entry| entry.key);
         let key = self.data.get(..first_key_size).unwrap_or_default().to_vec();
-        Ok(ChildPageRef { key, pgid: out.append_page_and_get_id(self.take_encoded_page()?)? })
+        Ok(ChildPageRef { key, pgid: out.append(self.take_page()?)? })
     }
 
     /// Returns the encoded leaf page without a page id and padding. Removes all elements from `self`.
-    fn take_encoded_page(&mut self) -> io::Result<Vec<u8>> {
+    fn take_page(&mut self) -> io::Result<Vec<u8>> {
         let mut data = self.data.as_slice();
         let mut take_bytes = |size| data.split_off(..size).unwrap_or_default();
         let elements = self.entries.iter().map(|entry| NewLeafElement {
@@ -187,7 +184,7 @@ impl UnfinishedLeafPage {
             key: take_bytes(entry.key),
             value: take_bytes(entry.value),
         });
-        let page = encode_leaf_page(&elements.collect::<Vec<_>>()).map_err(defect_to_invalid_input_error)?;
+        let page = encode_leaf(&elements.collect::<Vec<_>>()).map_err(input_error)?;
         self.entries.clear();
         self.data.clear();
         Ok(page)
@@ -196,20 +193,19 @@ impl UnfinishedLeafPage {
 
 /// A branch page to which children are added. The page is not yet written to the file.
 #[derive(Default)]
-struct UnfinishedBranchPage {
+struct OpenBranch {
     children: Vec<ChildPageRef>,
     /// The total size of all keys in bytes.
     key_bytes: usize,
 }
 
-impl UnfinishedBranchPage {
+impl OpenBranch {
     /// Returns false if the branch page has no room for a child whose key has `key_size` bytes. The first three
     /// children are accepted even if they exceed `page_size`. The page then gets overflow pages.
-    fn can_push_child(&self, page_size: usize, key_size: usize) -> bool {
+    fn fits(&self, page_size: usize, key_size: usize) -> bool {
         let used = PAGE_HEADER_SIZE + self.children.len() * ELEMENT_SIZE + self.key_bytes;
         let count = self.children.len();
-        count < usize::from(MAX_ELEMENTS)
-            && (count <= MIN_KEYS || can_fit_without_new_overflow_page(page_size, used, ELEMENT_SIZE + key_size))
+        count < usize::from(MAX_ELEMENTS) && (count <= MIN_KEYS || has_room(page_size, used, ELEMENT_SIZE + key_size))
     }
 
     fn push_child(&mut self, child: ChildPageRef) {
@@ -218,7 +214,7 @@ impl UnfinishedBranchPage {
     }
 
     /// Writes a branch page with the first `child_count` children, and removes these children from `self`.
-    fn write_and_remove_first_children<W: Write + Seek>(
+    fn flush_first<W: Write + Seek>(
         &mut self,
         out: &mut PageWriter<W>,
         child_count: usize,
@@ -226,17 +222,17 @@ impl UnfinishedBranchPage {
         let written: Vec<ChildPageRef> = self.children.drain(..child_count).collect();
         self.key_bytes = self.children.iter().map(|child| child.key.len()).sum();
         let elements: Vec<_> = written.iter().map(|child| (child.key.as_slice(), child.pgid)).collect();
-        let pgid = out.append_page_and_get_id(encode_branch_page(&elements).map_err(defect_to_invalid_input_error)?)?;
+        let pgid = out.append(encode_branch(&elements).map_err(input_error)?)?;
         let key = written.into_iter().next().map(|child| child.key).unwrap_or_default();
         Ok(ChildPageRef { key, pgid })
     }
 }
 
-fn defect_to_invalid_input_error(defect: Defect) -> io::Error {
-    new_invalid_input_error(defect.message)
+fn input_error(defect: Defect) -> io::Error {
+    invalid_input(defect.message)
 }
 
-pub(super) fn new_invalid_input_error(message: String) -> io::Error {
+pub(super) fn invalid_input(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, message)
 }
 
@@ -263,33 +259,30 @@ impl<W: Write + Seek> PageWriter<W> {
     }
 
     /// Appends an encoded page to the file, and returns its new page id.
-    pub(super) fn append_page_and_get_id(&mut self, page: Vec<u8>) -> io::Result<u64> {
+    pub(super) fn append(&mut self, page: Vec<u8>) -> io::Result<u64> {
         let page_id = self.next;
-        let page = set_page_id_and_pad(page, page_id, self.page_size).map_err(defect_to_invalid_input_error)?;
+        let page = finish_page(page, page_id, self.page_size).map_err(input_error)?;
         self.next += (page.len() / self.page_size) as u64;
         self.pending.extend_from_slice(&page);
         if self.pending.len() >= WRITE_SIZE {
-            self.write_buffered_pages()?;
+            self.flush()?;
         }
         Ok(page_id)
     }
 
-    /// Calls `create_meta_with_high_water_mark`, and writes its result to meta page 0. Meta page 1 gets a copy with a
-    /// transaction id that is lower by 1. Returns the file and the meta of page 0.
-    pub(super) fn write_metas_and_get_newest(
-        mut self,
-        create_meta_with_high_water_mark: impl FnOnce(u64) -> Meta,
-    ) -> io::Result<(W, Meta)> {
-        self.write_buffered_pages()?;
-        let meta = create_meta_with_high_water_mark(self.next);
+    /// Calls `make_meta`, and writes its result to meta page 0. Meta page 1 gets a copy with a transaction id that is
+    /// lower by 1. Returns the file and the meta of page 0.
+    pub(super) fn finish(mut self, make_meta: impl FnOnce(u64) -> Meta) -> io::Result<(W, Meta)> {
+        self.flush()?;
+        let meta = make_meta(self.next);
         let before = Meta { txid: meta.txid.saturating_sub(1), ..meta.clone() };
         self.file.seek(SeekFrom::Start(0))?;
-        self.file.write_all(&[meta.encode_meta_page(0), before.encode_meta_page(1)].concat())?;
+        self.file.write_all(&[meta.encode(0), before.encode(1)].concat())?;
         self.file.seek(SeekFrom::End(0))?;
         Ok((self.file, meta))
     }
 
-    fn write_buffered_pages(&mut self) -> io::Result<()> {
+    fn flush(&mut self) -> io::Result<()> {
         self.file.write_all(&self.pending)?;
         self.pending.clear();
         Ok(())

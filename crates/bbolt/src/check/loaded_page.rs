@@ -4,11 +4,11 @@ use std::io;
 use std::mem;
 
 use super::CheckAbortedError;
-use crate::database::{Bucket, EntryRef, find_inline_page_header_defect};
-use crate::key_order::{AllowedKeyRange, LastReadKey, check_leaf_and_get_last_key};
+use crate::database::{Bucket, EntryRef, inline_header_defect};
+use crate::key_order::{AllowedKeyRange, LastReadKey, check_leaf};
 use crate::page::{Page, PageKind};
 use crate::page_set::PageSet;
-use crate::subtree_threads::ValidSubtreeSummary;
+use crate::subtree_threads::ValidSubtree;
 use crate::tree_shape::LeafShapeChecker;
 use crate::visitor::DatabaseVisitor;
 
@@ -48,19 +48,18 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
 
     /// If `error` contains a defect, reports the defect to the visitor and returns `Ok`. Any other error is returned,
     /// and ends the check.
-    pub(super) fn report_defect_or_return_io_error(&mut self, error: io::Error) -> Result<(), CheckAbortedError> {
+    pub(super) fn report_error(&mut self, error: io::Error) -> Result<(), CheckAbortedError> {
         self.visitor.visit_defect(error.downcast().map_err(CheckAbortedError::Read)?);
         Ok(())
     }
 
     /// Adds the results of a worker thread that has checked a subtree. Returns false if the subtree must be checked
     /// again on this thread.
-    pub(super) fn try_merge_subtree(&mut self, subtree: ValidSubtreeSummary<V::Accumulator>, leaf_depth: u32) -> bool {
-        let ValidSubtreeSummary { pages, last_key, accumulator } = subtree;
-        let known = |set: &PageSet| pages.iter().any(|(first, count)| set.has_any_in_range(*first, *count));
-        let sound =
-            !known(&self.referenced) && !known(&self.freed) && self.leaf_shape.store_or_match_leaf_depth(leaf_depth);
-        if !sound || self.visitor.add_accumulated_entries(accumulator).is_err() {
+    pub(super) fn try_merge(&mut self, subtree: ValidSubtree<V::Accumulator>, leaf_depth: u32) -> bool {
+        let ValidSubtree { pages, last_key, accumulator } = subtree;
+        let known = |set: &PageSet| pages.iter().any(|(first, count)| set.overlaps(*first, *count));
+        let sound = !known(&self.referenced) && !known(&self.freed) && self.leaf_shape.accept_depth(leaf_depth);
+        if !sound || self.visitor.merge(accumulator).is_err() {
             return false;
         }
         for (first, count) in pages {
@@ -71,7 +70,7 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
     }
 
     /// Checks a leaf page and passes its entries to the visitor. Returns the buckets on the leaf page.
-    pub(super) fn visit_leaf_entries_and_get_buckets(
+    pub(super) fn visit_leaf(
         &mut self,
         page: &Page<'_>,
         allowed_keys: AllowedKeyRange<'_>,
@@ -80,7 +79,7 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
         let (visitor, mut buckets) = (&mut *self.visitor, Vec::new());
         // The keys and values of a page normally have no gaps between them, so they are hashed with one call.
         let mut unhashed = 0..0;
-        let last_key = check_leaf_and_get_last_key(page, allowed_keys, |element| {
+        let last_key = check_leaf(page, allowed_keys, |element| {
             let element = match element {
                 Ok(element) => element,
                 Err(defect) => return visitor.visit_defect(defect),
@@ -91,9 +90,9 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
                     visitor.visit_defect(page.new_defect("root-entry", 0, message));
                 }
                 (false, BucketLevel::TopLevel) => {
-                    let range = element.key_and_value_range_in_page();
+                    let range = element.data_range();
                     if range.start != unhashed.end {
-                        visitor.hash_bytes_of_entries(page.bytes().get(unhashed.clone()).unwrap_or_default());
+                        visitor.hash_entries(page.bytes().get(unhashed.clone()).unwrap_or_default());
                         unhashed.start = range.start;
                     }
                     unhashed.end = range.end;
@@ -102,43 +101,36 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
                 (false, BucketLevel::Nested) => {}
                 (true, _) => {
                     if level == BucketLevel::TopLevel {
-                        visitor.visit_nested_bucket(EntryRef::new(page, &element));
+                        visitor.visit_nested(EntryRef::new(page, &element));
                     }
-                    match Bucket::parse_bucket_element(page, &element) {
+                    match Bucket::parse(page, &element) {
                         Ok(bucket) => buckets.push(bucket),
                         Err(defect) => visitor.visit_defect(defect),
                     }
                 }
             }
         });
-        visitor.hash_bytes_of_entries(page.bytes().get(unhashed).unwrap_or_default());
+        visitor.hash_entries(page.bytes().get(unhashed).unwrap_or_default());
         if let Some(last_key) = last_key {
-            self.last_key.remember_last_key(last_key);
+            self.last_key.set(last_key);
         }
         buckets
     }
 
     /// Checks the leaf page of an inline bucket. An inline bucket must not contain nested buckets.
-    pub(super) fn check_inline_bucket(
-        &mut self,
-        page_id: u64,
-        page_offset: u64,
-        page_bytes: &[u8],
-        level: BucketLevel,
-    ) {
-        let Ok(page) = Page::new_unchecked_inline_page(page_id, page_offset, page_bytes) else { return };
-        if let Some(defect) = find_inline_page_header_defect(&page) {
+    pub(super) fn check_inline(&mut self, page_id: u64, page_offset: u64, page_bytes: &[u8], level: BucketLevel) {
+        let Ok(page) = Page::inline_unchecked(page_id, page_offset, page_bytes) else { return };
+        if let Some(defect) = inline_header_defect(&page) {
             self.visitor.visit_defect(defect);
         }
         if page.header.page_kind() != PageKind::Leaf {
             return;
         }
         let last_key = mem::take(&mut self.last_key);
-        let buckets = self.visit_leaf_entries_and_get_buckets(&page, AllowedKeyRange::default(), level);
+        let buckets = self.visit_leaf(&page, AllowedKeyRange::default(), level);
         self.last_key = last_key;
         for bucket in buckets {
-            let message =
-                format!("contains a bucket with root page {}", bucket.root_page_id_unless_inline().unwrap_or_default());
+            let message = format!("contains a bucket with root page {}", bucket.root_page().unwrap_or_default());
             self.visitor.visit_defect(page.new_defect("bucket-inline-nested", 0, &message));
         }
     }

@@ -5,7 +5,7 @@ use std::io::{self, Cursor};
 
 use crate::EntryMap;
 use crate::bulk::NewDatabaseWriter;
-use crate::encode::set_page_id_and_pad;
+use crate::encode::finish_page;
 use crate::layout::{
     FREELIST_COUNT_OVERFLOW, FREELIST_PAGE_FLAG, MAX_PAGE_SIZE, MIN_PAGE_SIZE, PAGE_HEADER_SIZE, write_field,
 };
@@ -58,14 +58,14 @@ impl DatabaseBuilder {
     /// The errors of [`NewDatabaseWriter`], if an entry does not fit into a page.
     pub(super) fn build(&self, buckets: &BTreeMap<Vec<u8>, EntryMap>) -> io::Result<Vec<u8>> {
         let mut writer = NewDatabaseWriter::new(Cursor::new(Vec::new()), self.page_size);
-        writer.stores_small_buckets_inline = self.inline;
+        writer.inlines_buckets = self.inline;
         for (name, entries) in buckets {
             writer.begin_bucket(name, self.sequence)?;
             for (key, value) in entries {
                 writer.write_entry(key, value)?;
             }
         }
-        let (file, meta) = writer.write_remaining_pages_and_metas(self.sequence)?;
+        let (file, meta) = writer.finish(self.sequence)?;
         let bytes = file.into_inner();
         match self.free_pages {
             None => Ok(bytes),
@@ -82,20 +82,19 @@ fn append_freelist(mut database_bytes: Vec<u8>, meta: &Meta, free_page_count: u6
     }
     let mut page_bytes = vec![0; PAGE_HEADER_SIZE];
     let count = u16::try_from(free_page_count).unwrap_or(FREELIST_COUNT_OVERFLOW);
-    PageHeader { id: 0, flags: FREELIST_PAGE_FLAG, count, overflow: 0 }.write_page_header(&mut page_bytes);
+    PageHeader { id: 0, flags: FREELIST_PAGE_FLAG, count, overflow: 0 }.write_to(&mut page_bytes);
     if count == FREELIST_COUNT_OVERFLOW {
         page_bytes.extend_from_slice(&free_page_count.to_le_bytes());
     }
     let freelist = first.saturating_add(free_page_count);
     page_bytes.extend((first..freelist).flat_map(u64::to_le_bytes));
-    database_bytes.extend(
-        set_page_id_and_pad(page_bytes, freelist, page_size).map_err(|defect| io::Error::other(defect.message))?,
-    );
+    database_bytes
+        .extend(finish_page(page_bytes, freelist, page_size).map_err(|defect| io::Error::other(defect.message))?);
     let high_water_mark = (database_bytes.len() / page_size) as u64;
     let last = Meta { freelist, high_water_mark, ..meta.clone() };
     let before = Meta { txid: last.txid.saturating_sub(1), ..last.clone() };
-    write_field(&mut database_bytes, 0, &last.encode_meta_page(0));
-    write_field(&mut database_bytes, page_size, &before.encode_meta_page(1));
+    write_field(&mut database_bytes, 0, &last.encode(0));
+    write_field(&mut database_bytes, page_size, &before.encode(1));
     Ok(database_bytes)
 }
 

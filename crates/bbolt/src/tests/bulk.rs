@@ -16,7 +16,7 @@ fn written(page_size: u32, buckets: &TestBuckets) -> Vec<u8> {
             writer.write_entry(key, value).unwrap();
         }
     }
-    let (file, meta) = writer.write_remaining_pages_and_metas(9).unwrap();
+    let (file, meta) = writer.finish(9).unwrap();
     let bytes = file.into_inner();
     assert_eq!(bytes.len() as u64, meta.high_water_mark * u64::from(meta.page_size));
     bytes
@@ -42,12 +42,7 @@ fn reads_back_entries_and_sequences() {
     let db = Database::open(&bytes).unwrap();
     assert_eq!((db.meta().txid, db.meta().sequence), (2, 9));
     assert!(db.unused_meta_defect().is_none());
-    let inline: Vec<_> = db
-        .buckets()
-        .unwrap()
-        .iter()
-        .map(|it| (it.bucket_sequence(), it.root_page_id_unless_inline().is_none()))
-        .collect();
+    let inline: Vec<_> = db.buckets().unwrap().iter().map(|it| (it.sequence(), it.root_page().is_none())).collect();
     assert_eq!(inline, [(7, true), (7, false), (7, true)]);
 }
 
@@ -93,7 +88,7 @@ fn writes_a_million_entries_into_full_pages() {
     for n in 0..1_000_000_u64 {
         writer.write_entry(&n.to_be_bytes(), b"value").unwrap();
     }
-    let (file, _) = writer.write_remaining_pages_and_metas(0).unwrap();
+    let (file, _) = writer.finish(0).unwrap();
     let bytes = file.into_inner();
     let (seen, _) = check_with_and_without_threads(&bytes).unwrap();
     assert_eq!(seen.defects, []);
@@ -116,7 +111,7 @@ fn rejects_invalid_keys() {
         let mut writer = NewDatabaseWriter::new(Cursor::new(Vec::new()), 4096);
         writer.begin_bucket(b"key", 0).unwrap();
         let result = entries.iter().try_for_each(|(key, value)| writer.write_entry(key, value));
-        result.and_then(|()| writer.write_remaining_pages_and_metas(0).map(drop)).unwrap_err()
+        result.and_then(|()| writer.finish(0).map(drop)).unwrap_err()
     };
     for (error, word) in [
         (refused(&[(b"", b"")]), "key has 0 bytes"),
@@ -131,7 +126,7 @@ fn rejects_invalid_keys() {
     assert_eq!(writer.write_entry(b"k", b"v").unwrap_err().kind(), ErrorKind::InvalidInput);
     writer.begin_bucket(b"b", 0).unwrap();
     writer.begin_bucket(b"a", 0).unwrap();
-    assert_eq!(writer.write_remaining_pages_and_metas(0).unwrap_err().kind(), ErrorKind::InvalidInput);
+    assert_eq!(writer.finish(0).unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
 fn buckets() -> impl Strategy<Value = TestBuckets> {

@@ -70,9 +70,9 @@ fn reports_a_meta_with_a_wrong_checksum() {
 
 #[test]
 fn reports_a_meta_with_the_wrong_page_size() {
-    let mut second = Meta::decode_meta(&sample_database()[SIZE..], 1).unwrap();
+    let mut second = Meta::decode(&sample_database()[SIZE..], 1).unwrap();
     second.page_size = 1024;
-    assert_eq!(defect_codes(&damaged_sample(SIZE, &second.encode_meta_page(1)[..SIZE])), ["meta-page-size"]);
+    assert_eq!(defect_codes(&damaged_sample(SIZE, &second.encode(1)[..SIZE])), ["meta-page-size"]);
     assert!(defect_codes(&damaged_sample(META + META_PAGE_SIZE, &[1])).contains(&"meta-checksum"));
 }
 
@@ -401,7 +401,7 @@ fn reports_a_nested_bucket_and_checks_its_pages() {
     let mut bytes = build_database(512, &other).unwrap();
     // The root of the first bucket replaces the value of an entry in the second bucket.
     let db = Database::open(bytes.clone()).unwrap();
-    let root = db.bucket(b"a").unwrap().unwrap().root_page_id_unless_inline().unwrap();
+    let root = db.bucket(b"a").unwrap().unwrap().root_page().unwrap();
     let last_leaf = leaf_pages(&bytes).into_iter().rev().nth(1).unwrap() * SIZE;
     let count = usize::from(bytes[last_leaf + PAGE_COUNT]);
     let at = element_offset(last_leaf, count - 1);
@@ -519,26 +519,23 @@ fn reports_an_invalid_freelist_page_and_reads_the_buckets() {
 
 #[test]
 fn reports_a_tree_with_too_many_levels() {
-    use crate::encode::{
-        NewLeafElement, encode_branch_page, encode_bucket_header, encode_leaf_page, set_page_id_and_pad,
-    };
+    use crate::encode::{NewLeafElement, encode_branch, encode_bucket_header, encode_leaf, finish_page};
     for (levels, expected) in [(60, vec![]), (80, vec!["page-depth"])] {
         let mut bytes = vec![0; 1024];
         let mut page = |image: Vec<u8>| {
             let number = (bytes.len() / 512) as u64;
-            bytes.extend(set_page_id_and_pad(image, number, 512).unwrap());
+            bytes.extend(finish_page(image, number, 512).unwrap());
             number
         };
-        let mut child = page(encode_leaf_page(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap());
+        let mut child = page(encode_leaf(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap());
         for _ in 0..levels {
-            child = page(encode_branch_page(&[(b"k", child)]).unwrap());
+            child = page(encode_branch(&[(b"k", child)]).unwrap());
         }
-        let root =
-            page(encode_leaf_page(&[NewLeafElement::from_bucket(b"b", &encode_bucket_header(child, 0))]).unwrap());
+        let root = page(encode_leaf(&[NewLeafElement::from_bucket(b"b", &encode_bucket_header(child, 0))]).unwrap());
         let meta =
             Meta { page_size: 512, root, sequence: 0, freelist: PGID_NO_FREELIST, high_water_mark: root + 1, txid: 2 };
-        write_field(&mut bytes, 0, &meta.encode_meta_page(0));
-        write_field(&mut bytes, 512, &meta.encode_meta_page(1));
+        write_field(&mut bytes, 0, &meta.encode(0));
+        write_field(&mut bytes, 512, &meta.encode(1));
         let found: Vec<_> = defect_codes(&bytes).into_iter().filter(|code| *code != "page-single-child").collect();
         assert_eq!(found, expected);
         let db = Database::open(&bytes).unwrap();
@@ -558,8 +555,7 @@ fn cancels_the_check_within_1_mib() {
         calls.borrow_mut().push(done);
         done < total && calls.borrow().len() < 4
     };
-    let stopped =
-        crate::visit_entries_and_defects(&db, &mut super::CollectingVisitor::default(), &cancel_after_four_calls);
+    let stopped = crate::check_file(&db, &mut super::CollectingVisitor::default(), &cancel_after_four_calls);
     assert!(matches!(stopped, Err(crate::CheckAbortedError::Cancelled)));
     let calls = calls.into_inner();
     assert_eq!(calls.len(), 4);

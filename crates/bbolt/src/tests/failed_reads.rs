@@ -28,14 +28,14 @@ impl ReadAt for FailingSource<'_> {
 
 fn call_all_readers(source: &FailingSource<'_>) -> Result<(), ReadError> {
     let db = Database::open(source)?;
-    db.read_newest_txid()?;
+    db.read_txid()?;
     db.buckets()?;
     let bucket = db.bucket(b"key")?.unwrap();
     assert_eq!(db.entries(&bucket)?.len(), 200);
     assert_eq!(db.get(&bucket, &[7])?, Some(vec![7; 100]));
     db.last_entry(&bucket)?;
     let append = Some(AppendedEntry { bucket: b"key".to_vec(), key: vec![255], value: Vec::new() });
-    DatabasePatch { append, ..DatabasePatch::default() }.create_pages_to_write(&db).map(drop)
+    DatabasePatch { append, ..DatabasePatch::default() }.to_pages(&db).map(drop)
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::{
     CountingSource, TestBuckets, defect_codes, element_offset, find_pages_with_flags, numbered_entries, sample_buckets,
 };
 use crate::build_database;
-use crate::encode::{NewLeafElement, encode_branch_page, encode_bucket_header, encode_leaf_page, set_page_id_and_pad};
+use crate::encode::{NewLeafElement, encode_branch, encode_bucket_header, encode_leaf, finish_page};
 use crate::layout::{
     BRANCH_PAGE_FLAG, FREELIST_PAGE_FLAG, LEAF_PAGE_FLAG, MAX_SPAN, META, PAGE_COUNT, PAGE_FLAGS, PAGE_ID,
     PAGE_OVERFLOW, write_field,
@@ -79,7 +79,7 @@ fn survives_damage_in_every_field_of_a_freelist() {
 fn survives_damage_in_every_field_of_the_metas() {
     let good = DatabaseBuilder::new(512).with_free_pages(5).build(&sample_buckets()).unwrap();
     let end = (good.len() / SIZE) as u64;
-    let original = Meta::decode_meta(&good, 0).unwrap();
+    let original = Meta::decode(&good, 0).unwrap();
     for value in values(0, end) {
         for field in 0..6 {
             let mut meta = original.clone();
@@ -93,7 +93,7 @@ fn survives_damage_in_every_field_of_the_metas() {
             }
             for both in [false, true] {
                 let mut bytes = good.clone();
-                let encoded = meta.encode_meta_page(0);
+                let encoded = meta.encode(0);
                 let encoded = [encoded, vec![0; SIZE]].concat();
                 write_field(&mut bytes, 0, &encoded[..META + 64]);
                 if both {
@@ -109,8 +109,8 @@ fn survives_damage_in_every_field_of_the_metas() {
 /// Appends a root bucket with one bucket, whose tree begins at page `root`, and writes the metas.
 pub(super) fn file(mut bytes: Vec<u8>, root: u64) -> Vec<u8> {
     let next = (bytes.len() / SIZE) as u64;
-    let leaf = encode_leaf_page(&[NewLeafElement::from_bucket(b"b", &encode_bucket_header(root, 0))]).unwrap();
-    bytes.extend(set_page_id_and_pad(leaf, next, SIZE).unwrap());
+    let leaf = encode_leaf(&[NewLeafElement::from_bucket(b"b", &encode_bucket_header(root, 0))]).unwrap();
+    bytes.extend(finish_page(leaf, next, SIZE).unwrap());
     let meta = Meta {
         page_size: 512,
         root: next,
@@ -119,8 +119,8 @@ pub(super) fn file(mut bytes: Vec<u8>, root: u64) -> Vec<u8> {
         high_water_mark: next + 1,
         txid: 2,
     };
-    write_field(&mut bytes, 0, &meta.encode_meta_page(0));
-    write_field(&mut bytes, SIZE, &meta.encode_meta_page(1));
+    write_field(&mut bytes, 0, &meta.encode(0));
+    write_field(&mut bytes, SIZE, &meta.encode(1));
     bytes
 }
 
@@ -131,11 +131,9 @@ fn checks_each_page_once_if_there_are_exponentially_many_paths() {
     let keys: Vec<[u8; 1]> = (0..20).map(|key| [key]).collect();
     for number in 2..62 {
         let children: Vec<(&[u8], u64)> = keys.iter().map(|key| (key.as_slice(), number + 1)).collect();
-        bytes.extend(set_page_id_and_pad(encode_branch_page(&children).unwrap(), number, SIZE).unwrap());
+        bytes.extend(finish_page(encode_branch(&children).unwrap(), number, SIZE).unwrap());
     }
-    bytes.extend(
-        set_page_id_and_pad(encode_leaf_page(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap(), 62, SIZE).unwrap(),
-    );
+    bytes.extend(finish_page(encode_leaf(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap(), 62, SIZE).unwrap());
     let bytes = file(bytes, 2);
     // If pages were checked again on each path, there would be more defects, and the check would never end.
     assert_eq!(defect_codes(&bytes).iter().filter(|code| **code == "page-multiple-references").count(), 19 * 60);
@@ -149,9 +147,9 @@ fn checks_each_page_once_if_there_are_exponentially_many_paths() {
 fn reads_overlapping_pages_at_most_twice() {
     let count = 20_000_u64;
     let mut bytes = vec![0; 2 * SIZE];
-    let leaf = encode_leaf_page(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap();
+    let leaf = encode_leaf(&[NewLeafElement::from_entry(b"k", b"v")]).unwrap();
     for number in 2..2 + count {
-        let mut page = set_page_id_and_pad(leaf.clone(), number, SIZE).unwrap();
+        let mut page = finish_page(leaf.clone(), number, SIZE).unwrap();
         write_field(&mut page, PAGE_OVERFLOW, &u32::try_from(count + 1 - number).unwrap().to_le_bytes());
         bytes.extend(page);
     }
@@ -159,7 +157,7 @@ fn reads_overlapping_pages_at_most_twice() {
     // The children are in reverse order, so that each page overlaps those that were read before.
     let children: Vec<(&[u8], u64)> = keys.iter().map(<[u8; 4]>::as_slice).zip((2..2 + count).rev()).collect();
     let root = 2 + count;
-    bytes.extend(set_page_id_and_pad(encode_branch_page(&children).unwrap(), root, SIZE).unwrap());
+    bytes.extend(finish_page(encode_branch(&children).unwrap(), root, SIZE).unwrap());
     let source = CountingSource::new(file(bytes, root));
     let found = defect_codes(&source);
     assert_eq!(found.iter().filter(|code| **code == "page-multiple-references").count(), 20_000 - 1);
@@ -170,7 +168,7 @@ fn reads_overlapping_pages_at_most_twice() {
 #[test]
 fn reads_overlapping_elements_only_once() {
     let items: Vec<_> = vec![NewLeafElement::from_entry(b"k", b"v"); 1000];
-    let mut page = set_page_id_and_pad(encode_leaf_page(&items).unwrap(), 2, SIZE).unwrap();
+    let mut page = finish_page(encode_leaf(&items).unwrap(), 2, SIZE).unwrap();
     let end = page.len();
     for index in 0..1000 {
         let at = element_offset(0, index);
@@ -200,13 +198,13 @@ fn checks_a_huge_sparse_file_quickly() {
     }
     let mut bytes = build_database(512, &TestBuckets::from([(b"key".to_vec(), numbered_entries(100, 100))])).unwrap();
     for page in 0..2 {
-        let mut meta = Meta::decode_meta(&bytes[page * SIZE..], 0).unwrap();
+        let mut meta = Meta::decode(&bytes[page * SIZE..], 0).unwrap();
         meta.high_water_mark = 1 << 51;
-        write_field(&mut bytes, page * SIZE, &meta.encode_meta_page(page as u64)[..META + 64]);
+        write_field(&mut bytes, page * SIZE, &meta.encode(page as u64)[..META + 64]);
     }
     let db = Database::open(Sparse(bytes)).unwrap();
     let mut seen = super::CollectingVisitor::default();
-    let page_usage = crate::visit_entries_and_defects(&db, &mut seen, &|_, _| true).unwrap();
+    let page_usage = crate::check_file(&db, &mut seen, &|_, _| true).unwrap();
     assert_eq!((seen.defect_codes(), page_usage.pages), (vec![], 1 << 51));
     assert_eq!(seen.buckets[b"key".as_slice()].len(), 100);
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::check::visit_entries_and_defects_with_threads;
+use super::check::check_file_with_threads;
 use super::layout::{PAGE_HEADER_SIZE, read_u64_at, write_field};
 use super::{
     BatchRejectedError, BucketEntry, Database, DatabasePatch, DatabaseVisitor, EntryAccumulator, EntryMap, EntryRef,
@@ -57,7 +57,7 @@ impl ReadAt for CountingSource {
     }
 }
 
-/// Collects everything that `visit_entries_and_defects` passes to its visitor.
+/// Collects everything that `check_file` passes to its visitor.
 #[derive(Debug, Default)]
 pub(super) struct CollectingVisitor {
     pub(super) buckets: BTreeMap<Vec<u8>, Vec<BucketEntry>>,
@@ -85,7 +85,7 @@ impl EntryAccumulator for CollectedEntries {
         Ok(())
     }
 
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+    fn hash_entries(&mut self, keys_and_values: &[u8]) {
         self.bytes.extend_from_slice(keys_and_values);
     }
 }
@@ -93,10 +93,10 @@ impl EntryAccumulator for CollectedEntries {
 /// Applies `change` to both metas and updates their checksums.
 fn edit_metas(mut bytes: Vec<u8>, change: impl Fn(&mut Meta)) -> Vec<u8> {
     for page in 0..2 {
-        let size = Meta::decode_meta(&bytes, 0).unwrap().page_size as usize;
-        let mut meta = Meta::decode_meta(&bytes[page * size..], page as u64).unwrap();
+        let size = Meta::decode(&bytes, 0).unwrap().page_size as usize;
+        let mut meta = Meta::decode(&bytes[page * size..], page as u64).unwrap();
         change(&mut meta);
-        write_field(&mut bytes, page * size, &meta.encode_meta_page(page as u64)[..size]);
+        write_field(&mut bytes, page * size, &meta.encode(page as u64)[..size]);
     }
     bytes
 }
@@ -104,7 +104,7 @@ fn edit_metas(mut bytes: Vec<u8>, change: impl Fn(&mut Meta)) -> Vec<u8> {
 impl DatabaseVisitor for CollectingVisitor {
     type Accumulator = CollectedEntries;
 
-    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+    fn enter_bucket(&mut self, name: &[u8]) {
         self.name = name.to_vec();
         self.buckets.entry(name.to_vec()).or_default();
     }
@@ -115,11 +115,11 @@ impl DatabaseVisitor for CollectingVisitor {
         entries.push((element.key.to_vec(), element.value.to_vec()));
     }
 
-    fn hash_bytes_of_entries(&mut self, keys_and_values: &[u8]) {
+    fn hash_entries(&mut self, keys_and_values: &[u8]) {
         self.hashed.extend_from_slice(keys_and_values);
     }
 
-    fn visit_nested_bucket(&mut self, element: EntryRef<'_>) {
+    fn visit_nested(&mut self, element: EntryRef<'_>) {
         self.nested.push(element.key.to_vec());
     }
 
@@ -127,11 +127,11 @@ impl DatabaseVisitor for CollectingVisitor {
         self.defects.push(defect);
     }
 
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<CollectedEntries> {
+    fn accumulator(&self) -> Option<CollectedEntries> {
         Some(CollectedEntries::default())
     }
 
-    fn add_accumulated_entries(&mut self, part: CollectedEntries) -> Result<(), BatchRejectedError> {
+    fn merge(&mut self, part: CollectedEntries) -> Result<(), BatchRejectedError> {
         self.parts += 1;
         self.bytes += part.bytes.len() as u64;
         self.hashed.extend_from_slice(&part.bytes);
@@ -156,10 +156,10 @@ pub(super) fn check_with_and_without_threads(
 ) -> Result<(CollectingVisitor, PageCounts), ReadError> {
     let db = Database::open(source)?;
     let mut seen = CollectingVisitor::default();
-    let page_usage = visit_entries_and_defects_with_threads(&db, &mut seen, &|_, _| true, 1).unwrap();
+    let page_usage = check_file_with_threads(&db, &mut seen, &|_, _| true, 1).unwrap();
     assert_eq!(seen.parts, 0);
     let mut with_threads = CollectingVisitor::default();
-    assert_eq!(visit_entries_and_defects_with_threads(&db, &mut with_threads, &|_, _| true, 2).unwrap(), page_usage);
+    assert_eq!(check_file_with_threads(&db, &mut with_threads, &|_, _| true, 2).unwrap(), page_usage);
     assert_eq!(
         (&with_threads.buckets, &with_threads.nested, &with_threads.defects),
         (&seen.buckets, &seen.nested, &seen.defects)
@@ -196,8 +196,8 @@ pub(super) fn to_entry_lists(buckets: &TestBuckets) -> BTreeMap<Vec<u8>, Vec<Buc
 /// Applies a patch to a database and returns the new file.
 pub(super) fn apply_patch(bytes: &Vec<u8>, patch: &DatabasePatch) -> Vec<u8> {
     let db = Database::open(bytes).unwrap();
-    let PagesToWrite { tail, metas, new_high_water_mark } = patch.create_pages_to_write(&db).unwrap();
-    let mut patched = bytes[..usize::try_from(db.size_up_to_high_water_mark()).unwrap()].to_vec();
+    let PagesToWrite { tail, metas, new_high_water_mark } = patch.to_pages(&db).unwrap();
+    let mut patched = bytes[..usize::try_from(db.size()).unwrap()].to_vec();
     patched.extend_from_slice(&tail);
     assert_eq!(patched.len() as u64, new_high_water_mark * db.page_size());
     write_field(&mut patched, 0, &metas[0]);

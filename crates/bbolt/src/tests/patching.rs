@@ -56,7 +56,7 @@ fn updates_the_root_in_both_metas() {
             let db = Database::open(&bytes).unwrap();
             assert_eq!((db.meta().txid, db.meta().freelist), (txid, PGID_NO_FREELIST));
             assert_eq!(db.meta().sequence, sequence);
-            let at = |page: usize| crate::Meta::decode_meta(&bytes[page * 4096..], 0).unwrap();
+            let at = |page: usize| crate::Meta::decode(&bytes[page * 4096..], 0).unwrap();
             let winner = usize::from(txid % 2 == 1);
             assert_eq!((at(winner).txid, at(1 - winner).txid), (txid, txid - 1));
             assert_eq!(at(0).root, at(1).root);
@@ -71,7 +71,7 @@ fn keeps_the_transaction_id_at_its_maximum() {
     for txid in [MAX_TXID - 1, MAX_TXID] {
         let patched = apply_patch(&edit_metas(bytes.clone(), |meta| meta.txid = txid), &replace(&[("meta", vec![])]));
         assert_eq!(defect_codes(&patched), [""; 0]);
-        let at = |page: usize| Meta::decode_meta(&patched[page * 512..], page as u64).unwrap().txid;
+        let at = |page: usize| Meta::decode(&patched[page * 512..], page as u64).unwrap().txid;
         assert_eq!([at(0), at(1)], [MAX_TXID, MAX_TXID - 1]);
     }
 }
@@ -81,8 +81,7 @@ fn keeps_the_sequences_of_buckets() {
     let bytes = DatabaseBuilder::new(512).with_bucket_sequences(42).build(&sample_buckets()).unwrap();
     let patch = DatabasePatch { append: append(b"key", &[0xff], b"v").append, ..replace(&[("meta", vec![])]) };
     let patched = apply_patch(&bytes, &patch);
-    let sequences: Vec<_> =
-        Database::open(&patched).unwrap().buckets().unwrap().iter().map(Bucket::bucket_sequence).collect();
+    let sequences: Vec<_> = Database::open(&patched).unwrap().buckets().unwrap().iter().map(Bucket::sequence).collect();
     assert_eq!(sequences, [42, 42, 42]);
 }
 
@@ -154,25 +153,19 @@ fn rejects_an_appended_key_that_is_not_the_greatest() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
     let db = Database::open(&bytes).unwrap();
     for (bucket, key) in [("key", 399_u32.to_be_bytes().to_vec()), ("key", vec![0]), ("meta", b"a".to_vec())] {
-        let error = append(bucket.as_bytes(), &key, b"").create_pages_to_write(&db).unwrap_err();
+        let error = append(bucket.as_bytes(), &key, b"").to_pages(&db).unwrap_err();
         assert_eq!(super::error_codes(error), ["append-order"]);
     }
-    assert!(append(b"key", &399_u32.to_be_bytes(), b"").create_pages_to_write(&db).is_err());
-    assert!(append(b"key", &[0, 0, 1, 143, 0], b"").create_pages_to_write(&db).is_ok());
+    assert!(append(b"key", &399_u32.to_be_bytes(), b"").to_pages(&db).is_err());
+    assert!(append(b"key", &[0, 0, 1, 143, 0], b"").to_pages(&db).is_ok());
 }
 
 #[test]
 fn rejects_entries_that_do_not_fit_into_a_page() {
     let bytes = build_database(512, &sample_buckets()).unwrap();
     let db = Database::open(&bytes).unwrap();
-    assert_eq!(
-        super::error_codes(append(b"key", &vec![0xff; 40_000], b"").create_pages_to_write(&db).unwrap_err()),
-        ["too-large"]
-    );
-    assert_eq!(
-        super::error_codes(replace(&[("meta", vec![entry("", "")])]).create_pages_to_write(&db).unwrap_err()),
-        ["too-large"]
-    );
+    assert_eq!(super::error_codes(append(b"key", &vec![0xff; 40_000], b"").to_pages(&db).unwrap_err()), ["too-large"]);
+    assert_eq!(super::error_codes(replace(&[("meta", vec![entry("", "")])]).to_pages(&db).unwrap_err()), ["too-large"]);
 }
 
 #[test]
@@ -199,7 +192,7 @@ fn hides_keys_and_values_in_debug_output() {
         append: append(b"key", &[0xff], b"secret").append,
         ..replace(&[("m", vec![entry("secret", "")])])
     };
-    let pages = patch.create_pages_to_write(&Database::open(&bytes).unwrap()).unwrap();
+    let pages = patch.to_pages(&Database::open(&bytes).unwrap()).unwrap();
     let printed = format!("{patch:?} {pages:?}");
     assert!(!printed.contains("secret") && !printed.contains("115") && printed.contains("\"m\""), "{printed}");
 }

@@ -140,7 +140,7 @@ pub(super) fn survive(bytes: &Vec<u8>) {
         assert!(!before || (entries.is_ok() && last.is_ok()), "a sound database is readable");
         let _ = db.get(bucket, b"k");
         let append = Some(AppendedEntry { bucket: bucket.name().to_vec(), key: vec![0xff; 30], value: vec![] });
-        let rendered = DatabasePatch { append, ..DatabasePatch::default() }.create_pages_to_write(&db);
+        let rendered = DatabasePatch { append, ..DatabasePatch::default() }.to_pages(&db);
         // A valid database can still reject the patch, because the key is not the greatest or the transaction id is at
         // its limit.
         let refused = rendered.err().map_or("", |error| super::error_codes(error)[0]);

@@ -3,7 +3,7 @@
 use super::hostile::file;
 use super::{TestBuckets, check_with_and_without_threads, defect_codes, element_offset, find_pages_with_flags};
 use crate::build_database;
-use crate::encode::{NewLeafElement, encode_branch_page, encode_leaf_page, set_page_id_and_pad};
+use crate::encode::{NewLeafElement, encode_branch, encode_leaf, finish_page};
 use crate::layout::{BRANCH_PAGE_FLAG, LEAF_PAGE_FLAG, PAGE_COUNT, read_u16_at, read_u32_at};
 
 const SIZE: usize = 512;
@@ -69,7 +69,7 @@ impl Node {
                 let keys: Vec<[u8; 1]> = keys.iter().map(|key| [*key]).collect();
                 let items: Vec<_> = keys.iter().map(|key| NewLeafElement::from_entry(key, b"value")).collect();
                 // An empty leaf gets a key that fits between its neighbours.
-                (keys.first().map_or(vec![before + 9, 1], |key| key.to_vec()), encode_leaf_page(&items).unwrap())
+                (keys.first().map_or(vec![before + 9, 1], |key| key.to_vec()), encode_leaf(&items).unwrap())
             }
             Self::Branch(nodes) => {
                 let mut before = before;
@@ -82,11 +82,11 @@ impl Node {
                     })
                     .collect();
                 let borrowed: Vec<_> = children.iter().map(|(key, page)| (key.as_slice(), *page)).collect();
-                (children[0].0.clone(), encode_branch_page(&borrowed).unwrap())
+                (children[0].0.clone(), encode_branch(&borrowed).unwrap())
             }
         };
         let number = (bytes.len() / SIZE) as u64;
-        bytes.extend(set_page_id_and_pad(image, number, SIZE).unwrap());
+        bytes.extend(finish_page(image, number, SIZE).unwrap());
         (first, number)
     }
 

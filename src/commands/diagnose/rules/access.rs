@@ -2,29 +2,29 @@
 //! reads.
 
 use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
-use super::{has_no_leader, is_member_reachable, known_members, reachable_endpoints_by_cluster};
+use super::{by_cluster, has_no_leader, is_reachable, known_members};
 use crate::commands::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
 
-pub(super) fn check_for_lost_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in by_cluster(endpoints).values() {
         let votes = VoterReachability::new(reachable, None);
         if votes.is_read_possible || votes.voters.is_empty() || votes.has_majority() {
             continue;
         }
-        let answering: Vec<String> = votes.answering.iter().map(|entry| entry.name_and_endpoint()).collect();
+        let answering: Vec<String> = votes.answering.iter().map(|entry| entry.label()).collect();
         let (answering_count, voter_count, needed) = (answering.len(), votes.voters.len(), votes.needed_votes());
         let answering = if answering.is_empty() { "none".to_owned() } else { answering.join(", ") };
         let mut errors: Vec<String> = endpoints
             .iter()
             .filter(|entry| !entry.reachable)
-            .map(|entry| format!("; {}: {}", entry.name_and_endpoint(), entry.error.as_deref().unwrap_or("no answer")))
+            .map(|entry| format!("; {}: {}", entry.label(), entry.error.as_deref().unwrap_or("no answer")))
             .collect();
         errors.sort();
-        findings.push(Severity::Critical.create_cluster_finding(
+        findings.push(Severity::Critical.for_cluster(
             "quorum-lost",
             format!("quorum lost: {answering_count} of {voter_count} voting members answer, and {needed} are needed"),
             format!("answering: {answering}{}", errors.concat()),
-            steps::steps_to_regain_quorum(&votes.voters, &votes.answering, needed),
+            steps::quorum_steps(&votes.voters, &votes.answering, needed),
         ));
     }
 }
@@ -32,16 +32,16 @@ pub(super) fn check_for_lost_quorum(endpoints: &[EndpointFacts], findings: &mut 
 /// Reports that no answer shows a working cluster, unless a critical finding explains this already.
 ///
 /// Only a linearizable read shows a quorum. A learner answers none, and keeps naming a leader that is gone.
-pub(super) fn check_for_unproven_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_quorum_proof(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let has_read = endpoints.iter().any(|entry| entry.linearizable.as_ref().is_some_and(|read| read.healthy));
     if has_read || findings.iter().any(|finding| finding.severity == Severity::Critical) {
         return;
     }
     let describe = |entry: &EndpointFacts| {
         let reason = entry.error.as_deref().unwrap_or("a learner can't show whether the voting members run");
-        format!("{}: {reason}", entry.name_and_endpoint())
+        format!("{}: {reason}", entry.label())
     };
-    findings.push(Severity::Critical.create_cluster_finding(
+    findings.push(Severity::Critical.for_cluster(
         "quorum-unknown",
         "no voting member answered a read, so the cluster may be down",
         endpoints.iter().map(describe).collect::<Vec<_>>().join("; "),
@@ -49,15 +49,15 @@ pub(super) fn check_for_unproven_quorum(endpoints: &[EndpointFacts], findings: &
     ));
 }
 
-pub(super) fn check_for_members_without_leader(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    for reachable in reachable_endpoints_by_cluster(endpoints).values() {
+pub(super) fn check_leader(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in by_cluster(endpoints).values() {
         let without_leader: Vec<String> = reachable
             .iter()
             .filter(|entry| has_no_leader(entry))
-            .map(|entry| format!("{} in term {}", entry.name_and_endpoint(), entry.raft_term.unwrap_or_default()))
+            .map(|entry| format!("{} in term {}", entry.label(), entry.raft_term.unwrap_or_default()))
             .collect();
         if !without_leader.is_empty() {
-            findings.push(Severity::Critical.create_cluster_finding(
+            findings.push(Severity::Critical.for_cluster(
                 "no-leader",
                 format!("{} of {} members that answer have no leader", without_leader.len(), reachable.len()),
                 without_leader.join("; "),
@@ -72,11 +72,11 @@ pub(super) fn check_for_members_without_leader(endpoints: &[EndpointFacts], find
 /// The maximum is five times higher, because the measured time includes the network delay.
 const SLOW_READ_SECONDS: f64 = 0.5;
 
-pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     if !endpoints.iter().any(|entry| entry.reachable || entry.denied) {
         let error =
             |entry: &EndpointFacts| format!("{}: {}", entry.endpoint, entry.error.as_deref().unwrap_or("no answer"));
-        findings.push(Severity::Critical.create_cluster_finding(
+        findings.push(Severity::Critical.for_cluster(
             "cluster-unreachable",
             "no endpoint answered",
             endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
@@ -93,18 +93,18 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
     for entry in endpoints {
         let error = entry.error.clone().unwrap_or_default();
         if entry.denied {
-            findings.push(Severity::Critical.create_endpoint_finding(
+            findings.push(Severity::Critical.for_endpoint(
                 "access-denied",
                 entry,
-                format!("{} denies access", entry.name_and_endpoint()),
+                format!("{} denies access", entry.label()),
                 error,
                 "This endpoint could not be checked. Give a CA file (--cacert), a client certificate (--cert, --key) \
                  or a user with the role root (--user) that it accepts.",
             ));
         } else if !entry.reachable {
-            findings.push(unreachable_endpoint_finding(endpoints, entry, &error));
+            findings.push(unreachable_finding(endpoints, entry, &error));
         } else if (!error.is_empty() || !(has_member_list || entry.is_proxy))
-            && describe_read_if_failed(linearizable_read_unless_learner(entry)).is_none()
+            && read_failure(voter_read(entry)).is_none()
         {
             // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
             // explains both failures.
@@ -117,10 +117,10 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
                      diagnosis again.",
                 )
             };
-            findings.push(Severity::Warning.create_endpoint_finding(
+            findings.push(Severity::Warning.for_endpoint(
                 "facts-incomplete",
                 entry,
-                format!("{} did not answer all requests, so some checks are missing", entry.name_and_endpoint()),
+                format!("{} did not answer all requests, so some checks are missing", entry.label()),
                 evidence,
                 advice,
             ));
@@ -129,10 +129,10 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
     // A member can be unreachable although all endpoints answer. This happens if a different member answers at its
     // client URLs.
     for member in known_members(endpoints).values() {
-        if !member.has_never_started() && !endpoints.iter().any(|entry| entry.member_id == Some(member.id)) {
-            findings.push(Severity::Critical.create_cluster_finding(
+        if !member.is_unstarted() && !endpoints.iter().any(|entry| entry.member_id == Some(member.id)) {
+            findings.push(Severity::Critical.for_cluster(
                 "member-unreachable",
-                format!("member {} can't be reached", member.name_and_id()),
+                format!("member {} can't be reached", member.label()),
                 format!("no client URL reaches it: {}", member.client_urls.join(", ")),
                 "Check that it runs, and set its --advertise-client-urls to addresses that other machines can reach. \
                  localhost is not such an address.",
@@ -141,14 +141,13 @@ pub(super) fn check_access_and_reachability(endpoints: &[EndpointFacts], finding
     }
 }
 
-fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error: &str) -> Finding {
+fn unreachable_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error: &str) -> Finding {
     let (severity, advice) = match entry.member_id {
-        Some(id) if !is_member_reachable(endpoints, id) => {
+        Some(id) if !is_reachable(endpoints, id) => {
             let members = known_members(endpoints);
-            let name = members.get(&id).map_or_else(|| entry.name_and_endpoint(), |member| member.name_and_id());
-            let (steps, repair) =
-                steps::advice_for_replacing_member(endpoints, id, "Only if its data is permanently lost,");
-            let finding = Severity::Critical.create_endpoint_finding(
+            let name = members.get(&id).map_or_else(|| entry.label(), |member| member.label());
+            let (steps, repair) = steps::replace_advice(endpoints, id, "Only if its data is permanently lost,");
+            let finding = Severity::Critical.for_endpoint(
                 "member-unreachable",
                 entry,
                 format!("member {name} can't be reached"),
@@ -164,17 +163,17 @@ fn unreachable_endpoint_finding(endpoints: &[EndpointFacts], entry: &EndpointFac
         ),
     };
     let message = format!("endpoint {} can't be reached", entry.endpoint);
-    severity.create_endpoint_finding("endpoint-unreachable", entry, message, error, advice)
+    severity.for_endpoint("endpoint-unreachable", entry, message, error, advice)
 }
 
 pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
-        let label = entry.name_and_endpoint();
-        let linearizable = linearizable_read_unless_learner(entry);
+        let label = entry.label();
+        let linearizable = voter_read(entry);
         // A failed linearizable read is not reported if its cause is known: the member can't read its own data, or it
         // has no leader.
-        if let Some(evidence) = describe_read_if_failed(entry.serializable.as_ref()) {
-            findings.push(Severity::Critical.create_endpoint_finding(
+        if let Some(evidence) = read_failure(entry.serializable.as_ref()) {
+            findings.push(Severity::Critical.for_endpoint(
                 "serializable-read-failed",
                 entry,
                 format!("{label} does not answer a read of its own data"),
@@ -182,8 +181,8 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
                 "A member does not answer reads while its database is defragmented: wait until this ends. Otherwise, \
                  check its log and its disk. If it stops, this diagnosis shows how to replace it.",
             ));
-        } else if let Some(evidence) = describe_read_if_failed(linearizable).filter(|_| !has_no_leader(entry)) {
-            findings.push(Severity::Critical.create_endpoint_finding(
+        } else if let Some(evidence) = read_failure(linearizable).filter(|_| !has_no_leader(entry)) {
+            findings.push(Severity::Critical.for_endpoint(
                 "linearizable-read-failed",
                 entry,
                 format!("{label} does not answer a linearizable read"),
@@ -206,8 +205,8 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
 
 pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for entry in endpoints.iter().filter(|entry| entry.reachable && !entry.denied) {
-        let label = entry.name_and_endpoint();
-        let linearizable = linearizable_read_unless_learner(entry);
+        let label = entry.label();
+        let linearizable = voter_read(entry);
         let reads = [("linearizable", linearizable), ("serializable", entry.serializable.as_ref())];
         let slow_reads: Vec<String> = reads
             .into_iter()
@@ -216,7 +215,7 @@ pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<F
             .map(|(kind, seconds)| format!("{kind} read of one key: {seconds:.3} s"))
             .collect();
         if !slow_reads.is_empty() {
-            findings.push(Severity::Warning.create_endpoint_finding(
+            findings.push(Severity::Warning.for_endpoint(
                 "slow-read",
                 entry,
                 format!("{label} answers slowly"),
@@ -229,11 +228,11 @@ pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<F
 }
 
 /// Returns the result of the linearizable read. A learner never answers such a read, so its result is left out.
-fn linearizable_read_unless_learner(entry: &EndpointFacts) -> Option<&TestReadResult> {
+fn voter_read(entry: &EndpointFacts) -> Option<&TestReadResult> {
     entry.linearizable.as_ref().filter(|_| entry.is_learner != Some(true))
 }
 
-fn describe_read_if_failed(read: Option<&TestReadResult>) -> Option<String> {
+fn read_failure(read: Option<&TestReadResult>) -> Option<String> {
     let failed = read.filter(|read| !read.healthy)?;
     Some(failed.error.clone().unwrap_or_else(|| "no reason given".to_owned()))
 }

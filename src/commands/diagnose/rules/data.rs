@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{has_no_leader, join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
+use super::{by_cluster, has_no_leader, join_endpoints, known_members, steps};
 use crate::base::facts::Alarm;
 use crate::base::size::format_size;
 use crate::base::version::EtcdVersion;
@@ -39,7 +39,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     for Alarm { member_id, name: alarm } in alarms {
         let member = members.get(member_id);
         let name = match member {
-            Some(member) => member.name_and_id(),
+            Some(member) => member.label(),
             None if members.is_empty() => format!("{member_id:x}"),
             None => format!("{member_id:x}, which is not a member any more"),
         };
@@ -51,7 +51,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                     "{}\nThen clear the alarm:\n  etcdctl alarm disarm\nIf the alarm comes back at once, the current \
                      values need the space: delete keys, or start every member with a larger --quota-backend-bytes. \
                      Old versions fill the database again unless the members run with --auto-compaction-retention.",
-                    steps::steps_to_compact_and_defragment(endpoints)
+                    steps::shrink_steps(endpoints)
                 ),
             ),
             "CORRUPT" => (
@@ -81,14 +81,14 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
         let size = entry.and_then(|entry| entry.db_size);
         let size = size.map_or_else(String::new, |size| format!("; its database has {}", format_size(size)));
         let evidence = format!("alarm {alarm} of member {member_id:x}{size}");
-        let finding = Severity::Critical.create_cluster_finding(finding_id, message, evidence, advice);
+        let finding = Severity::Critical.for_cluster(finding_id, message, evidence, advice);
         findings.push(Finding { endpoint: entry.map(|entry| entry.endpoint.clone()), ..finding });
     }
 }
 
 /// Reports members that lack entries of the raft log or apply them too slowly.
-pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    for members in reachable_endpoints_by_cluster(endpoints).values() {
+pub(super) fn check_lag(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for members in by_cluster(endpoints).values() {
         let newest = members.iter().filter_map(|entry| entry.raft_index).max().unwrap_or_default();
         for entry in members.iter().filter(|entry| !has_no_leader(entry) && !entry.is_proxy) {
             let Some(index) = entry.raft_index else { continue };
@@ -98,10 +98,10 @@ pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &
                 None => (lag > MAX_INDEX_LAG, format!("; limit {MAX_INDEX_LAG} entries")),
             };
             if lag >= MIN_INDEX_LAG && is_lagging {
-                findings.push(Severity::Warning.create_endpoint_finding(
+                findings.push(Severity::Warning.for_endpoint(
                     "raft-index-lagging",
                     entry,
-                    format!("{} lags behind the others", entry.name_and_endpoint()),
+                    format!("{} lags behind the others", entry.label()),
                     format!("raft index {index}, while another member had {newest}: {lag} entries{later}"),
                     "If this does not end, check the network between the members, and the disk and the log of this \
                      member.",
@@ -110,10 +110,10 @@ pub(super) fn check_for_lagging_members(endpoints: &[EndpointFacts], findings: &
             let applied = entry.raft_applied_index.unwrap_or(index);
             let unapplied = index.saturating_sub(applied);
             if unapplied > MAX_APPLIED_LAG {
-                findings.push(Severity::Warning.create_endpoint_finding(
+                findings.push(Severity::Warning.for_endpoint(
                     "applied-index-lagging",
                     entry,
-                    format!("{} applies committed entries slowly", entry.name_and_endpoint()),
+                    format!("{} applies committed entries slowly", entry.label()),
                     format!("raft index {index}, applied {applied}: {unapplied} entries; limit {MAX_APPLIED_LAG}"),
                     "Check its disk (etcd_disk_backend_commit_duration_seconds) and CPU, and look for expensive \
                      requests.",
@@ -137,10 +137,10 @@ pub(super) fn check_fragmentation(endpoints: &[EndpointFacts], findings: &mut Ve
         let percent = percent_of(free, size);
         // A proxy would send the advised command to any member.
         if !entry.is_proxy && free >= MIN_WARNED_FREE_BYTES && percent >= MAX_FREE_PERCENT {
-            findings.push(Severity::Warning.create_endpoint_finding(
+            findings.push(Severity::Warning.for_endpoint(
                 "database-fragmented",
                 entry,
-                format!("much of the database of {} is free space", entry.name_and_endpoint()),
+                format!("much of the database of {} is free space", entry.label()),
                 format!(
                     "{} of {} are free, {percent} %; limits {MAX_FREE_PERCENT} % and {}",
                     format_size(free),
@@ -150,7 +150,7 @@ pub(super) fn check_fragmentation(endpoints: &[EndpointFacts], findings: &mut Ve
                 format!(
                     "Defragment the database. The member does not answer during this time, so do one member after the \
                      other, and the leader last:\n  {}",
-                    steps::command_to_defragment(&entry.endpoint)
+                    steps::defrag_command(&entry.endpoint)
                 ),
             ));
         }
@@ -172,10 +172,10 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
         Some(_) => ("its quota", ""),
         None => ("the default quota", "; this server does not report its quota, another one may be set"),
     };
-    Some(Severity::Warning.create_endpoint_finding(
+    Some(Severity::Warning.for_endpoint(
         "database-near-quota",
         entry,
-        format!("the database of {} is near {quota_name}", entry.name_and_endpoint()),
+        format!("the database of {} is near {quota_name}", entry.label()),
         format!(
             "{} of {}, {percent} %; limit {NEAR_QUOTA_PERCENT} %{note}",
             format_size(database_bytes),
@@ -183,7 +183,7 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
         ),
         format!(
             "{}\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes.",
-            steps::steps_to_compact_and_defragment(endpoints)
+            steps::shrink_steps(endpoints)
         ),
     ))
 }
@@ -194,7 +194,7 @@ fn percent_of(part: i64, whole: i64) -> i64 {
 }
 
 /// Warns about different etcd versions in one cluster, and about versions that can lose data.
-pub(super) fn check_for_mixed_or_buggy_versions(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_versions(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let mut members_by_version: BTreeMap<&str, Vec<&EndpointFacts>> = BTreeMap::new();
     for entry in endpoints.iter().filter(|entry| entry.reachable) {
         if let Some(version) = entry.version.as_deref().filter(|version| !version.is_empty()) {
@@ -203,15 +203,14 @@ pub(super) fn check_for_mixed_or_buggy_versions(endpoints: &[EndpointFacts], fin
     }
     let describe = |is_included: fn(&str) -> bool| {
         let included = members_by_version.iter().filter(|(version, _)| is_included(version));
-        included.map(|(version, members)| format!("{version}: {}", join_names_and_endpoints(members))).collect()
+        included.map(|(version, members)| format!("{version}: {}", join_endpoints(members))).collect()
     };
     if members_by_version.len() > 1 {
-        let minor_version =
-            |version: &&str| EtcdVersion::parse_version(version).map(|version| (version.major, version.minor));
+        let minor_version = |version: &&str| EtcdVersion::parse(version).map(|version| (version.major, version.minor));
         let minor_versions: BTreeSet<_> = members_by_version.keys().map(minor_version).collect();
         let all: Vec<String> = describe(|_| true);
         let severity = if minor_versions.len() > 1 { Severity::Warning } else { Severity::Info };
-        findings.push(severity.create_cluster_finding(
+        findings.push(severity.for_cluster(
             "mixed-versions",
             format!("the members run {} different versions", members_by_version.len()),
             all.join("; "),
@@ -220,9 +219,9 @@ pub(super) fn check_for_mixed_or_buggy_versions(endpoints: &[EndpointFacts], fin
              of them must run 3.5.26 or later. Otherwise, removed members can come back and stop the cluster.",
         ));
     }
-    let affected = describe(|version| EtcdVersion::parse_version(version).is_some_and(EtcdVersion::has_data_loss_bug));
+    let affected = describe(|version| EtcdVersion::parse(version).is_some_and(EtcdVersion::has_data_loss_bug));
     if !affected.is_empty() {
-        findings.push(Severity::Warning.create_cluster_finding(
+        findings.push(Severity::Warning.for_cluster(
             "version-loses-data",
             "etcd 3.5.0 to 3.5.2 can lose data, or members can get different data, if a server is killed",
             affected.join("; "),

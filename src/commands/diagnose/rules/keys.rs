@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{join_names_and_endpoints, known_members, reachable_endpoints_by_cluster, steps};
+use super::{by_cluster, join_endpoints, known_members, steps};
 use crate::base::facts::HashKv;
 use crate::base::hex::hex_id;
 use crate::base::version::EtcdVersion;
@@ -17,8 +17,8 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     let clusters = members_by_cluster(endpoints);
     let mismatches: Vec<_> = clusters.iter().filter_map(|members| find_mismatch(members)).collect();
     for (subject, groups) in &mismatches {
-        let (advice, repair) = advice_for_different_keys(endpoints, groups);
-        let finding = Severity::Critical.create_cluster_finding(
+        let (advice, repair) = mismatch_advice(endpoints, groups);
+        let finding = Severity::Critical.for_cluster(
             "key-space-mismatch",
             "the members have different keys",
             format!("{subject}: {}", describe_groups(groups)),
@@ -26,14 +26,14 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
         );
         findings.push(finding.with_repair(repair));
     }
-    if !mismatches.is_empty() || are_all_keys_compared(endpoints) {
+    if !mismatches.is_empty() || all_compared(endpoints) {
         return;
     }
     // Members that are down or deny access have their own findings, and the keys can be compared after their repair.
     let has_cause = findings.iter().any(|finding| finding.severity == Severity::Critical);
     if !has_cause {
-        let (evidence, advice) = explain_missing_comparison(endpoints);
-        findings.push(Severity::Warning.create_cluster_finding(
+        let (evidence, advice) = explain_uncompared(endpoints);
+        findings.push(Severity::Warning.for_cluster(
             "key-space-not-compared",
             "the keys of some members could not be compared with the other members",
             evidence,
@@ -43,9 +43,9 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
 }
 
 /// Returns true if the keys of all members were compared, whatever the result is. A single member needs no comparison.
-pub(in crate::commands::diagnose) fn are_all_keys_compared(endpoints: &[EndpointFacts]) -> bool {
+pub(in crate::commands::diagnose) fn all_compared(endpoints: &[EndpointFacts]) -> bool {
     let mut known = known_members(endpoints);
-    known.retain(|_, member| !(member.is_learner && member.has_never_started()));
+    known.retain(|_, member| !(member.is_learner && member.is_unstarted()));
     let is_complete = |members: &Vec<&EndpointFacts>| {
         let is_compared = members.len() == 1
             || can_compare_hashes(members)
@@ -60,7 +60,7 @@ pub(in crate::commands::diagnose) fn are_all_keys_compared(endpoints: &[Endpoint
 pub(in crate::commands::diagnose) fn can_compare_hashes(members: &[&EndpointFacts]) -> bool {
     let usable = members.iter().map(|entry| {
         let hash = usable_hash(entry)?;
-        Some((describe_how_keys_were_hashed(entry, hash), hash.hash))
+        Some((describe_hash(entry, hash), hash.hash))
     });
     let Some((methods, hashes)) = usable.collect::<Option<(BTreeSet<_>, BTreeSet<_>)>>() else { return false };
     methods.len() == 1 || hashes.len() == 1
@@ -74,7 +74,7 @@ fn usable_hash(entry: &EndpointFacts) -> Option<&HashKv> {
 
 /// Returns the members of each cluster that answer, without proxies.
 fn members_by_cluster(endpoints: &[EndpointFacts]) -> Vec<Vec<&EndpointFacts>> {
-    let mut clusters: Vec<_> = reachable_endpoints_by_cluster(endpoints).into_values().collect();
+    let mut clusters: Vec<_> = by_cluster(endpoints).into_values().collect();
     for members in &mut clusters {
         members.retain(|entry| !entry.is_proxy);
     }
@@ -91,7 +91,7 @@ fn find_mismatch<'a>(members: &[&'a EndpointFacts]) -> Option<(String, Groups<'a
         return Some(("keys that were read".to_owned(), by_digest));
     }
     // Different hashes mean different keys only if they were computed in the same way.
-    let by_method = group_by(members, |entry| Some(describe_how_keys_were_hashed(entry, usable_hash(entry)?)));
+    let by_method = group_by(members, |entry| Some(describe_hash(entry, usable_hash(entry)?)));
     for (method, members) in by_method {
         let by_hash = group_by(&members, |entry| Some(entry.hash_kv.as_ref()?.hash.to_string()));
         if by_hash.len() > 1 {
@@ -116,14 +116,14 @@ fn group_by<'a>(members: &[&'a EndpointFacts], describe: impl Fn(&EndpointFacts)
 }
 
 fn describe_groups(groups: &Groups<'_>) -> String {
-    let parts = groups.iter().map(|(result, members)| format!("{result}: {}", join_names_and_endpoints(members)));
+    let parts = groups.iter().map(|(result, members)| format!("{result}: {}", join_endpoints(members)));
     parts.collect::<Vec<_>>().join("; ")
 }
 
 /// Describes the revision, the compaction, the cluster and the method of a key hash. Two hashes can only be compared if
 /// their descriptions are equal.
-fn describe_how_keys_were_hashed(entry: &EndpointFacts, hash: &HashKv) -> String {
-    let rule = entry.version.as_deref().and_then(EtcdVersion::parse_version).map(HashKvVariant::select_hash_kv_variant);
+fn describe_hash(entry: &EndpointFacts, hash: &HashKv) -> String {
+    let rule = entry.version.as_deref().and_then(EtcdVersion::parse).map(HashKvVariant::for_version);
     let method = match rule {
         Some(HashKvVariant::SkipsTombstone) => "hashed with the method of 3.4.34, 3.5.16 and later",
         Some(_) => "hashed with the method before 3.4.34 and 3.5.16",
@@ -134,12 +134,12 @@ fn describe_how_keys_were_hashed(entry: &EndpointFacts, hash: &HashKv) -> String
 }
 
 /// Returns the reasons why keys were not compared, and the advice.
-fn explain_missing_comparison(endpoints: &[EndpointFacts]) -> (String, &'static str) {
+fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, &'static str) {
     let proxies: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.is_proxy).collect();
     let members = members_by_cluster(endpoints).concat();
     if !proxies.is_empty() && members.len() < known_members(endpoints).len().max(1) {
         return (
-            format!("{}: etcd grpc-proxy hides the members behind it", join_names_and_endpoints(&proxies)),
+            format!("{}: etcd grpc-proxy hides the members behind it", join_endpoints(&proxies)),
             "The cluster answers reads through the proxy, but single members may be down or have other keys. Give the \
              address of a member (--endpoints).",
         );
@@ -147,7 +147,7 @@ fn explain_missing_comparison(endpoints: &[EndpointFacts]) -> (String, &'static 
     let reasons = group_by(&members, |entry| match (&entry.key_digest, &entry.hash_kv) {
         (Some(Ok(_)), _) => None,
         (Some(Err(error)), _) => Some(error.clone()),
-        (None, Some(hash)) => Some(describe_how_keys_were_hashed(entry, hash)),
+        (None, Some(hash)) => Some(describe_hash(entry, hash)),
         (None, None) => entry.error.clone().or_else(|| entry.hash_kv_error.clone()),
     });
     (
@@ -166,7 +166,7 @@ fn explain_missing_comparison(endpoints: &[EndpointFacts]) -> (String, &'static 
 ///
 /// The steps replace a member only if a majority of all members agrees, and no other member has a higher revision. Such
 /// a member may have the only copy of newer data, so the operator must choose.
-fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (String, Option<Repair>) {
+fn mismatch_advice(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (String, Option<Repair>) {
     let members = known_members(endpoints);
     let member_count = members.len().max(groups.values().map(Vec::len).sum());
     let (right, wrong): (Vec<_>, Vec<_>) = groups.values().partition(|members| members.len() * 2 > member_count);
@@ -178,17 +178,17 @@ fn advice_for_different_keys(endpoints: &[EndpointFacts], groups: &Groups<'_>) -
     let reason = match wrong.first().and_then(|entry| entry.member_id) {
         _ if wrong.iter().any(is_ahead) => "Most members agree, but another one has more revisions",
         Some(id) if !right.is_empty() => {
-            let (steps, repair) = steps::advice_for_replacing_member(endpoints, id, "To repair it,");
+            let (steps, repair) = steps::replace_advice(endpoints, id, "To repair it,");
             let advice = format!(
                 "Most members agree, so {} is wrong. Keep its data directory until you are sure that it has no keys \
                  that you need. {steps}",
-                join_names_and_endpoints(&wrong)
+                join_endpoints(&wrong)
             );
             return (advice, repair);
         }
         _ => "No majority agrees",
     };
     let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable && !entry.is_proxy).collect();
-    let steps = steps::steps_to_choose_and_restore_data(&servers, &steps::initial_cluster_value_of_voters(&members));
+    let steps = steps::choice_steps(&servers, &steps::initial_cluster_of(&members));
     (format!("{reason}, so the correct data is unknown. {steps}"), Some(Repair::Restore))
 }

@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::steps::{self, can_change_members, can_remove_member};
-use super::{
-    has_no_leader, is_member_reachable, join_names_and_endpoints, join_names_and_peer_urls, known_members,
-    reachable_endpoints_by_cluster,
-};
+use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, join_members, known_members};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, MemberList};
 use crate::base::hex::hex_id;
 use crate::base::size::format_size;
-use crate::commands::diagnose::{EndpointFacts, EndpointStatusSample, Finding, Repair, Severity};
+use crate::commands::diagnose::{EndpointFacts, Finding, Repair, Severity, StatusSample};
 
 /// Two endpoints count as two servers if the raft term, raft index or revision decreases this many times while their
 /// status is read alternately. A single server can cause one decrease if it restarts between two requests.
@@ -22,17 +19,17 @@ const MIN_DECREASES: usize = 2;
 ///
 /// The samples were requested from both endpoints alternately. The raft term, the raft index and the revision of a
 /// single server can only decrease if it restarts. So several decreases show that the samples come from two servers.
-pub(in crate::commands::diagnose) fn is_from_different_servers(alternate_samples: &[EndpointStatusSample]) -> bool {
-    count_samples_lower_than_previous(alternate_samples) >= MIN_DECREASES
+pub(in crate::commands::diagnose) fn are_two_servers(alternate_samples: &[StatusSample]) -> bool {
+    count_drops(alternate_samples) >= MIN_DECREASES
 }
 
 /// Counts the status samples that have a lower raft term, raft index or revision than the sample before them.
-pub(in crate::commands::diagnose) fn count_samples_lower_than_previous(samples: &[EndpointStatusSample]) -> usize {
-    samples.windows(2).filter(|pair| is_second_sample_lower(pair)).count()
+pub(in crate::commands::diagnose) fn count_drops(samples: &[StatusSample]) -> usize {
+    samples.windows(2).filter(|pair| is_drop(pair)).count()
 }
 
 /// Returns whether the raft term, the raft index or the revision is lower in the second sample.
-fn is_second_sample_lower(sample_pair: &[EndpointStatusSample]) -> bool {
+fn is_drop(sample_pair: &[StatusSample]) -> bool {
     matches!(sample_pair, [before, after] if after.raft_term < before.raft_term
         || after.raft_index < before.raft_index
         || after.revision < before.revision)
@@ -43,7 +40,7 @@ fn is_second_sample_lower(sample_pair: &[EndpointStatusSample]) -> bool {
 /// etcd calculates a member id from the peer URLs and the cluster token, and stores it in the data directory. Two
 /// servers have equal member ids if they were started with equal values, or if one server uses a copy of the other
 /// server's data directory. Both servers then act as one member.
-pub(super) fn check_duplicate_member_ids(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_duplicates(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let mut duplicates_by_id: BTreeMap<u64, Vec<&EndpointFacts>> = BTreeMap::new();
     for entry in endpoints.iter().filter(|entry| !entry.duplicate_id_proof.is_empty()) {
         duplicates_by_id.entry(entry.member_id.unwrap_or_default()).or_default().push(entry);
@@ -52,54 +49,54 @@ pub(super) fn check_duplicate_member_ids(endpoints: &[EndpointFacts], findings: 
         let samples = || duplicates.iter().flat_map(|entry| &entry.duplicate_id_proof);
         let is_involved = |entry: &&EndpointFacts| samples().any(|sample| sample.endpoint == entry.endpoint);
         let servers: Vec<&EndpointFacts> = endpoints.iter().filter(is_involved).collect();
-        let described: Vec<String> = servers.iter().map(|entry| describe_revision_size_and_hash(entry)).collect();
+        let described: Vec<String> = servers.iter().map(|entry| describe_data(entry)).collect();
         let proofs: Vec<String> = duplicates
             .iter()
-            .filter_map(|entry| entry.duplicate_id_proof.windows(2).find(|pair| is_second_sample_lower(pair)))
-            .map(|pair| pair.iter().map(describe_status_sample).collect::<Vec<_>>().join(", and then "))
+            .filter_map(|entry| entry.duplicate_id_proof.windows(2).find(|pair| is_drop(pair)))
+            .map(|pair| pair.iter().map(describe_sample).collect::<Vec<_>>().join(", and then "))
             .collect();
         let names: Vec<String> = (1..=servers.len()).map(|number| format!("NAME{number}=URL{number}")).collect();
-        let finding = Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.for_cluster(
             "duplicate-member-id",
             format!("{} servers run as the same member {id:x}", servers.len()),
             format!("{}. These values never decrease within one server: {}", described.join("; "), proofs.join("; ")),
             format!(
                 "If the data directory of a member was copied, stop the copy. Nothing else is needed. Otherwise these \
                  servers were started with the same peer URL and token. {}",
-                steps::steps_to_choose_and_restore_data(&servers, &names.join(","))
+                steps::choice_steps(&servers, &names.join(","))
             ),
         );
         findings.push(finding.with_repair(Some(Repair::Restore)));
     }
 }
 
-fn describe_status_sample(sample: &EndpointStatusSample) -> String {
-    let EndpointStatusSample { endpoint, raft_term, raft_index, revision } = sample;
+fn describe_sample(sample: &StatusSample) -> String {
+    let StatusSample { endpoint, raft_term, raft_index, revision } = sample;
     format!("{endpoint} returned term {raft_term}, raft index {raft_index}, revision {revision}")
 }
 
-fn describe_revision_size_and_hash(entry: &EndpointFacts) -> String {
+fn describe_data(entry: &EndpointFacts) -> String {
     let revision = entry.revision.map_or_else(|| "unknown".to_owned(), |revision| revision.to_string());
     let in_use = entry.db_size_in_use.map_or_else(|| "unknown size".to_owned(), format_size);
     let hash = entry.hash_kv.as_ref();
     let hash = hash.map_or_else(String::new, |hash| format!(", hash {} at revision {}", hash.hash, hash.revision));
-    format!("{}: revision {revision}, {in_use} in use{hash}", entry.name_and_endpoint())
+    format!("{}: revision {revision}, {in_use} in use{hash}", entry.label())
 }
 
 pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    let mut clusters = reachable_endpoints_by_cluster(endpoints);
+    let mut clusters = by_cluster(endpoints);
     clusters.remove(&None);
     if clusters.len() < 2 {
         return;
     }
-    let evidence = clusters.iter().map(|(id, members)| {
-        format!("cluster {}: {}", id.map(hex_id).unwrap_or_default(), join_names_and_endpoints(members))
-    });
+    let evidence = clusters
+        .iter()
+        .map(|(id, members)| format!("cluster {}: {}", id.map(hex_id).unwrap_or_default(), join_endpoints(members)));
     let commands = clusters.values().map(|members| {
         let urls: Vec<&str> = members.iter().map(|entry| entry.endpoint.as_str()).collect();
         format!("  dcos-etcdctl diagnostic --endpoints {}", urls.join(","))
     });
-    findings.push(Severity::Critical.create_cluster_finding(
+    findings.push(Severity::Critical.for_cluster(
         "cluster-id-mismatch",
         format!("the endpoints belong to {} clusters", clusters.len()),
         evidence.collect::<Vec<_>>().join("; "),
@@ -114,17 +111,17 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
 
 pub(super) fn check_member_lists(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
-    for reachable in reachable_endpoints_by_cluster(endpoints).into_values() {
+    for reachable in by_cluster(endpoints).into_values() {
         let mut endpoints_by_list: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         // Members without a leader are skipped, because they receive no updates of the member list.
         for entry in reachable.into_iter().filter(|entry| !has_no_leader(entry)) {
             if let Some(list) = &entry.member_list {
-                endpoints_by_list.entry(describe_member_list(list, &members)).or_default().push(&entry.endpoint);
+                endpoints_by_list.entry(describe_list(list, &members)).or_default().push(&entry.endpoint);
             }
         }
         if endpoints_by_list.len() > 1 {
             let evidence = endpoints_by_list.iter().map(|(list, urls)| format!("{} list {list}", urls.join(", ")));
-            findings.push(Severity::Critical.create_cluster_finding(
+            findings.push(Severity::Critical.for_cluster(
                 "member-list-mismatch",
                 format!("the members return {} different member lists", endpoints_by_list.len()),
                 evidence.collect::<Vec<_>>().join("; "),
@@ -138,9 +135,9 @@ pub(super) fn check_member_lists(endpoints: &[EndpointFacts], findings: &mut Vec
 /// Returns a text with the name, the id, the peer URLs and the learner flag of each member in `list`. Equal member
 /// lists have equal texts. The names come from `name_lookup`, because a new member publishes its name only after its
 /// start.
-fn describe_member_list(list: &MemberList, name_lookup: &BTreeMap<u64, &Member>) -> String {
+fn describe_list(list: &MemberList, name_lookup: &BTreeMap<u64, &Member>) -> String {
     let describe_member = |member: &Member| {
-        let name = name_lookup.get(&member.id).map_or_else(String::new, |known| known.name_and_id());
+        let name = name_lookup.get(&member.id).map_or_else(String::new, |known| known.label());
         let mut peer_urls = member.peer_urls.clone();
         peer_urls.sort();
         format!("{name} at {}{}", peer_urls.join(" "), if member.is_learner { ", learner" } else { "" })
@@ -152,9 +149,9 @@ fn describe_member_list(list: &MemberList, name_lookup: &BTreeMap<u64, &Member>)
 
 pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for member in known_members(endpoints).values() {
-        let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
+        let (name, peer_urls) = (member.label(), member.peer_urls.join(", "));
         // A new member can answer before the member list contains its client URLs.
-        if member.has_never_started() && !is_member_reachable(endpoints, member.id) {
+        if member.is_unstarted() && !is_reachable(endpoints, member.id) {
             let (severity, warning) = if member.is_learner {
                 (Severity::Warning, "")
             } else {
@@ -167,12 +164,12 @@ pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Fi
             };
             let can_remove = can_remove_member(endpoints, member.id);
             let remove = if can_remove {
-                let command = steps::command_to_remove_member(endpoints, member.id);
+                let command = steps::remove_command(endpoints, member.id);
                 format!(" If it was added by mistake, remove it:\n  {command}")
             } else {
                 String::new()
             };
-            let finding = severity.create_cluster_finding(
+            let finding = severity.for_cluster(
                 "member-unstarted",
                 format!("member {name} is in the member list but has never started"),
                 format!("it has no client URL, which a member publishes when it starts; peer URLs {peer_urls}"),
@@ -189,18 +186,18 @@ pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Fi
 pub(super) fn check_learners(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for member in known_members(endpoints).values() {
         if member.is_learner {
-            let (name, peer_urls) = (member.name_and_id(), member.peer_urls.join(", "));
-            findings.push(Severity::Info.create_cluster_finding(
+            let (name, peer_urls) = (member.label(), member.peer_urls.join(", "));
+            findings.push(Severity::Info.for_cluster(
                 "member-is-learner",
                 format!("member {name} is a learner and has no vote"),
                 format!("isLearner is true; peer URLs {peer_urls}"),
-                steps::advice_for_learner(endpoints, member.id),
+                steps::learner_advice(endpoints, member.id),
             ));
         }
     }
 }
 
-pub(super) fn check_even_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+pub(super) fn check_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
     let voters = members.values().filter(|member| !member.is_learner).count();
     // An even number of voters is not reported if there is a learner, because the finding `member-is-learner` already
@@ -209,14 +206,11 @@ pub(super) fn check_even_voter_count(endpoints: &[EndpointFacts], findings: &mut
         return;
     }
     let (needed, spare) = (voters / 2 + 1, voters / 2 - 1);
-    let finding = Severity::Info.create_cluster_finding(
+    let finding = Severity::Info.for_cluster(
         "even-voter-count",
         format!("the cluster has {voters} voting members"),
         format!("{needed} are needed for a majority, so {spare} can fail, as with {} members", voters - 1),
-        format!(
-            "Add a member, so that one more can fail:\n  {}",
-            steps::steps_to_add_member_as_learner("", "NAME", "URL")
-        ),
+        format!("Add a member, so that one more can fail:\n  {}", steps::rejoin_steps("", "NAME", "URL")),
     );
     findings.push(finding.with_repair(Some(Repair::Add)));
 }
@@ -233,32 +227,32 @@ pub(in crate::commands::diagnose) struct Expected<'a> {
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] if the cluster has none of the expected members.
-pub(in crate::commands::diagnose) fn fail_if_no_expected_member_exists(
+pub(in crate::commands::diagnose) fn require_expected(
     endpoints: &[EndpointFacts],
     Expected { members: expected_members, flag }: Expected<'_>,
 ) -> Result<()> {
-    let (expected, members) = (trim_and_skip_empty_items(expected_members), known_members(endpoints));
-    let is_member = |item: &&str| members.values().any(|member| matches_expected_member(member, item));
+    let (expected, members) = (clean_items(expected_members), known_members(endpoints));
+    let is_member = |item: &&str| members.values().any(|member| is_match(member, item));
     if expected.is_empty() || members.is_empty() || expected.iter().any(is_member) {
         return Ok(());
     }
-    let (expected, members) = (expected.join(","), join_names_and_peer_urls(members.values()));
+    let (expected, members) = (expected.join(","), join_members(members.values()));
     Err(Error::invalid_argument(format!("{flag} {expected} matches no member; the members are {members}")))
 }
 
 /// Reports expected members that are missing, and members that are not expected.
-pub(super) fn compare_members_with_expected(
+pub(super) fn check_expected(
     endpoints: &[EndpointFacts],
     Expected { members: expected_members, flag }: Expected<'_>,
     findings: &mut Vec<Finding>,
 ) {
-    let (expected, members) = (trim_and_skip_empty_items(expected_members), known_members(endpoints));
+    let (expected, members) = (clean_items(expected_members), known_members(endpoints));
     if expected.is_empty() {
         return;
     }
     if members.is_empty() {
         if !findings.iter().any(|finding| finding.severity == Severity::Critical) {
-            findings.push(Severity::Critical.create_cluster_finding(
+            findings.push(Severity::Critical.for_cluster(
                 "members-unknown",
                 format!("the members can't be compared with {flag}"),
                 "no endpoint returned the member list; a proxy and a learner never do",
@@ -267,32 +261,32 @@ pub(super) fn compare_members_with_expected(
         }
         return;
     }
-    let is_missing = |item: &&str| !members.values().any(|member| matches_expected_member(member, item));
+    let is_missing = |item: &&str| !members.values().any(|member| is_match(member, item));
     let missing: Vec<&str> = expected.iter().copied().filter(is_missing).collect();
     let can_add = can_change_members(endpoints);
     let add_steps = if can_add {
-        let steps = steps::steps_to_add_member_as_learner("", "NAME", "URL");
+        let steps = steps::rejoin_steps("", "NAME", "URL");
         format!("If the member is really missing, add it with its NAME and peer URL:\n  {steps}")
     } else {
         "A member can be added when the cluster has a quorum again.".to_owned()
     };
     for item in &missing {
-        let finding = Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.for_cluster(
             "expected-member-missing",
             format!("{item} is expected, but it is not a member"),
-            format!("members: {}", join_names_and_peer_urls(members.values())),
+            format!("members: {}", join_members(members.values())),
             format!("First check {flag}: it takes names, IPs and peer URLs. {add_steps}"),
         );
         findings.push(finding.with_repair(can_add.then_some(Repair::Add)));
     }
-    let is_unexpected = |member: &&&Member| !expected.iter().any(|item| matches_expected_member(member, item));
+    let is_unexpected = |member: &&&Member| !expected.iter().any(|item| is_match(member, item));
     // The advice removes only one member at a time, because the cluster could lose its quorum if two members are
     // removed.
     let mut can_remove = missing.is_empty();
     for member in members.values().filter(is_unexpected) {
         let mut advice = format!("First check {flag}: if this member belongs to the cluster, add it there.");
         let mut repair = None;
-        let is_voting_now = !member.is_learner && is_member_reachable(endpoints, member.id);
+        let is_voting_now = !member.is_learner && is_reachable(endpoints, member.id);
         if can_remove && can_remove_member(endpoints, member.id) {
             can_remove = false;
             advice += " Otherwise ";
@@ -301,13 +295,13 @@ pub(super) fn compare_members_with_expected(
                 advice += "stop its etcd, and run this diagnosis again. It then prints the command that removes it.";
             } else {
                 advice += "remove it, and run this diagnosis again:\n  ";
-                advice += &steps::command_to_remove_member(endpoints, member.id);
+                advice += &steps::remove_command(endpoints, member.id);
                 repair = Some(Repair::Remove(member.id));
             }
         }
-        let finding = Severity::Critical.create_cluster_finding(
+        let finding = Severity::Critical.for_cluster(
             "unexpected-member",
-            format!("member {} is not expected", member.name_and_id()),
+            format!("member {} is not expected", member.label()),
             format!("peer URLs {}; expected: {}", member.peer_urls.join(", "), expected.join(", ")),
             advice,
         );
@@ -315,26 +309,26 @@ pub(super) fn compare_members_with_expected(
     }
 }
 
-fn trim_and_skip_empty_items(expected_members: &[String]) -> Vec<&str> {
+fn clean_items(expected_members: &[String]) -> Vec<&str> {
     expected_members.iter().map(|item| item.trim()).filter(|item| !item.is_empty()).collect()
 }
 
 /// Returns whether an item of the `--expect` option matches the member. The item must be the name of the member, or
 /// have the same host as one of the member's URLs. If the item contains a port, the port must match too.
-fn matches_expected_member(member: &Member, name_url_or_host: &str) -> bool {
-    let (host, port) = split_host_and_port(name_url_or_host);
+fn is_match(member: &Member, name_url_or_host: &str) -> bool {
+    let (host, port) = split_port(name_url_or_host);
     let is_same_host = |other: &str| match (host.parse::<IpAddr>(), other.parse::<IpAddr>()) {
         (Ok(address), Ok(other_address)) => address == other_address,
         _ => host.eq_ignore_ascii_case(other),
     };
     member.name == name_url_or_host
         || member.peer_urls.iter().chain(&member.client_urls).any(|url| {
-            let (url_host, url_port) = split_host_and_port(url);
+            let (url_host, url_port) = split_port(url);
             is_same_host(url_host) && (port.is_none() || port == url_port)
         })
 }
 
-fn split_host_and_port(url_or_host: &str) -> (&str, Option<&str>) {
+fn split_port(url_or_host: &str) -> (&str, Option<&str>) {
     let address = url_or_host.split_once("://").map_or(url_or_host, |(_, address)| address);
     let address = address.split('/').next().unwrap_or(address);
     if let Some((host, port)) = address.strip_prefix('[').and_then(|inside| inside.split_once(']')) {

@@ -14,43 +14,41 @@ use super::{EndpointFacts, Finding};
 use crate::base::facts::Member;
 
 pub(super) use data::MIN_INDEX_LAG;
-pub(super) use keys::{are_all_keys_compared, can_compare_hashes};
-pub(super) use membership::{
-    Expected, count_samples_lower_than_previous, fail_if_no_expected_member_exists, is_from_different_servers,
-};
+pub(super) use keys::{all_compared, can_compare_hashes};
+pub(super) use membership::{Expected, are_two_servers, count_drops, require_expected};
 
 /// Findings that only repeat that the cluster has no quorum. They are left out if `quorum-lost` is reported.
-const CONSEQUENCES_OF_LOST_QUORUM: [&str; 3] = ["member-unreachable", "no-leader", "linearizable-read-failed"];
+const QUORUM_SYMPTOMS: [&str; 3] = ["member-unreachable", "no-leader", "linearizable-read-failed"];
 
 /// Checks the answers of all endpoints, and returns the findings. Critical findings come first.
-pub(super) fn check_endpoint_facts(endpoints: &[EndpointFacts], expected: Expected<'_>) -> Vec<Finding> {
+pub(super) fn apply_rules(endpoints: &[EndpointFacts], expected: Expected<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Rules that find causes come before rules that find consequences. For example, a lost quorum explains most other
     // findings.
-    access::check_for_lost_quorum(endpoints, &mut findings);
-    access::check_access_and_reachability(endpoints, &mut findings);
-    membership::check_duplicate_member_ids(endpoints, &mut findings);
-    access::check_for_members_without_leader(endpoints, &mut findings);
+    access::check_quorum(endpoints, &mut findings);
+    access::check_access(endpoints, &mut findings);
+    membership::check_duplicates(endpoints, &mut findings);
+    access::check_leader(endpoints, &mut findings);
     access::check_failed_reads(endpoints, &mut findings);
     access::check_slow_reads(endpoints, &mut findings);
     membership::check_cluster_ids(endpoints, &mut findings);
     membership::check_member_lists(endpoints, &mut findings);
     membership::check_unstarted(endpoints, &mut findings);
     membership::check_learners(endpoints, &mut findings);
-    membership::check_even_voter_count(endpoints, &mut findings);
-    membership::compare_members_with_expected(endpoints, expected, &mut findings);
-    access::check_for_unproven_quorum(endpoints, &mut findings);
+    membership::check_voter_count(endpoints, &mut findings);
+    membership::check_expected(endpoints, expected, &mut findings);
+    access::check_quorum_proof(endpoints, &mut findings);
     keys::compare_keys(endpoints, &mut findings);
     data::check_alarms(endpoints, &mut findings);
-    data::check_for_lagging_members(endpoints, &mut findings);
+    data::check_lag(endpoints, &mut findings);
     data::check_quota(endpoints, &mut findings);
     data::check_fragmentation(endpoints, &mut findings);
-    data::check_for_mixed_or_buggy_versions(endpoints, &mut findings);
+    data::check_versions(endpoints, &mut findings);
     // The sort is stable, so findings with equal severity stay in the order of the rules.
     findings.sort_by_key(|finding| finding.severity);
-    let has_one_cluster = reachable_endpoints_by_cluster(endpoints).len() == 1;
+    let has_one_cluster = by_cluster(endpoints).len() == 1;
     if has_one_cluster && findings.iter().any(|finding| finding.id == "quorum-lost") {
-        findings.retain(|finding| !CONSEQUENCES_OF_LOST_QUORUM.contains(&finding.id));
+        findings.retain(|finding| !QUORUM_SYMPTOMS.contains(&finding.id));
     }
     findings
 }
@@ -70,7 +68,7 @@ fn known_members<'a>(endpoints: impl IntoIterator<Item = &'a EndpointFacts>) -> 
 ///
 /// Servers that use the member id of a different server are not included. Otherwise their different data and raft
 /// indexes would be reported as problems of the real member.
-fn reachable_endpoints_by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Option<u64>, Vec<&EndpointFacts>> {
+fn by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Option<u64>, Vec<&EndpointFacts>> {
     let mut clusters: BTreeMap<Option<u64>, Vec<&EndpointFacts>> = BTreeMap::new();
     for entry in endpoints.iter().filter(|entry| entry.reachable && entry.duplicate_id_proof.is_empty()) {
         clusters.entry(entry.cluster_id).or_default().push(entry);
@@ -78,7 +76,7 @@ fn reachable_endpoints_by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Optio
     clusters
 }
 
-fn is_member_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
+fn is_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
     endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member_id))
 }
 
@@ -86,12 +84,12 @@ fn has_no_leader(entry: &EndpointFacts) -> bool {
     entry.leader == Some(0)
 }
 
-fn join_names_and_endpoints(endpoints: &[&EndpointFacts]) -> String {
-    endpoints.iter().map(|entry| entry.name_and_endpoint()).collect::<Vec<_>>().join(", ")
+fn join_endpoints(endpoints: &[&EndpointFacts]) -> String {
+    endpoints.iter().map(|entry| entry.label()).collect::<Vec<_>>().join(", ")
 }
 
-fn join_names_and_peer_urls<'a>(members: impl Iterator<Item = &'a &'a Member>) -> String {
-    let describe = |member: &&Member| format!("{} at {}", member.name_and_id(), member.peer_urls.join(" "));
+fn join_members<'a>(members: impl Iterator<Item = &'a &'a Member>) -> String {
+    let describe = |member: &&Member| format!("{} at {}", member.label(), member.peer_urls.join(" "));
     let mut descriptions: Vec<String> = members.map(describe).collect();
     descriptions.sort();
     descriptions.join(", ")

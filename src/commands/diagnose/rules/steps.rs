@@ -10,8 +10,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{join_names_and_peer_urls, known_members, reachable_endpoints_by_cluster};
-use crate::base::clock::{current_unix_seconds, format_file_name_timestamp};
+use super::{by_cluster, join_members, known_members};
+use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::facts::Member;
 use crate::base::hex::hex_id;
 use crate::commands::diagnose::{EndpointFacts, Repair};
@@ -22,7 +22,7 @@ pub(super) const NEVER_START_WITHOUT_DATA: &str = "Never start a member whose da
     members can form a new, empty cluster with the old id, which then replaces the remaining data.";
 
 /// Returns steps that repair a cluster without a quorum.
-pub(super) fn steps_to_regain_quorum(
+pub(super) fn quorum_steps(
     voters: &BTreeMap<u64, &Member>,
     answering_voters: &[&EndpointFacts],
     needed_votes: usize,
@@ -32,33 +32,33 @@ pub(super) fn steps_to_regain_quorum(
         "Start etcd again on the members that do not answer, if they have their data: {}. The cluster works again, with \
          all its data, as soon as {needed_votes} voting members run. {NEVER_START_WITHOUT_DATA}\nDo not run 'member remove' or 'member add' now: the command times out, \
          but etcd executes it later and removes a healthy member permanently.",
-        join_names_and_peer_urls(voters.values().filter(is_silent))
+        join_members(voters.values().filter(is_silent))
     );
     if answering_voters.is_empty() {
         return start;
     }
-    let name = name_with_current_time("rescue");
+    let name = dated_name("rescue");
     let endpoints: Vec<&str> = answering_voters.iter().map(|entry| entry.endpoint.as_str()).collect();
     format!(
         "{start}\nOnly if their data is permanently lost, create a new cluster from the remaining data. It lacks \
          the last writes if the remaining members lagged behind. Do not stop or restart them before this backup, \
          because they would not answer again:\n  dcos-etcdctl backup {name}.tar.gz --endpoints {}\n{}",
         endpoints.join(","),
-        steps_to_restore_on_all_machines(&name, &initial_cluster_value_of_voters(voters))
+        restore_steps(&name, &initial_cluster_of(voters))
     )
 }
 
 /// Returns `prefix` and the current time, for example `rescue-20261122T230000Z`. It is a name for backup files.
-fn name_with_current_time(prefix: &str) -> String {
-    format!("{prefix}-{}", format_file_name_timestamp(current_unix_seconds()))
+fn dated_name(prefix: &str) -> String {
+    format!("{prefix}-{}", format_stamp(now_seconds()))
 }
 
 /// Returns the names and peer URLs of the voting members as a value for etcd's option `--initial-cluster`.
-pub(super) fn initial_cluster_value_of_voters(members: &BTreeMap<u64, &Member>) -> String {
+pub(super) fn initial_cluster_of(members: &BTreeMap<u64, &Member>) -> String {
     let voters = members.values().filter(|member| !member.is_learner && !member.name.is_empty());
     let peers = voters.flat_map(|member| {
-        let name = shell_safe_or_placeholder(&member.name, "NAME");
-        member.peer_urls.iter().map(move |url| format!("{name}={}", shell_safe_or_placeholder(url, "URL")))
+        let name = shell_safe(&member.name, "NAME");
+        member.peer_urls.iter().map(move |url| format!("{name}={}", shell_safe(url, "URL")))
     });
     let mut names_and_urls: Vec<String> = peers.collect();
     names_and_urls.sort();
@@ -69,7 +69,7 @@ pub(super) fn initial_cluster_value_of_voters(members: &BTreeMap<u64, &Member>) 
 ///
 /// The steps give no cluster token. The restore then derives it from the data, so a member that got another file can't
 /// join.
-fn steps_to_restore_on_all_machines(backup_name: &str, initial_cluster: &str) -> String {
+fn restore_steps(backup_name: &str, initial_cluster: &str) -> String {
     format!(
         "Stop etcd on all machines, and copy {backup_name}.tar.gz to each. Restore it there with the NAME and data \
          directory DIR of the member:\n  dcos-etcdctl restore {backup_name}.tar.gz --data-dir DIR --replace \
@@ -81,8 +81,8 @@ fn steps_to_restore_on_all_machines(backup_name: &str, initial_cluster: &str) ->
 
 /// Returns steps for servers with different data, if it is unknown which data is correct. The user saves the data of
 /// each server, chooses one of the files, and restores it on all machines.
-pub(super) fn steps_to_choose_and_restore_data(servers: &[&EndpointFacts], initial_cluster: &str) -> String {
-    let name = name_with_current_time("repair");
+pub(super) fn choice_steps(servers: &[&EndpointFacts], initial_cluster: &str) -> String {
+    let name = dated_name("repair");
     let backup_command = |(number, entry): (usize, &&EndpointFacts)| {
         format!("dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {}", entry.endpoint)
     };
@@ -91,13 +91,13 @@ pub(super) fn steps_to_choose_and_restore_data(servers: &[&EndpointFacts], initi
          to find the one with the correct keys:\n  dcos-etcdctl diff {name}-1.tar.gz {name}-2.tar.gz\nRename this file \
          to {name}.tar.gz. {}",
         (1..).zip(servers).map(backup_command).collect::<Vec<_>>().join(" && "),
-        steps_to_restore_on_all_machines(&name, initial_cluster)
+        restore_steps(&name, initial_cluster)
     )
 }
 
 /// Returns steps that replace a member with lost or wrong data. `sentence_start` is the start of the first sentence,
 /// for example "To repair it,". If the cluster would lose its quorum, the text advises not to remove the member.
-pub(super) fn advice_for_replacing_member(
+pub(super) fn replace_advice(
     endpoints: &[EndpointFacts],
     member_id: u64,
     sentence_start: &str,
@@ -108,25 +108,25 @@ pub(super) fn advice_for_replacing_member(
     let members = known_members(endpoints);
     let member = members.get(&member_id);
     let peer_url = member.and_then(|member| member.peer_urls.first()).map_or("", String::as_str);
-    let add_steps = steps_to_add_member_as_learner(
-        &endpoint_override_for_removal(endpoints, member_id),
-        shell_safe_or_placeholder(member.map_or("", |member| &member.name), "NAME"),
-        shell_safe_or_placeholder(peer_url, "URL"),
+    let add_steps = rejoin_steps(
+        &removal_prefix(endpoints, member_id),
+        shell_safe(member.map_or("", |member| &member.name), "NAME"),
+        shell_safe(peer_url, "URL"),
     );
-    let remove = command_to_remove_member(endpoints, member_id);
+    let remove = remove_command(endpoints, member_id);
     (format!("{sentence_start} replace the member:\n  {remove} && {add_steps}"), Some(Repair::Replace(member_id)))
 }
 
 /// Returns the command that removes a member.
-pub(super) fn command_to_remove_member(endpoints: &[EndpointFacts], member_id: u64) -> String {
-    format!("{}etcdctl member remove {}", endpoint_override_for_removal(endpoints, member_id), hex_id(member_id))
+pub(super) fn remove_command(endpoints: &[EndpointFacts], member_id: u64) -> String {
+    format!("{}etcdctl member remove {}", removal_prefix(endpoints, member_id), hex_id(member_id))
 }
 
 /// Returns the prefix `ETCDCTL_ENDPOINTS=URL `, which sends `etcdctl member remove` to a member that stays in the
 /// cluster. Returns an empty text if the member to remove is not running.
 ///
 /// A member that is asked to remove itself may stop before it answers etcdctl.
-fn endpoint_override_for_removal(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
+fn removal_prefix(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
     let (removed, others): (Vec<_>, Vec<_>) =
         endpoints.iter().filter(|entry| entry.reachable).partition(|entry| entry.member_id == Some(removed_member_id));
     match others.iter().find(|entry| entry.is_learner == Some(false)) {
@@ -138,8 +138,8 @@ fn endpoint_override_for_removal(endpoints: &[EndpointFacts], removed_member_id:
 /// Returns steps that add a member as a learner. A learner has no vote. So the cluster keeps its quorum, even if the
 /// new member does not start or has a wrong URL. The text starts with a command, which the caller must indent.
 ///
-/// `command_prefix` is the result of [`endpoint_override_for_removal`], or an empty text.
-pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
+/// `command_prefix` is the result of [`removal_prefix`], or an empty text.
+pub(super) fn rejoin_steps(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
     format!(
         "{command_prefix}etcdctl member add {member_name} --learner --peer-urls={peer_url}\nThen start \
          etcd there with a new data directory and the settings that 'member add' printed, and run this diagnosis \
@@ -148,7 +148,7 @@ pub(super) fn steps_to_add_member_as_learner(command_prefix: &str, member_name: 
 }
 
 /// Returns steps that make a learner a voting member. If the cluster has no quorum, the text says that this must wait.
-pub(super) fn advice_for_learner(endpoints: &[EndpointFacts], learner_id: u64) -> String {
+pub(super) fn learner_advice(endpoints: &[EndpointFacts], learner_id: u64) -> String {
     if !can_change_members(endpoints) {
         return "It can become a voting member when the cluster has a quorum again.".to_owned();
     }
@@ -161,7 +161,7 @@ pub(super) fn advice_for_learner(endpoints: &[EndpointFacts], learner_id: u64) -
 
 /// Returns steps that delete old versions of keys, and free their space in the databases of a cluster. Current values
 /// are not deleted.
-pub(super) fn steps_to_compact_and_defragment(endpoints: &[EndpointFacts]) -> String {
+pub(super) fn shrink_steps(endpoints: &[EndpointFacts]) -> String {
     let revision = endpoints.iter().filter_map(|entry| entry.revision).max();
     let revision = revision.map_or_else(|| "REVISION".to_owned(), |revision| revision.to_string());
     if known_members(endpoints).is_empty() && endpoints.iter().any(|entry| entry.is_proxy) {
@@ -179,13 +179,13 @@ pub(super) fn steps_to_compact_and_defragment(endpoints: &[EndpointFacts]) -> St
 
 /// Returns the command that defragments the database of one member. The endpoint is passed in `ETCDCTL_ENDPOINTS`,
 /// because etcdctl rejects `--endpoints` if the user's shell already sets that variable.
-pub(super) fn command_to_defragment(endpoint: &str) -> String {
+pub(super) fn defrag_command(endpoint: &str) -> String {
     format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl defrag --command-timeout=10m")
 }
 
 /// Returns `name_or_url` if it is safe in a shell command, else `placeholder`. Names and URLs of members are not
 /// trusted, because they come from the cluster.
-pub(super) fn shell_safe_or_placeholder<'a>(name_or_url: &'a str, placeholder: &'a str) -> &'a str {
+pub(super) fn shell_safe<'a>(name_or_url: &'a str, placeholder: &'a str) -> &'a str {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:/[]%@".contains(c);
     let is_safe = !name_or_url.is_empty() && !name_or_url.starts_with('-') && name_or_url.chars().all(is_plain);
     if is_safe { name_or_url } else { placeholder }
@@ -196,18 +196,18 @@ pub(super) fn shell_safe_or_placeholder<'a>(name_or_url: &'a str, placeholder: &
 /// A change is not possible without a quorum. A change is also not safe if the endpoints belong to several clusters, or
 /// if two servers have equal member ids, because the command could reach the wrong server.
 pub(super) fn can_change_members(endpoints: &[EndpointFacts]) -> bool {
-    is_single_cluster_with_quorum(endpoints, None)
+    has_quorum(endpoints, None)
 }
 
 /// Returns whether the cluster has a quorum now, and would still have a quorum without the given member.
 pub(super) fn can_remove_member(endpoints: &[EndpointFacts], member_id: u64) -> bool {
-    can_change_members(endpoints) && is_single_cluster_with_quorum(endpoints, Some(member_id))
+    can_change_members(endpoints) && has_quorum(endpoints, Some(member_id))
 }
 
 /// Returns whether the endpoints belong to one cluster with a quorum, and no two servers have equal member ids. The
 /// votes are counted as if the member `ignored_member_id` did not exist.
-fn is_single_cluster_with_quorum(endpoints: &[EndpointFacts], ignored_member_id: Option<u64>) -> bool {
-    let clusters = reachable_endpoints_by_cluster(endpoints);
+fn has_quorum(endpoints: &[EndpointFacts], ignored_member_id: Option<u64>) -> bool {
+    let clusters = by_cluster(endpoints);
     clusters.keys().flatten().count() == 1
         && endpoints.iter().all(|entry| entry.duplicate_id_proof.is_empty())
         && clusters.iter().filter(|(cluster_id, _)| cluster_id.is_some()).all(|(_, reachable)| {

@@ -1,12 +1,12 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
-use super::membership::{fail_if_no_expected_member_exists, is_from_different_servers};
+use super::membership::{are_two_servers, require_expected};
 use super::steps::{self, can_change_members, can_remove_member};
-use super::{Expected, are_all_keys_compared, check_endpoint_facts};
-use crate::base::facts::{Alarm, HashKv, Member, MemberList, ResponseHeaderWithoutRevision};
+use super::{Expected, all_compared, apply_rules};
+use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
 use crate::base::hex::hex_id;
 use crate::commands::diagnose::{
-    EndpointFacts, EndpointStatusSample, Finding, MemberPosition, Repair, Severity, TestReadResult,
+    EndpointFacts, Finding, MemberPosition, Repair, Severity, StatusSample, TestReadResult,
 };
 
 const MIB: i64 = 1024 * 1024;
@@ -45,7 +45,7 @@ fn healthy_cluster(member_count: u64) -> Vec<EndpointFacts> {
         serializable: Some(healthy_read.clone()),
         hash_kv: Some(HashKv { hash: 0xabcd, revision: 50, compact_revision: -1 }),
         member_list: Some(MemberList {
-            header: ResponseHeaderWithoutRevision { cluster_id: 0xc1, member_id: member.id, raft_term: 2 },
+            header: MemberListHeader { cluster_id: 0xc1, member_id: member.id, raft_term: 2 },
             members: members.clone(),
         }),
         ..EndpointFacts::default()
@@ -92,9 +92,9 @@ fn add_server_with_copied_id(endpoints: &mut Vec<EndpointFacts>) {
 }
 
 /// Returns status samples with these raft indexes, which alternate between two endpoints.
-fn status_samples(raft_indexes: &[u64]) -> Vec<EndpointStatusSample> {
+fn status_samples(raft_indexes: &[u64]) -> Vec<StatusSample> {
     let endpoints = ["http://10.0.0.1:2379", COPY_URL].into_iter().cycle();
-    let sample = |(endpoint, index): (&str, &u64)| EndpointStatusSample {
+    let sample = |(endpoint, index): (&str, &u64)| StatusSample {
         endpoint: endpoint.to_owned(),
         raft_term: 2,
         raft_index: *index,
@@ -109,7 +109,7 @@ fn ids(findings: &[Finding]) -> Vec<&'static str> {
 
 /// Returns the findings, after it has checked that the `repair` of each one is what its commands do.
 fn check(endpoints: &[EndpointFacts], members: &[String]) -> Vec<Finding> {
-    let findings = check_endpoint_facts(endpoints, Expected { members, flag: "--expect" });
+    let findings = apply_rules(endpoints, Expected { members, flag: "--expect" });
     for Finding { id, advice, repair, .. } in &findings {
         let removed = advice.split_once("etcdctl member remove ").and_then(|(_, rest)| rest.split_whitespace().next());
         let found = (removed.map(str::to_owned), advice.contains("etcdctl member add "), advice.contains("ctl diff "));
@@ -299,12 +299,12 @@ fn a_lower_revision_is_a_mismatch_only_after_the_same_raft_entries() {
 #[test]
 fn equal_hashes_at_a_compacted_revision_prove_nothing() {
     let mut endpoints = healthy_cluster(3);
-    assert!(are_all_keys_compared(&endpoints));
+    assert!(all_compared(&endpoints));
     for entry in &mut endpoints {
         entry.hash_kv.as_mut().unwrap().compact_revision = 50;
     }
 
-    assert!(!are_all_keys_compared(&endpoints));
+    assert!(!all_compared(&endpoints));
     assert_eq!(ids(&check(&endpoints, &[])), ["key-space-not-compared"]);
 }
 
@@ -403,7 +403,7 @@ fn recognizes_two_servers_by_repeated_decreases() {
         // An idle server can have the same index as the other server once.
         ([100, 99, 100, 100, 100, 101, 100], true),
     ] {
-        assert_eq!(is_from_different_servers(&status_samples(&raft_indexes)), is_different, "{raft_indexes:?}");
+        assert_eq!(are_two_servers(&status_samples(&raft_indexes)), is_different, "{raft_indexes:?}");
     }
 }
 
@@ -471,7 +471,7 @@ fn advises_to_remove_only_one_unexpected_member_that_does_not_answer() {
 #[test]
 fn rejects_a_list_that_matches_no_member() {
     let check = |endpoints: &[EndpointFacts], item: &str| {
-        fail_if_no_expected_member_exists(endpoints, Expected { members: &[item.to_owned()], flag: "--expect" })
+        require_expected(endpoints, Expected { members: &[item.to_owned()], flag: "--expect" })
     };
     let mut endpoints = healthy_cluster(3);
     assert_eq!(
@@ -548,7 +548,7 @@ fn warns_only_about_mixed_minor_versions() {
 fn replaces_a_member_by_its_id_and_peer_url() {
     let mut endpoints = healthy_cluster(3);
     make_unreachable(&mut endpoints[2]);
-    let (advice, _) = steps::advice_for_replacing_member(&endpoints, 3, "Then");
+    let (advice, _) = steps::replace_advice(&endpoints, 3, "Then");
 
     assert!(advice.contains(" && etcdctl member add m3 --learner --peer-urls=http://10.0.0.3:2380\n"), "{advice}");
     assert!(advice.starts_with("Then replace the member:\n  etcdctl member remove 3 && "), "{advice}");
@@ -556,7 +556,7 @@ fn replaces_a_member_by_its_id_and_peer_url() {
 
 #[test]
 fn sends_the_command_to_another_member_if_the_removed_member_runs() {
-    let command = steps::command_to_remove_member(&healthy_cluster(3), 1);
+    let command = steps::remove_command(&healthy_cluster(3), 1);
 
     assert_eq!(command, "ETCDCTL_ENDPOINTS=http://10.0.0.2:2379 etcdctl member remove 1");
 }
@@ -564,7 +564,7 @@ fn sends_the_command_to_another_member_if_the_removed_member_runs() {
 #[test]
 fn does_not_print_names_that_a_shell_would_execute() {
     for name in ["$(reboot)", "a b", "a;b", "a\nb", "--help", ""] {
-        assert_eq!(steps::shell_safe_or_placeholder(name, "NAME"), "NAME");
+        assert_eq!(steps::shell_safe(name, "NAME"), "NAME");
     }
-    assert_eq!(steps::shell_safe_or_placeholder("etcd-1.example", "NAME"), "etcd-1.example");
+    assert_eq!(steps::shell_safe("etcd-1.example", "NAME"), "etcd-1.example");
 }

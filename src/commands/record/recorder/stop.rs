@@ -20,11 +20,11 @@ const MAX_RECEIVE_TIME: Duration = Duration::from_secs(20);
 pub(super) const MAX_STOP_TIME: Duration = Duration::from_mins(1);
 
 /// Time in which the last changes can be written after an error that ends the recorder.
-const MAX_WRITE_TIME_AFTER_ERROR: Duration = Duration::from_secs(10);
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Recorder {
     /// Records changes until the progress callback cancels the recorder. Then writes the last changes.
-    pub(in crate::commands::record) async fn record_until_cancelled(mut self) -> Result<RecordingReport> {
+    pub(in crate::commands::record) async fn run(mut self) -> Result<RecordingReport> {
         let progress = self.progress.clone();
         let received = tokio::select! {
             received = Box::pin(self.receive()) => Some(received),
@@ -37,7 +37,7 @@ impl Recorder {
             Some(Err(error)) => {
                 // Without a backup, the last changes could not be restored.
                 if self.builder.position.has_backup {
-                    let _ = timeout(MAX_WRITE_TIME_AFTER_ERROR, self.writer.finish()).await;
+                    let _ = timeout(LAST_WRITE_TIMEOUT, self.writer.finish()).await;
                 }
                 return Err(error);
             }
@@ -61,9 +61,7 @@ impl Recorder {
         let written = self.writer.written();
         let reasons: Vec<String> = match writer_error {
             Some(error) => vec![error.to_string()],
-            None => {
-                [self.find_recording_problem(), self.find_writing_problem(&written)].into_iter().flatten().collect()
-            }
+            None => [self.recording_problem(), self.write_problem(&written)].into_iter().flatten().collect(),
         };
         if reasons.is_empty() {
             return Ok(written.report);
@@ -73,12 +71,12 @@ impl Recorder {
     }
 
     /// Returns why the received changes do not reach up to the stop, or can't be restored.
-    fn find_recording_problem(&self) -> Option<String> {
+    fn recording_problem(&self) -> Option<String> {
         let (position, cause) = (&self.builder.position, self.failures.describe());
         if position.cluster_id.is_empty() {
             return Some(format!("the recorder has not connected to the cluster ({cause})"));
         }
-        if position.lacks_discarded_changes() {
+        if position.lacks_changes() {
             return Some("the last received changes were discarded, because etcd may have left out deletions".into());
         }
         if let Some(gap) = &self.gap {
@@ -103,7 +101,7 @@ impl Recorder {
     }
 
     /// Returns why received changes are not in the repository.
-    fn find_writing_problem(&self, written: &WrittenFiles) -> Option<String> {
+    fn write_problem(&self, written: &WrittenFiles) -> Option<String> {
         let (number, received) = self.writer.last_pushed?;
         let cause = written.failure.as_deref().unwrap_or("the write has not ended in time");
         (written.last_revision(number) < received)

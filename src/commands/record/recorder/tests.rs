@@ -33,7 +33,7 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
     recorder.builder.start_watch(6, 0, false);
     prepare(&mut recorder);
     recorder.builder.add(&put(6, b"key", 0), at(0)).unwrap();
-    Builder::new_current_thread().enable_all().build().unwrap().block_on(recorder.record_until_cancelled())
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(recorder.run())
 }
 
 #[test]

@@ -7,15 +7,15 @@ use std::path::Path;
 
 use bbolt::{
     AppendedEntry, BatchRejectedError, BucketEntry, Database, DatabasePatch, DatabaseVisitor, Defect, EntryMap,
-    EntryRef, build_database, visit_entries_and_defects,
+    EntryRef, build_database, check_file,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{DatabaseRewriteInputs, RewriteOutcome, read_back_and_check_database, write_new_database};
+use super::{RewriteInputs, RewriteOutcome, read_back, write_new_database};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
-use crate::commands::restore::{AuthAndLeaseOptions, RewriteOptions};
+use crate::commands::restore::{ResetOptions, RewriteOptions};
 use crate::snapshot::schema::{KeyValue, Revision, RevisionKey, buckets};
 use crate::snapshot::verify::DatabaseSummary;
 
@@ -66,7 +66,7 @@ struct EntryCollector {
 impl DatabaseVisitor for EntryCollector {
     type Accumulator = ();
 
-    fn enter_top_level_bucket(&mut self, name: &[u8]) {
+    fn enter_bucket(&mut self, name: &[u8]) {
         self.name = name.to_vec();
         self.buckets.entry(name.to_vec()).or_default();
     }
@@ -80,17 +80,17 @@ impl DatabaseVisitor for EntryCollector {
         panic!("{defect}");
     }
 
-    fn new_accumulator_if_bucket_allows_threads(&self) -> Option<()> {
+    fn accumulator(&self) -> Option<()> {
         None
     }
 
-    fn add_accumulated_entries(&mut self, (): ()) -> std::result::Result<(), BatchRejectedError> {
+    fn merge(&mut self, (): ()) -> std::result::Result<(), BatchRejectedError> {
         Err(BatchRejectedError)
     }
 }
 
 fn read_contents(bytes: &Vec<u8>) -> DatabaseSummary {
-    let (contents, _, defects) = DatabaseSummary::read_and_check(&Database::open(bytes).unwrap(), &NoProgress).unwrap();
+    let (contents, _, defects) = DatabaseSummary::read(&Database::open(bytes).unwrap(), &NoProgress).unwrap();
     assert_eq!(defects, []);
     contents
 }
@@ -124,7 +124,7 @@ fn rewrite_with_bump(
     };
     let database = Database::open(bytes).unwrap();
     let (from, to) = (Path::new("from"), Path::new("to"));
-    let job = DatabaseRewriteInputs {
+    let job = RewriteInputs {
         database: &database,
         hash,
         from,
@@ -136,7 +136,7 @@ fn rewrite_with_bump(
     };
     let mut file = tempfile::tempfile().unwrap();
     let written = write_new_database(&job, &file, progress)?;
-    let (outcome, defects) = read_back_and_check_database(&file, written, how, to, progress)?;
+    let (outcome, defects) = read_back(&file, written, how, to, progress)?;
     assert_eq!(defects, []);
     let mut bytes = Vec::new();
     file.rewind().unwrap();
@@ -149,7 +149,7 @@ fn collect_live_keys(versions: &[BucketEntry]) -> BTreeSet<Vec<u8>> {
     let mut live = BTreeSet::new();
     for (name, value) in versions {
         let key = KeyValue::parse_message(value).unwrap().key.to_vec();
-        if RevisionKey::parse_database_key(name).unwrap().tombstone {
+        if RevisionKey::parse(name).unwrap().tombstone {
             live.remove(&key)
         } else {
             live.insert(key)
@@ -163,7 +163,7 @@ fn filter_versions(versions: &EntryMap, how: &RewriteOptions, revision: i64) -> 
     let mut left = Vec::new();
     for (name, value) in versions {
         let kv = KeyValue::parse_message(value).unwrap();
-        if RevisionKey::parse_database_key(name).unwrap().revision.main > revision || !how.should_restore_key(kv.key) {
+        if RevisionKey::parse(name).unwrap().revision.main > revision || !how.includes(kv.key) {
             continue;
         }
         let mut value = value.clone();
@@ -173,7 +173,7 @@ fn filter_versions(versions: &EntryMap, how: &RewriteOptions, revision: i64) -> 
         }
         left.push((name.clone(), value));
     }
-    let last = left.last().map_or(1, |(name, _)| RevisionKey::parse_database_key(name).unwrap().revision.main);
+    let last = left.last().map_or(1, |(name, _)| RevisionKey::parse(name).unwrap().revision.main);
     if last < revision {
         left.push(([Revision { main: revision, sub: 0 }.to_bytes().as_slice(), b"t"].concat(), Vec::new()));
     }
@@ -196,7 +196,7 @@ proptest! {
         let bytes = build_database(page_size, &buckets_before).unwrap();
         let before = read_contents(&bytes);
         let revision = before.current_revision().saturating_sub(i64::try_from(back).unwrap()).max(1);
-        let removals = AuthAndLeaseOptions { drop_leases, ..AuthAndLeaseOptions::default() };
+        let removals = ResetOptions { drop_leases, ..ResetOptions::default() };
         let how = RewriteOptions {
             revision: Some(revision),
             prefixes: prefixes.clone(),
@@ -209,14 +209,14 @@ proptest! {
 
         let after = Database::open(&written).unwrap();
         let mut read = EntryCollector::default();
-        let page_usage = visit_entries_and_defects(&after, &mut read, &|_, _| true).unwrap();
+        let page_usage = check_file(&after, &mut read, &|_, _| true).unwrap();
         prop_assert_eq!(page_usage.pages_free, 0);
         prop_assert_eq!(outcome.size, written.len() as u64);
         prop_assert_eq!(&outcome.contents, &read_contents(&written));
         prop_assert_eq!(outcome.contents.current_revision(), revision);
         let versions = &buckets_before[buckets::KEY];
         let expected = filter_versions(versions, &how, revision);
-        let dropped = outcome.counts.later_versions_dropped + outcome.counts.excluded_versions_dropped;
+        let dropped = outcome.counts.dropped_later + outcome.counts.dropped_excluded;
         let held = u64::from(expected.last().is_some_and(|(_, value)| value.is_empty()));
         prop_assert_eq!(outcome.contents.revisions, expected.len() as u64);
         prop_assert_eq!(dropped + outcome.contents.revisions - held, versions.len() as u64);
@@ -224,7 +224,7 @@ proptest! {
         let live = collect_live_keys(&expected);
         prop_assert_eq!(outcome.live_key_count(), live.len() as u64);
         let has = |prefix: &Vec<u8>| live.iter().any(|key| key.starts_with(prefix));
-        let empty: Vec<_> = outcome.prefixes_without_live_keys.iter().map(|empty| empty.prefix.clone()).collect();
+        let empty: Vec<_> = outcome.empty_prefixes.iter().map(|empty| empty.prefix.clone()).collect();
         prop_assert_eq!(empty, prefixes.iter().filter(|prefix| !has(prefix)).cloned().collect::<Vec<_>>());
         prop_assert_eq!(read.buckets[buckets::LEASE].len(), if drop_leases { 0 } else { 2 });
         prop_assert_eq!(read.buckets[buckets::ALARM].len(), 1);
@@ -263,8 +263,7 @@ fn finds_prefixes_without_live_keys() {
     };
     let (_, outcome) = rewrite_at_revision(&bytes, read_contents(&bytes).hash, &how, 4, &NoProgress).unwrap();
 
-    let empty: Vec<_> =
-        outcome.prefixes_without_live_keys.iter().map(|empty| (empty.prefix.as_slice(), empty.versions)).collect();
+    let empty: Vec<_> = outcome.empty_prefixes.iter().map(|empty| (empty.prefix.as_slice(), empty.versions)).collect();
     assert_eq!(empty, [(b"/b/".as_slice(), 2), (b"/c/".as_slice(), 0)]);
 }
 
@@ -284,7 +283,7 @@ fn reports_the_offset_of_unreadable_pages() {
     let database = Database::open(&bytes).unwrap();
     let (from, hash) = (Path::new("from"), read_contents(&bytes).hash);
     let changes = DatabasePatch { replace: BTreeMap::new(), append: None };
-    let job = DatabaseRewriteInputs {
+    let job = RewriteInputs {
         is_history_compacted: false,
         database: &database,
         hash,
@@ -300,8 +299,7 @@ fn reports_the_offset_of_unreadable_pages() {
     file.set_len(2 * 4096).unwrap();
 
     let file = fs::File::open(&to).unwrap();
-    let (_, defects) =
-        read_back_and_check_database(&file, written, &RewriteOptions::default(), &to, &NoProgress).unwrap();
+    let (_, defects) = read_back(&file, written, &RewriteOptions::default(), &to, &NoProgress).unwrap();
 
     assert_eq!((defects[0].code, defects[0].offset), ("truncated", Some(2 * 4096)));
 }
@@ -310,7 +308,7 @@ fn reports_the_offset_of_unreadable_pages() {
 fn stops_when_cancelled() {
     struct Stopping;
     impl Progress for Stopping {
-        fn should_continue_after_report(&self, stage: ProgressStage, _: u64, _: Option<u64>) -> bool {
+        fn proceed(&self, stage: ProgressStage, _: u64, _: Option<u64>) -> bool {
             stage != ProgressStage::Write
         }
     }

@@ -33,8 +33,8 @@ fn rejects_archives_truncated_at_any_byte() {
         // Only the footer can be missing.
         let accepted = (0..bytes.len()).filter(|len| !is_rejected(&bytes[..*len], &expected, &format!("{len}")));
         let [without_footer] = accepted.collect::<Vec<_>>()[..] else { panic!("{codec:?}") };
-        assert_eq!(None, expected.0.warn_if_footer_is_missing());
-        assert!(extract_bytes(&bytes[..without_footer]).unwrap().0.warn_if_footer_is_missing().is_some());
+        assert_eq!(None, expected.0.footer_warning());
+        assert!(extract_bytes(&bytes[..without_footer]).unwrap().0.footer_warning().is_some());
         assert_eq!("truncated", defect_code(&bytes[..1000]), "{codec:?}");
     }
 }
@@ -77,7 +77,7 @@ fn reports_the_offset_of_a_damaged_block() {
 fn rejects_uncompressed_tars_truncated_at_any_byte() {
     let mut tar = Vec::new();
     let snapshot = snapshot(1024);
-    tar.extend(tar_header::render_tar_header(SNAPSHOT_ENTRY, snapshot.len() as u64, 0).unwrap());
+    tar.extend(tar_header::render_header(SNAPSHOT_ENTRY, snapshot.len() as u64, 0).unwrap());
     tar.extend(&snapshot);
     tar.resize(tar.len().next_multiple_of(TAR_BLOCK) + 2 * TAR_BLOCK, 0);
     assert!(extract_bytes(&tar).is_ok());

@@ -17,7 +17,7 @@ impl TarBuilder {
 
     /// Adds a header with any values and a valid checksum.
     fn add_header(mut self, name: &[u8], kind: u8, size: u64) -> Self {
-        let mut header = tar::Header::from_byte_slice(&tar_header::render_tar_header("x", size, 0).unwrap()).clone();
+        let mut header = tar::Header::from_byte_slice(&tar_header::render_header("x", size, 0).unwrap()).clone();
         header.as_mut_bytes()[..name.len()].copy_from_slice(name);
         header.as_mut_bytes()[156] = kind;
         header.set_cksum();
@@ -132,7 +132,7 @@ fn stops_extracting_a_much_too_long_snapshot_of_unknown_length() {
         let start = zstd(&[headers.as_slice(), &database].concat());
         let file = open_bytes(&[start.as_slice(), &frames_with_zeros].concat()).unwrap();
 
-        let error = file.extract_database(&target, &channel().0, &NoProgress).unwrap_err();
+        let error = file.extract(&target, &channel().0, &NoProgress).unwrap_err();
 
         assert!(matches!(&error, Error::Corrupt { defects, .. } if defects[0].code == "snapshot-size"), "{error}");
     }

@@ -18,7 +18,7 @@ use std::sync::mpsc::channel;
 use bbolt::{EntryMap, FileSource, build_database};
 use sha2::{Digest, Sha256};
 
-use super::blocks::{encode_footer, find_manifest_and_index_by_footer};
+use super::blocks::{encode_footer, read_index};
 use super::layout::{META_MAGIC, TAR_BLOCK};
 use super::manifest::tests::example_manifest;
 use super::pool::CompressionPool;
@@ -76,7 +76,7 @@ pub(crate) fn archive_with_key_revisions(
 }
 
 fn archive_with_threads(codec: Codec, snapshot: &[u8], threads: usize) -> Vec<u8> {
-    let pool = CompressionPool::start_compression_threads(codec, threads).unwrap();
+    let pool = CompressionPool::start(codec, threads).unwrap();
     let mut writer =
         ArchiveWriter::new_with_pool(Vec::new(), codec, pool, snapshot.len() as u64, 1_700_000_000).unwrap();
     writer.write_snapshot(snapshot).unwrap();
@@ -100,7 +100,7 @@ fn extract_bytes(bytes: &[u8]) -> Result<(SnapshotFileInfo, Vec<u8>)> {
 
 fn extract_with_progress(file: &SnapshotFile, progress: &dyn Progress) -> Result<(SnapshotFileInfo, Vec<u8>)> {
     let target = tempfile::tempfile().unwrap();
-    let extracted = file.extract_database(&target, &channel().0, progress)?;
+    let extracted = file.extract(&target, &channel().0, progress)?;
     Ok((extracted, read_whole_file(&target)))
 }
 
@@ -148,7 +148,7 @@ fn finds_the_length_of_a_compressed_database() {
 
     for compressed in [gzip(&database), zstd(&database)] {
         assert!(compressed.len() < database.len() / 10);
-        assert_eq!(open_bytes(&compressed).unwrap().snapshot_len_or_lower_limit(), database.len() as u64);
+        assert_eq!(open_bytes(&compressed).unwrap().min_snapshot_len(), database.len() as u64);
     }
 }
 
@@ -157,7 +157,7 @@ fn a_full_disk_is_a_write_error() {
     let full = File::options().read(true).write(true).open("/dev/full").unwrap();
     let snapshot = snapshot(8192);
     for bytes in [archive(Codec::Zstd, &snapshot), zstd(&snapshot)] {
-        let error = open_bytes(&bytes).unwrap().extract_database(&full, &channel().0, &NoProgress).unwrap_err();
+        let error = open_bytes(&bytes).unwrap().extract(&full, &channel().0, &NoProgress).unwrap_err();
         assert!(matches!(error, Error::Io { action: "writing the database of", .. }), "{error}");
     }
 }
@@ -181,9 +181,9 @@ fn read_manifest_text(codec: Codec, bytes: &[u8]) -> String {
 
 /// Replaces the manifest of an archive, and writes a new footer with the right hash.
 fn replace_manifest(codec: Codec, bytes: &[u8], text: &str) -> Vec<u8> {
-    let (_, index) = find_manifest_and_index_by_footer(&bytes.to_vec(), codec).unwrap().unwrap();
+    let (_, index) = read_index(&bytes.to_vec(), codec).unwrap().unwrap();
     let offset = index.manifest_offset();
-    let mut tar = tar_header::render_tar_header("manifest.json", text.len() as u64, 0).unwrap().to_vec();
+    let mut tar = tar_header::render_header("manifest.json", text.len() as u64, 0).unwrap().to_vec();
     tar.extend(text.bytes());
     tar.resize(tar.len().next_multiple_of(TAR_BLOCK) + 2 * TAR_BLOCK, 0);
     let section = match codec {

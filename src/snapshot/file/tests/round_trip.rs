@@ -181,7 +181,7 @@ fn follows_links_and_rejects_paths_that_are_not_regular_files() {
 struct CancelAfterBytes(u64, AtomicU64);
 
 impl Progress for CancelAfterBytes {
-    fn should_continue_after_report(&self, stage: ProgressStage, done: u64, total: Option<u64>) -> bool {
+    fn proceed(&self, stage: ProgressStage, done: u64, total: Option<u64>) -> bool {
         assert_eq!(ProgressStage::Read, stage);
         assert!(total.is_some_and(|total| done <= total));
         assert!(self.1.swap(done, Ordering::Relaxed) <= done);

@@ -43,7 +43,7 @@ fn checks_all_manifest_values() {
                 };
                 same += 1;
                 assert!(database == expected, "{value} at {start} of {text}");
-                let random = open_bytes(&forged).unwrap().open_for_random_access().unwrap();
+                let random = open_bytes(&forged).unwrap().random_access().unwrap();
                 let mut found = vec![0; usize::try_from(random.len()).unwrap()];
                 random.read_exact_at(&mut found, 0).unwrap();
                 assert!(found == expected, "{value} at {start} of {text}");

@@ -24,13 +24,13 @@ const PADDING_SHIFT: u32 = 56;
 
 /// Returns the file name of the WAL segment that a restore writes. A restored WAL has only one segment.
 #[must_use]
-pub fn restored_wal_segment_name() -> String {
-    wal_segment_name(0, 0)
+pub fn first_segment_name() -> String {
+    segment_name(0, 0)
 }
 
 /// Returns the file name of a WAL segment. The name contains the sequence number and the first raft index of the
 /// segment.
-pub(super) fn wal_segment_name(sequence: u64, first_index: u64) -> String {
+pub(super) fn segment_name(sequence: u64, first_index: u64) -> String {
     format!("{sequence:016x}-{first_index:016x}{EXTENSION}")
 }
 
@@ -39,13 +39,13 @@ pub(super) const EXTENSION: &str = ".wal";
 
 /// Parses the sequence number and the first raft index in the file name of a WAL segment. Returns `None` for any other
 /// file name.
-pub(super) fn parse_sequence_and_first_index(segment_file_name: &str) -> Option<(u64, u64)> {
+pub(super) fn parse_segment_name(segment_file_name: &str) -> Option<(u64, u64)> {
     let (sequence, index) = segment_file_name.strip_suffix(EXTENSION)?.split_once('-')?;
     let number = |text: &str| u64::from_str_radix(text, 16).ok();
     let (sequence, index) = (number(sequence)?, number(index)?);
     // A name such as `0-0.wal` is rejected, because etcd writes all leading zeros. Otherwise, two files could have the
     // same sequence number and index.
-    (wal_segment_name(sequence, index) == segment_file_name).then_some((sequence, index))
+    (segment_name(sequence, index) == segment_file_name).then_some((sequence, index))
 }
 
 /// The decoded length word at the start of a WAL frame: the size of the record and the size of its padding, in bytes.
@@ -57,11 +57,11 @@ pub(super) struct WalFrameLength {
 
 impl WalFrameLength {
     /// Computes the size of the padding for a record of `record_len` bytes, and returns both sizes.
-    pub(super) fn from_record_len(record_len: u64) -> Self {
+    pub(super) fn for_record(record_len: u64) -> Self {
         Self { record_len, padding_len: (ALIGNMENT - record_len % ALIGNMENT) % ALIGNMENT }
     }
 
-    pub(super) fn to_length_word(self) -> u64 {
+    pub(super) fn to_word(self) -> u64 {
         if self.padding_len == 0 {
             self.record_len
         } else {
@@ -70,13 +70,13 @@ impl WalFrameLength {
     }
 
     /// Parses a length word, which must not be zero. Returns `None` for a value that etcd never writes.
-    pub(super) fn parse_length_word(word: u64) -> Option<Self> {
-        let length = Self::from_record_len(word & LENGTH_MASK);
-        (length.to_length_word() == word).then_some(length)
+    pub(super) fn from_word(word: u64) -> Option<Self> {
+        let length = Self::for_record(word & LENGTH_MASK);
+        (length.to_word() == word).then_some(length)
     }
 
     /// Returns the size of the record with its padding.
-    pub(super) fn padded_record_len(self) -> u64 {
+    pub(super) fn padded_len(self) -> u64 {
         // The padded size can't overflow, because the size of a record has at most 56 bits.
         self.record_len + self.padding_len
     }
@@ -84,10 +84,10 @@ impl WalFrameLength {
 
 /// Splits `bytes` into the record of the first frame and the bytes after this frame. Returns `None` if `bytes` do not
 /// start with a frame that contains a WAL record. The CRC is not checked.
-pub(super) fn split_first_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (word, after_word) = bytes.split_first_chunk()?;
-    let length = WalFrameLength::parse_length_word(u64::from_le_bytes(*word))?;
-    let (frame, after_frame) = after_word.split_at_checked(usize::try_from(length.padded_record_len()).ok()?)?;
+    let length = WalFrameLength::from_word(u64::from_le_bytes(*word))?;
+    let (frame, after_frame) = after_word.split_at_checked(usize::try_from(length.padded_len()).ok()?)?;
     let record = frame.get(..usize::try_from(length.record_len).ok()?)?;
     let mut fields = parse_fields(record);
     let is_wal_record = matches!(
@@ -123,7 +123,7 @@ pub(super) struct WalEncoder {
 
 impl WalEncoder {
     /// Appends a CRC record, which contains the current CRC. Every segment must start with a CRC record.
-    pub(super) fn push_crc_record(&mut self) {
+    pub(super) fn push_crc(&mut self) {
         self.push_frame(&WalRecord { record_type: WalRecord::CRC, crc: self.crc.into(), data: None });
     }
 
@@ -135,14 +135,14 @@ impl WalEncoder {
 
     fn push_frame(&mut self, record: &WalRecord) {
         let record = record.encode_to_vec();
-        let length = WalFrameLength::from_record_len(record.len() as u64);
-        self.out.extend_from_slice(&length.to_length_word().to_le_bytes());
+        let length = WalFrameLength::for_record(record.len() as u64);
+        self.out.extend_from_slice(&length.to_word().to_le_bytes());
         self.out.extend_from_slice(&record);
         self.out.extend((0..length.padding_len).map(|_| 0));
     }
 
     /// Returns the encoded bytes and clears the buffer. The running CRC is kept for the next segment.
-    pub(super) fn take_encoded_bytes(&mut self) -> Vec<u8> {
+    pub(super) fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.out)
     }
 }
@@ -156,24 +156,24 @@ mod tests {
     #[test]
     fn encodes_length_words_like_etcd() {
         for (record, word) in [(4, 0x8400_0000_0000_0004), (0x1f, 0x8100_0000_0000_001f), (0x70, 0x70)] {
-            let length = WalFrameLength::from_record_len(record);
-            assert_eq!(length.to_length_word(), word);
-            assert_eq!(WalFrameLength::parse_length_word(word), Some(length));
+            let length = WalFrameLength::for_record(record);
+            assert_eq!(length.to_word(), word);
+            assert_eq!(WalFrameLength::from_word(word), Some(length));
         }
     }
 
     #[test]
     fn rejects_length_words_that_etcd_never_writes() {
         for word in [4, 0x8400_0000_0000_0005, 0x8000_0000_0000_0008, 0x0400_0000_0000_0004, 0xc400_0000_0000_0004] {
-            assert_eq!(WalFrameLength::parse_length_word(word), None, "{word:x}");
+            assert_eq!(WalFrameLength::from_word(word), None, "{word:x}");
         }
     }
 
     #[test]
     fn parses_segment_names_in_one_spelling_only() {
-        let name = wal_segment_name(0x1a, u64::MAX);
+        let name = segment_name(0x1a, u64::MAX);
         assert_eq!(name, "000000000000001a-ffffffffffffffff.wal");
-        assert_eq!(parse_sequence_and_first_index(&name), Some((0x1a, u64::MAX)));
+        assert_eq!(parse_segment_name(&name), Some((0x1a, u64::MAX)));
         for odd in [
             "000000000000001A-0000000000000000.wal",
             "1a-0.wal",
@@ -183,7 +183,7 @@ mod tests {
             "0.tmp",
             "",
         ] {
-            assert_eq!(parse_sequence_and_first_index(odd), None, "{odd}");
+            assert_eq!(parse_segment_name(odd), None, "{odd}");
         }
     }
 
@@ -206,9 +206,9 @@ mod tests {
     proptest! {
         #[test]
         fn length_words_round_trip(word: u64) {
-            if let Some(length) = WalFrameLength::parse_length_word(word) {
-                prop_assert_eq!(length.to_length_word(), word);
-                prop_assert_eq!(length.padded_record_len() % ALIGNMENT, 0);
+            if let Some(length) = WalFrameLength::from_word(word) {
+                prop_assert_eq!(length.to_word(), word);
+                prop_assert_eq!(length.padded_len() % ALIGNMENT, 0);
             }
         }
     }

@@ -17,7 +17,7 @@ mod reader;
 mod tests;
 mod writer;
 
-pub use frame::{SEGMENT_SIZE, restored_wal_segment_name};
-pub(crate) use reader::find_nonzero_byte;
+pub use frame::{SEGMENT_SIZE, first_segment_name};
+pub(crate) use reader::find_nonzero;
 pub use reader::{ConfChangeEntry, WalSegmentInfo, WalSummary, read_wal_dir};
-pub use writer::{RESTORED_TERM, encode_restored_wal_records, write_restored_wal};
+pub use writer::{RESTORED_TERM, encode_wal, write_wal};

@@ -11,12 +11,10 @@ use prost::{DecodeError, Message};
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use super::frame::{
-    EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_sequence_and_first_index, split_first_record,
-};
-use crate::base::error::{DefectCodeAndMessage, Error, Result};
+use super::frame::{EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_segment_name, split_record};
+use crate::base::error::{BareDefect, Error, Result};
 use crate::snapshot::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
-use crate::storage::disk::{PinnedDir, open_regular_file_unless_untrusted_symlink};
+use crate::storage::disk::{PinnedDir, open_trusted};
 
 /// Maximum size of a WAL record in bytes. The limit prevents a large memory allocation if a length word is damaged.
 /// Real records are smaller: etcd 3.5 and older had a limit of 10 MiB, and etcd rejects larger requests before they
@@ -32,7 +30,7 @@ const MAX_DEFECTS: usize = 1_000;
 ///
 /// etcd's `WAL.Save` writes entries and then the hard state, and syncs the file. So the second entry comes from a later
 /// call of `WAL.Save`, and the damaged record was already synced to disk before that call.
-const RECORDS_OF_TWO_SYNCED_WRITES: [u64; 3] = [WalRecord::ENTRY, WalRecord::STATE, WalRecord::ENTRY];
+const SYNC_PROOF: [u64; 3] = [WalRecord::ENTRY, WalRecord::STATE, WalRecord::ENTRY];
 
 /// Sequence number of a WAL segment file, and the sizes of the file and of its complete frames.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,7 +93,7 @@ pub struct WalSummary {
 impl WalSummary {
     /// Returns the number of writes of clients with a raft index above `index`.
     #[must_use]
-    pub fn count_writes_after(&self, index: u64) -> u64 {
+    pub fn writes_after(&self, index: u64) -> u64 {
         self.writes.iter().map(|range| range.end.saturating_sub(range.start.max(index.saturating_add(1)))).sum()
     }
 
@@ -115,7 +113,7 @@ impl WalSummary {
     ///
     /// etcd's `ValidSnapshotEntries` selects the same records.
     #[must_use]
-    pub fn valid_snapshot_records(&self) -> impl DoubleEndedIterator<Item = &WalSnapshotRecord> {
+    pub fn valid_snapshots(&self) -> impl DoubleEndedIterator<Item = &WalSnapshotRecord> {
         let commit = self.hard_state.map_or(0, |state| state.commit);
         self.snapshots.iter().filter(move |snapshot| snapshot.index <= commit)
     }
@@ -129,11 +127,11 @@ impl WalSummary {
 /// [`Error::Io`] if a file can't be read. Damage is not an error; it is returned in [`WalSummary::defects`].
 pub fn read_wal_dir(dir: &Path) -> Result<WalSummary> {
     let mut reader = WalReader::default();
-    let names = reader.list_usable_wal_segments(dir)?;
+    let names = reader.list_segments(dir)?;
     for name in &names {
-        reader.read_segment_and_record_defects(name, &dir.join(name), names.last() == Some(name))?;
+        reader.read_segment(name, &dir.join(name), names.last() == Some(name))?;
     }
-    Ok(reader.finish_wal_checks(dir))
+    Ok(reader.finish(dir))
 }
 
 /// The bytes of a record with its padding.
@@ -157,28 +155,28 @@ struct WalReader {
     metadata: Option<Vec<u8>>,
     /// Highest raft index of all snapshot records so far.
     snapshot_index: u64,
-    /// Number of record types from [`RECORDS_OF_TWO_SYNCED_WRITES`] that were found so far, at or after the damaged
-    /// record. If all three were found, the damage is not an interrupted write.
+    /// Number of record types from [`SYNC_PROOF`] that were found so far, at or after the damaged record. If all three
+    /// were found, the damage is not an interrupted write.
     disproving_records: usize,
 }
 
 impl WalReader {
     /// Returns the names of the segment files in `dir`, sorted. Adds a defect for each other `.wal` file. Files with
     /// other extensions are ignored.
-    fn list_usable_wal_segments(&mut self, dir: &Path) -> Result<Vec<String>> {
+    fn list_segments(&mut self, dir: &Path) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        let entry_names = PinnedDir::open(dir).and_then(|dir| dir.list_entry_names());
+        let entry_names = PinnedDir::open(dir).and_then(|dir| dir.names());
         for entry_name in entry_names.map_err(Error::io("reading", dir))? {
             let name = entry_name.to_string_lossy().into_owned();
             if !name.ends_with(EXTENSION) {
                 continue;
             }
-            if parse_sequence_and_first_index(&name).is_none() {
+            if parse_segment_name(&name).is_none() {
                 self.push_defect(Defect::new("wal-name", format!("{name}: not a valid segment name")));
                 continue;
             }
             let path = dir.join(&name);
-            match open_regular_file_unless_untrusted_symlink(&path) {
+            match open_trusted(&path) {
                 Ok(_) => names.push(name),
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                     self.push_defect(Defect::new("wal-name", format!("{name}: not a regular file")));
@@ -198,7 +196,7 @@ impl WalReader {
 
     /// Adds a defect at byte `offset` of the current segment. Defects after an interrupted write are ignored, because
     /// etcd clears the rest of the segment after such a write.
-    fn push_defect_unless_after_torn_write(&mut self, offset: u64, (code, message): DefectCodeAndMessage) {
+    fn report_damage(&mut self, offset: u64, (code, message): BareDefect) {
         if self.wal.torn_write.is_none() {
             self.push_defect(Defect::new(code, format!("{}: {message}", self.segment_name)).at_offset(offset));
         }
@@ -206,25 +204,24 @@ impl WalReader {
 
     /// Records an interrupted (torn) write at byte `offset` of the current segment. If the current segment is not the
     /// newest one, the damage is recorded as a defect instead, because etcd repairs only the newest segment.
-    fn push_apparent_torn_write(&mut self, offset: u64, (code, message): DefectCodeAndMessage) {
+    fn report_torn(&mut self, offset: u64, (code, message): BareDefect) {
         if !self.is_newest_segment {
-            self.push_defect_unless_after_torn_write(offset, (code, message));
+            self.report_damage(offset, (code, message));
         } else if self.wal.torn_write.is_none() {
             let defect = Defect::new(code, format!("{}: {message}", self.segment_name));
             self.wal.torn_write = Some(defect.at_offset(offset));
         }
     }
 
-    fn read_segment_and_record_defects(&mut self, file_name: &str, path: &Path, is_newest_segment: bool) -> Result<()> {
-        let file = open_regular_file_unless_untrusted_symlink(path).map_err(Error::io("reading", path))?;
+    fn read_segment(&mut self, file_name: &str, path: &Path, is_newest_segment: bool) -> Result<()> {
+        let file = open_trusted(path).map_err(Error::io("reading", path))?;
         let len = file.metadata().map_err(Error::io("reading", path))?.len();
         file_name.clone_into(&mut self.segment_name);
         self.is_newest_segment = is_newest_segment;
-        let (sequence, index) = parse_sequence_and_first_index(file_name).unwrap_or_default();
-        self.check_segment_order(sequence, index);
+        let (sequence, index) = parse_segment_name(file_name).unwrap_or_default();
+        self.check_order(sequence, index);
         let mut input = BufReader::with_capacity(1 << 18, &file);
-        let complete_len =
-            self.read_frames_and_get_complete_len(&mut input, &file, len).map_err(Error::io("reading", path))?;
+        let complete_len = self.read_frames(&mut input, &file, len).map_err(Error::io("reading", path))?;
         if complete_len == 0 {
             self.push_defect(Defect::new("wal-empty-segment", format!("{file_name}: no complete record")).at_offset(0));
         }
@@ -233,13 +230,13 @@ impl WalReader {
     }
 
     /// Checks that a segment continues the previous segment: its sequence number and its first raft index must follow.
-    fn check_segment_order(&mut self, sequence: u64, first_index: u64) {
+    fn check_order(&mut self, sequence: u64, first_index: u64) {
         let Some(last) = self.wal.segments.last().map(|segment| segment.sequence) else {
             if sequence == 0 {
                 self.crc = Some(0);
                 if first_index != 0 {
                     let message = format!("the first segment must start at index 0, but its name says {first_index}");
-                    self.push_defect_unless_after_torn_write(0, ("wal-name", message));
+                    self.report_damage(0, ("wal-name", message));
                 }
             }
             self.wal.end_index = first_index.saturating_sub(1);
@@ -247,7 +244,7 @@ impl WalReader {
         };
         if last.checked_add(1) != Some(sequence) {
             let message = format!("segment {sequence} follows segment {last}, the numbers must be consecutive");
-            self.push_defect_unless_after_torn_write(0, ("wal-sequence", message));
+            self.report_damage(0, ("wal-sequence", message));
             self.crc = None;
         }
         // The name of a segment contains the raft index after the last entry of the previous segment. If a snapshot
@@ -257,7 +254,7 @@ impl WalReader {
             let message = format!(
                 "the segment name says index {first_index}, but the previous segment ends at index {end_index}"
             );
-            self.push_defect_unless_after_torn_write(0, ("wal-name", message));
+            self.report_damage(0, ("wal-name", message));
         }
     }
 
@@ -265,15 +262,10 @@ impl WalReader {
     ///
     /// Returns [`WalSegmentInfo::complete_len`]. Reading stops at a damaged length word, but continues after a
     /// damaged record.
-    fn read_frames_and_get_complete_len(
-        &mut self,
-        input: &mut dyn Read,
-        file: &File,
-        segment_len: u64,
-    ) -> io::Result<u64> {
+    fn read_frames(&mut self, input: &mut dyn Read, file: &File, segment_len: u64) -> io::Result<u64> {
         let (mut offset, mut complete_len) = (0, 0);
         loop {
-            let read = self.read_padded_record_and_add_defects(input, file, offset, segment_len);
+            let read = self.read_frame(input, file, offset, segment_len);
             let PaddedRecord { bytes, record_len } = match read {
                 Ok(Some(padded_record)) => padded_record,
                 Ok(None) => return Ok(complete_len),
@@ -281,20 +273,17 @@ impl WalReader {
                 // shorter is not reported as an I/O error.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     let message = "the file became shorter while it was read".to_owned();
-                    self.push_apparent_torn_write(offset, ("wal-torn-frame", message));
+                    self.report_torn(offset, ("wal-torn-frame", message));
                     return Ok(complete_len);
                 }
                 Err(error) => return Err(error),
             };
             let (record, padding) = bytes.split_at_checked(record_len).unwrap_or((&bytes, &[]));
             if padding.iter().any(|byte| *byte != 0) {
-                self.push_defect_unless_after_torn_write(
-                    offset,
-                    ("wal-padding", "the padding of a record is not zero".to_owned()),
-                );
+                self.report_damage(offset, ("wal-padding", "the padding of a record is not zero".to_owned()));
             }
             let may_be_torn = self.is_newest_segment && has_zeroed_sector(offset + LENGTH_WORD_SIZE, &bytes);
-            self.check_and_add_record(offset, record, may_be_torn);
+            self.check_record(offset, record, may_be_torn);
             offset += LENGTH_WORD_SIZE + bytes.len() as u64;
             if self.wal.torn_write.is_none() {
                 complete_len = offset;
@@ -307,7 +296,7 @@ impl WalReader {
     ///
     /// The part of the segment after the last frame must contain only zeros, because etcd will write its next records
     /// into this part. A byte that is not zero is reported as damage.
-    fn read_padded_record_and_add_defects(
+    fn read_frame(
         &mut self,
         input: &mut dyn Read,
         file: &File,
@@ -317,7 +306,7 @@ impl WalReader {
         let Some(available) = (segment_len - offset).checked_sub(LENGTH_WORD_SIZE) else {
             if offset < segment_len {
                 let message = format!("incomplete length word: {} of {LENGTH_WORD_SIZE} bytes", segment_len - offset);
-                self.push_apparent_torn_write(offset, ("wal-torn-frame", message));
+                self.report_torn(offset, ("wal-torn-frame", message));
             }
             return Ok(None);
         };
@@ -325,29 +314,26 @@ impl WalReader {
         input.read_exact(&mut word)?;
         let word = u64::from_le_bytes(word);
         if word == 0 {
-            if let Some(nonzero_offset) = find_nonzero_byte(file, offset + LENGTH_WORD_SIZE, segment_len)? {
+            if let Some(nonzero_offset) = find_nonzero(file, offset + LENGTH_WORD_SIZE, segment_len)? {
                 let message = "the unused part of the segment is not zero".to_owned();
-                self.push_apparent_torn_write(nonzero_offset, ("wal-tail", message));
-                self.search_records_after_torn_write(file, offset, word, segment_len)?;
+                self.report_torn(nonzero_offset, ("wal-tail", message));
+                self.search_proof(file, offset, word, segment_len)?;
             }
             return Ok(None);
         }
-        let Some(length) = WalFrameLength::parse_length_word(word) else {
-            self.push_defect_unless_after_torn_write(
-                offset,
-                ("wal-frame-length", format!("invalid length word {word:016x}")),
-            );
+        let Some(length) = WalFrameLength::from_word(word) else {
+            self.report_damage(offset, ("wal-frame-length", format!("invalid length word {word:016x}")));
             return Ok(None);
         };
-        let padded_len = length.padded_record_len();
+        let padded_len = length.padded_len();
         if padded_len > available {
             let message =
                 format!("incomplete record: {padded_len} bytes, but only {available} bytes are left in the segment");
             if padded_len < MAX_REPAIRED_RECORD_BYTES {
-                self.push_apparent_torn_write(offset, ("wal-torn-frame", message));
-                self.search_records_after_torn_write(file, offset, word, segment_len)?;
+                self.report_torn(offset, ("wal-torn-frame", message));
+                self.search_proof(file, offset, word, segment_len)?;
             } else {
-                self.push_defect_unless_after_torn_write(offset, ("wal-torn-frame", message));
+                self.report_damage(offset, ("wal-torn-frame", message));
             }
             return Ok(None);
         }
@@ -356,7 +342,7 @@ impl WalReader {
         else {
             let message =
                 format!("a record of {padded_len} bytes is larger than the limit of {MAX_RECORD_BYTES} bytes");
-            self.push_defect_unless_after_torn_write(offset, ("wal-record-too-large", message));
+            self.report_damage(offset, ("wal-record-too-large", message));
             return Ok(None);
         };
         let mut bytes = vec![0; buffer_len];
@@ -366,16 +352,16 @@ impl WalReader {
 
     /// Checks a record and adds its data to the contents of the WAL. If `may_be_torn` is true, a damaged record is
     /// reported as an interrupted write and not as a defect.
-    fn check_and_add_record(&mut self, offset: u64, record_bytes: &[u8], may_be_torn: bool) {
-        let record = match decode_wal_record(record_bytes) {
+    fn check_record(&mut self, offset: u64, record_bytes: &[u8], may_be_torn: bool) {
+        let record = match decode_record(record_bytes) {
             Ok(record) => record,
             Err(error) => {
                 self.crc = None;
                 if may_be_torn {
                     let message = format!("incomplete record of {} bytes: {error}", record_bytes.len());
-                    return self.push_apparent_torn_write(offset, ("wal-torn-record", message));
+                    return self.report_torn(offset, ("wal-torn-record", message));
                 }
-                return self.push_defect_unless_after_torn_write(offset, ("wal-record", error));
+                return self.report_damage(offset, ("wal-record", error));
             }
         };
         let data = record.data.as_deref().unwrap_or_default();
@@ -385,46 +371,40 @@ impl WalReader {
         self.crc = Some(record.crc);
         if self.wal.torn_write.is_some() {
             if computed == Some(record.crc) {
-                self.count_record_disproving_torn_write(record.record_type);
+                self.count_proof(record.record_type);
             }
             return;
         }
         if let Some(computed) = computed.filter(|computed| *computed != record.crc) {
             if may_be_torn && record.record_type != WalRecord::CRC {
                 let message = format!("incomplete record of {} bytes", record_bytes.len());
-                self.push_apparent_torn_write(offset, ("wal-torn-record", message));
-                return self.count_record_disproving_torn_write(record.record_type);
+                self.report_torn(offset, ("wal-torn-record", message));
+                return self.count_proof(record.record_type);
             }
             let message = format!("crc mismatch: recorded {:08x}, computed {computed:08x}", record.crc);
-            return self.push_defect_unless_after_torn_write(offset, ("wal-crc-mismatch", message));
+            return self.report_damage(offset, ("wal-crc-mismatch", message));
         }
         if offset == 0 && record.record_type != WalRecord::CRC {
             let message =
                 format!("a segment must start with a CRC record, but this one starts with type {}", record.record_type);
-            self.push_defect_unless_after_torn_write(offset, ("wal-segment-start", message));
+            self.report_damage(offset, ("wal-segment-start", message));
         }
         if let Err(defect) = self.add_record(record.record_type, record.data.as_deref()) {
-            self.push_defect_unless_after_torn_write(offset, defect);
+            self.report_damage(offset, defect);
         }
     }
 
-    /// Counts a record if it has the next type in [`RECORDS_OF_TWO_SYNCED_WRITES`]. If all types are found, the damage
-    /// is not an interrupted write. Called for the damaged record and for each record after it.
-    fn count_record_disproving_torn_write(&mut self, record_type: u64) {
-        let is_next = RECORDS_OF_TWO_SYNCED_WRITES.get(self.disproving_records) == Some(&record_type);
+    /// Counts a record if it has the next type in [`SYNC_PROOF`]. If all types are found, the damage is not an
+    /// interrupted write. Called for the damaged record and for each record after it.
+    fn count_proof(&mut self, record_type: u64) {
+        let is_next = SYNC_PROOF.get(self.disproving_records) == Some(&record_type);
         self.disproving_records += usize::from(is_next);
     }
 
     /// Searches the bytes after an apparently interrupted write for complete records, which can prove that the write
-    /// was not interrupted (see [`RECORDS_OF_TWO_SYNCED_WRITES`]). Does nothing if no interrupted write was found.
-    /// `length_word` is the unusable length word at byte `offset`: zero or too large.
-    fn search_records_after_torn_write(
-        &mut self,
-        file: &File,
-        offset: u64,
-        length_word: u64,
-        segment_len: u64,
-    ) -> io::Result<()> {
+    /// was not interrupted (see [`SYNC_PROOF`]). Does nothing if no interrupted write was found. `length_word` is the
+    /// unusable length word at byte `offset`: zero or too large.
+    fn search_proof(&mut self, file: &File, offset: u64, length_word: u64, segment_len: u64) -> io::Result<()> {
         if self.wal.torn_write.is_none() {
             return Ok(());
         }
@@ -441,9 +421,9 @@ impl WalReader {
         self.crc = None;
         let mut rest = bytes.as_slice();
         while let Some((_, after_word)) = rest.split_first_chunk::<8>() {
-            rest = match split_first_record(rest) {
+            rest = match split_record(rest) {
                 Some((record, after_frame)) => {
-                    self.check_and_add_record(offset, record, false);
+                    self.check_record(offset, record, false);
                     after_frame
                 }
                 None => after_word,
@@ -452,7 +432,7 @@ impl WalReader {
         Ok(())
     }
 
-    fn add_record(&mut self, record_type: u64, data: Option<&[u8]>) -> std::result::Result<(), DefectCodeAndMessage> {
+    fn add_record(&mut self, record_type: u64, data: Option<&[u8]>) -> std::result::Result<(), BareDefect> {
         let malformed = |error: DecodeError| ("wal-record", error.to_string());
         let bytes = data.unwrap_or_default();
         match record_type {
@@ -465,7 +445,7 @@ impl WalReader {
                 self.wal.metadata = Some(WalMetadata::decode(bytes).map_err(malformed)?);
                 Ok(())
             }
-            WalRecord::ENTRY => self.count_entry_and_keep_conf_change(&RaftEntry::decode(bytes).map_err(malformed)?),
+            WalRecord::ENTRY => self.add_entry(&RaftEntry::decode(bytes).map_err(malformed)?),
             WalRecord::STATE => {
                 self.wal.hard_state = Some(HardState::decode(bytes).map_err(malformed)?);
                 Ok(())
@@ -483,7 +463,7 @@ impl WalReader {
 
     /// Updates the numbers of [`WalSummary`] that describe the raft entries. Keeps the content of the entry only if it
     /// is a membership change. An entry after a gap is counted too, and the gap is returned as an error.
-    fn count_entry_and_keep_conf_change(&mut self, entry: &RaftEntry) -> std::result::Result<(), DefectCodeAndMessage> {
+    fn add_entry(&mut self, entry: &RaftEntry) -> std::result::Result<(), BareDefect> {
         let wal = &mut self.wal;
         if entry.index == 0 {
             return Err(("wal-entry", "a raft entry has index 0".to_owned()));
@@ -514,7 +494,7 @@ impl WalReader {
     }
 
     /// Adds the defects that can be found only after all segments were read.
-    fn finish_wal_checks(mut self, wal_dir: &Path) -> WalSummary {
+    fn finish(mut self, wal_dir: &Path) -> WalSummary {
         let commit = self.wal.hard_state.map_or(0, |state| state.commit);
         let end_index = self.wal.end_index;
         let commit_message = format!("the commit index {commit} is higher than the last index {end_index}");
@@ -533,7 +513,7 @@ impl WalReader {
                 self.push_defect(Defect::new(code, format!("{}: {message}", wal_dir.display())));
             }
         }
-        if self.disproving_records == RECORDS_OF_TWO_SYNCED_WRITES.len()
+        if self.disproving_records == SYNC_PROOF.len()
             && let Some(torn) = self.wal.torn_write.take()
         {
             let message = format!(
@@ -549,14 +529,14 @@ impl WalReader {
 
 /// Decodes a WAL record. An unknown protobuf field is an error, because it can be a damaged field number. The CRC does
 /// not detect such damage, because it covers only the data of the record.
-fn decode_wal_record(bytes: &[u8]) -> std::result::Result<WalRecord, String> {
+fn decode_record(bytes: &[u8]) -> std::result::Result<WalRecord, String> {
     let record = WalRecord::decode(bytes).map_err(|error| error.to_string())?;
     if record.encode_to_vec() == bytes { Ok(record) } else { Err("the record has unknown fields".to_owned()) }
 }
 
 /// Returns the offset of the first byte between `start_offset` and `end_offset` that is not zero, or `None` if all
 /// these bytes are zero. Holes in a sparse file are not read, because they contain only zeros.
-pub(crate) fn find_nonzero_byte(file: &File, start_offset: u64, end_offset: u64) -> io::Result<Option<u64>> {
+pub(crate) fn find_nonzero(file: &File, start_offset: u64, end_offset: u64) -> io::Result<Option<u64>> {
     let mut chunk = vec![0; 64 << 10];
     let mut offset = start_offset;
     loop {

@@ -9,7 +9,7 @@ use prost::Message;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::frame::{SEGMENT_SIZE, WalEncoder, restored_wal_segment_name};
+use super::frame::{SEGMENT_SIZE, WalEncoder, first_segment_name};
 use crate::base::error::{Error, Result};
 use crate::snapshot::raft::membership::InitialMembership;
 use crate::snapshot::raft::messages::{
@@ -26,9 +26,9 @@ pub const RESTORED_TERM: u64 = 1;
 /// The WAL contains one entry for each member, which adds the member to the cluster. All entries are committed, and a
 /// snapshot record follows them. In the file, the rest of the segment up to [`SEGMENT_SIZE`] contains zeros.
 #[must_use]
-pub fn encode_restored_wal_records(membership: &InitialMembership) -> Vec<u8> {
+pub fn encode_wal(membership: &InitialMembership) -> Vec<u8> {
     let mut segment = WalEncoder::default();
-    segment.push_crc_record();
+    segment.push_crc();
     let metadata = WalMetadata { node_id: membership.local_id, cluster_id: membership.cluster_id };
     segment.push_record(WalRecord::METADATA, &metadata.encode_to_vec());
     // This snapshot record has index 0. If there is no usable `.snap` file, etcd starts to read the WAL here.
@@ -45,15 +45,15 @@ pub fn encode_restored_wal_records(membership: &InitialMembership) -> Vec<u8> {
         segment.push_record(WalRecord::ENTRY, &entry.encode_to_vec());
     }
     let vote = membership.members.first().map_or(0, |member| member.id);
-    let state = HardState { term: RESTORED_TERM, vote, commit: membership.last_raft_index() };
+    let state = HardState { term: RESTORED_TERM, vote, commit: membership.last_index() };
     segment.push_record(WalRecord::STATE, &state.encode_to_vec());
     let snapshot = WalSnapshotRecord {
-        index: membership.last_raft_index(),
+        index: membership.last_index(),
         term: RESTORED_TERM,
         conf_state: Some(ConfState::from_voters(membership.member_ids())),
     };
     segment.push_record(WalRecord::SNAPSHOT, &snapshot.encode_to_vec());
-    segment.take_encoded_bytes()
+    segment.take()
 }
 
 /// Writes the WAL of a restored member into the existing directory `dir`, and syncs the file and the directory. The
@@ -61,12 +61,12 @@ pub fn encode_restored_wal_records(membership: &InitialMembership) -> Vec<u8> {
 ///
 /// # Errors
 /// [`Error::Io`] if the segment exists or the disk is full.
-pub fn write_restored_wal(dir: &Path, membership: &InitialMembership) -> Result<()> {
-    let path = dir.join(restored_wal_segment_name());
+pub fn write_wal(dir: &Path, membership: &InitialMembership) -> Result<()> {
+    let path = dir.join(first_segment_name());
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        allocate_segment(&file)?;
-        file.write_all(&encode_restored_wal_records(membership))?;
+        allocate(&file)?;
+        file.write_all(&encode_wal(membership))?;
         file.sync_all()
     };
     write().map_err(Error::io("writing", &path))?;
@@ -75,7 +75,7 @@ pub fn write_restored_wal(dir: &Path, membership: &InitialMembership) -> Result<
 
 /// Allocates the disk space of a whole WAL segment. If the file system doesn't support allocation, only the file size
 /// is set.
-fn allocate_segment(file: &File) -> io::Result<()> {
+fn allocate(file: &File) -> io::Result<()> {
     loop {
         return match fallocate(file, FallocateFlags::empty(), 0, SEGMENT_SIZE) {
             Ok(()) => Ok(()),
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn encodes_the_same_records_as_etcdutl() {
-        let records = encode_restored_wal_records(&create_three_member_cluster());
+        let records = encode_wal(&create_three_member_cluster());
         assert_eq!(records.len(), 536);
         let m2 = b"{\"id\":2344172226528442202,\"peerURLs\":[\"http://127.0.0.1:42902\"],\"name\":\"m2\"}";
         let expected = [
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn writes_the_same_segment_file_as_etcdutl() {
         let dir = tempfile::tempdir().unwrap();
-        write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap();
+        write_wal(dir.path(), &create_three_member_cluster()).unwrap();
         let path = dir.path().join("0000000000000000-0000000000000000.wal");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let sha256: [u8; 32] = Sha256::digest(std::fs::read(&path).unwrap()).into();
@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn does_not_overwrite_an_existing_segment() {
         let dir = tempfile::tempdir().unwrap();
-        write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap();
-        let error = write_restored_wal(dir.path(), &create_three_member_cluster()).unwrap_err();
+        write_wal(dir.path(), &create_three_member_cluster()).unwrap();
+        let error = write_wal(dir.path(), &create_three_member_cluster()).unwrap_err();
         assert!(matches!(error, Error::Io { action: "writing", .. }), "{error}");
     }
 
@@ -158,6 +158,6 @@ mod tests {
     fn reports_a_full_disk() {
         // `/dev/full` doesn't support allocation, and every write to it fails.
         let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-        assert!(allocate_segment(&full).is_err());
+        assert!(allocate(&full).is_err());
     }
 }

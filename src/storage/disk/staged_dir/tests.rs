@@ -6,13 +6,13 @@ use super::*;
 use crate::storage::disk::rerun_test_with_mounted_dir;
 
 fn create(destination: &Path) -> Result<StagedDir> {
-    StagedDir::create(DirDestination::check_dir_is_missing_or_empty(destination, "data-dir", false)?, None)
+    StagedDir::create(DirDestination::check(destination, "data-dir", false)?, None)
 }
 
 fn commit(mut staged: StagedDir) -> Result<()> {
-    staged.set_permissions_and_sync()?;
-    staged.move_to_destination()?;
-    staged.sync_parent_dirs()?;
+    staged.seal()?;
+    staged.commit()?;
+    staged.sync_parents()?;
     staged.keep_new_dir();
     Ok(())
 }
@@ -22,8 +22,8 @@ fn read_entry_names(directory: &Path) -> io::Result<Vec<OsString>> {
 }
 
 fn write_member(staged: &StagedDir) {
-    fs::create_dir_all(staged.new_dir_proc_fd_path().join("member/snap")).unwrap();
-    fs::write(staged.new_dir_proc_fd_path().join("member/snap/db"), b"db").unwrap();
+    fs::create_dir_all(staged.pinned_path().join("member/snap")).unwrap();
+    fs::write(staged.pinned_path().join("member/snap/db"), b"db").unwrap();
 }
 
 fn assert_only_member_in(directory: &Path) {
@@ -41,7 +41,7 @@ fn assert_refused(destination: &Path) {
 #[test]
 fn the_check_accepts_missing_and_empty_destinations() {
     let dir = tempfile::tempdir().unwrap();
-    let look = |path: &Path| DirDestination::check_dir_is_missing_or_empty(path, "data-dir", false);
+    let look = |path: &Path| DirDestination::check(path, "data-dir", false);
     fs::create_dir(dir.path().join("empty")).unwrap();
     fs::create_dir(dir.path().join("killed")).unwrap();
     fs::create_dir(dir.path().join("killed/.restore-0123456789abcdef")).unwrap();
@@ -79,7 +79,7 @@ fn fills_an_empty_destination_and_keeps_its_mode() {
     fs::set_permissions(&destination, fs::Permissions::from_mode(0o750)).unwrap();
     let before = fs::metadata(&destination).unwrap();
     let staged = create(&destination).unwrap();
-    assert!(staged.new_dir_proc_fd_path().canonicalize().unwrap().starts_with(destination.canonicalize().unwrap()));
+    assert!(staged.pinned_path().canonicalize().unwrap().starts_with(destination.canonicalize().unwrap()));
     write_member(&staged);
     commit(staged).unwrap();
 
@@ -211,7 +211,7 @@ fn moves_all_entries_into_an_existing_directory_or_none() {
     let dir = tempfile::tempdir().unwrap();
     let write_two_files = |staged: &StagedDir| {
         for name in ["a", "b"] {
-            fs::write(staged.new_dir_proc_fd_path().join(name), b"ours").unwrap();
+            fs::write(staged.pinned_path().join(name), b"ours").unwrap();
         }
     };
     let staged = create(dir.path()).unwrap();
@@ -284,10 +284,10 @@ fn does_not_follow_a_link_in_place_of_the_temporary_directory() {
         let public_dir = staged.public_dir.real_path().to_owned();
         let secret = replace_only_entry_by_link(&public_dir, &dir.path().join("victim"));
 
-        staged.set_permissions_and_sync().unwrap();
-        staged.move_to_destination().unwrap();
+        staged.seal().unwrap();
+        staged.commit().unwrap();
         assert!(destination.join("member/snap/db").exists());
-        staged.undo_move_to_destination().unwrap();
+        staged.roll_back().unwrap();
         drop(staged);
 
         assert_eq!(vec![OsString::from("secret")], read_entry_names(secret.parent().unwrap()).unwrap());
@@ -304,13 +304,13 @@ fn the_undo_does_not_delete_another_directory() {
         }
         let mut staged = create(&destination).unwrap();
         write_member(&staged);
-        staged.move_to_destination().unwrap();
+        staged.commit().unwrap();
         let published = if destination_exists { destination.join("member") } else { destination };
         fs::rename(&published, dir.path().join("moved")).unwrap();
         fs::create_dir(&published).unwrap();
         fs::write(published.join("precious"), b"").unwrap();
 
-        assert!(staged.undo_move_to_destination().is_err());
+        assert!(staged.roll_back().is_err());
         drop(staged);
 
         assert!(published.join("precious").exists());
@@ -340,9 +340,7 @@ fn stage_replacement(dir: &Path) -> (PathBuf, StagedDir) {
     let destination = dir.join("data");
     fs::create_dir(&destination).unwrap();
     fs::write(destination.join("old"), b"old").unwrap();
-    let staged =
-        StagedDir::create(DirDestination::check_dir_is_missing_or_empty(&destination, "data-dir", true).unwrap(), None)
-            .unwrap();
+    let staged = StagedDir::create(DirDestination::check(&destination, "data-dir", true).unwrap(), None).unwrap();
     write_member(&staged);
     (destination, staged)
 }
@@ -351,9 +349,9 @@ fn stage_replacement(dir: &Path) -> (PathBuf, StagedDir) {
 fn swaps_the_old_and_the_new_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (destination, mut staged) = stage_replacement(dir.path());
-    staged.move_to_destination().unwrap();
+    staged.commit().unwrap();
     staged.keep_new_dir();
-    let old = staged.renamed_old_dir_path().unwrap();
+    let old = staged.old_dir_path().unwrap();
     drop(staged);
 
     assert!(old.file_name().unwrap().to_str().unwrap().starts_with("data.old-20"), "{}", old.display());
@@ -366,10 +364,10 @@ fn swaps_the_old_and_the_new_directory() {
 fn undoes_both_kinds_of_swap() {
     type Swap = fn(&mut StagedDir) -> io::Result<()>;
     let swaps: [Swap; 2] = [
-        |staged| staged.swap_with_old_dir("data".as_ref()),
+        |staged| staged.swap("data".as_ref()),
         |staged| {
-            staged.move_from_private_to_public_dir(INNER_DIR.as_ref(), "data.old".as_ref())?;
-            staged.exchange_names_with_three_renames("data.old".as_ref(), "data".as_ref())?;
+            staged.publish(INNER_DIR.as_ref(), "data.old".as_ref())?;
+            staged.exchange_in_steps("data.old".as_ref(), "data".as_ref())?;
             staged.old_dir_name = Some("data.old".into());
             Ok(())
         },
@@ -391,11 +389,11 @@ fn a_cancelled_deletion_reports_the_path_of_the_rest() {
     let dir = tempfile::tempdir().unwrap();
     let (destination, mut staged) = stage_replacement(dir.path());
     fs::write(destination.join("more"), b"").unwrap();
-    staged.move_to_destination().unwrap();
+    staged.commit().unwrap();
     staged.keep_new_dir();
-    let old = staged.renamed_old_dir_path().unwrap();
+    let old = staged.old_dir_path().unwrap();
 
-    let refused = staged.delete_old_dir(&|| false).unwrap_err();
+    let refused = staged.delete_old(&|| false).unwrap_err();
     assert_eq!((&refused.path, refused.is_partly_deleted), (&old, false));
 
     let calls = std::cell::Cell::new(0);
@@ -403,16 +401,13 @@ fn a_cancelled_deletion_reports_the_path_of_the_rest() {
         calls.set(calls.get() + 1);
         calls.get() < 3
     };
-    let error = staged.delete_old_dir(&cancel_third).unwrap_err();
+    let error = staged.delete_old(&cancel_third).unwrap_err();
     assert_eq!((error.is_partly_deleted, error.reason.as_str()), (true, "the deletion was cancelled"));
     assert_eq!(1, read_entry_names(&error.path).unwrap().len());
     drop(staged);
 
     // The next restore deletes the rest.
-    drop(
-        StagedDir::create(DirDestination::check_dir_is_missing_or_empty(&destination, "data-dir", true).unwrap(), None)
-            .unwrap(),
-    );
+    drop(StagedDir::create(DirDestination::check(&destination, "data-dir", true).unwrap(), None).unwrap());
     assert_only_member_in(&destination);
     assert_eq!(1, read_entry_names(dir.path()).unwrap().len());
 }
@@ -421,7 +416,7 @@ fn a_cancelled_deletion_reports_the_path_of_the_rest() {
 fn numbers_old_directories_with_the_same_date() {
     let dir = tempfile::tempdir().unwrap();
     let names = [0; 3].map(|_| {
-        let path = dir.path().join(choose_unused_old_dir_name(dir.path(), "data".as_ref()));
+        let path = dir.path().join(new_old_dir_name(dir.path(), "data".as_ref()));
         fs::create_dir(&path).unwrap();
         path
     });

@@ -13,34 +13,34 @@ fn stops_where_a_server_truncates_the_segment() {
     for (is_newest_segment, len) in [(true, 10), (true, 4), (false, 10)] {
         let mut reader = WalReader { is_newest_segment, ..WalReader::default() };
         let mut input: &[u8] = &[16, 0, 0, 0, 0, 0, 0, 0, 1, 2][..len];
-        assert_eq!(reader.read_frames_and_get_complete_len(&mut input, &file, LEN).unwrap(), 0);
+        assert_eq!(reader.read_frames(&mut input, &file, LEN).unwrap(), 0);
         let WalSummary { torn_write, defects, .. } = reader.wal;
         assert_eq!((torn_write.is_some(), defects.is_empty()), (is_newest_segment, is_newest_segment));
     }
-    assert_eq!(find_nonzero_byte(&file, 10, LEN).unwrap(), None);
+    assert_eq!(find_nonzero(&file, 10, LEN).unwrap(), None);
 }
 
 #[test]
 fn finds_one_byte_anywhere_in_a_sparse_tail() {
     let file = tempfile::tempfile().unwrap();
     file.set_len(LEN).unwrap();
-    assert_eq!(find_nonzero_byte(&file, 0, LEN).unwrap(), None);
+    assert_eq!(find_nonzero(&file, 0, LEN).unwrap(), None);
     for at in [LEN - 1, 5_000_001, 4_096, 4_095, 8] {
         file.write_all_at(b"x", at).unwrap();
-        assert_eq!(find_nonzero_byte(&file, 8, LEN).unwrap(), Some(at));
-        assert_eq!(find_nonzero_byte(&file, at, LEN).unwrap(), Some(at));
+        assert_eq!(find_nonzero(&file, 8, LEN).unwrap(), Some(at));
+        assert_eq!(find_nonzero(&file, at, LEN).unwrap(), Some(at));
     }
-    assert_eq!(find_nonzero_byte(&file, LEN - 1, LEN).unwrap(), Some(LEN - 1));
-    assert_eq!(find_nonzero_byte(&file, LEN, LEN).unwrap(), None);
+    assert_eq!(find_nonzero(&file, LEN - 1, LEN).unwrap(), Some(LEN - 1));
+    assert_eq!(find_nonzero(&file, LEN, LEN).unwrap(), None);
 }
 
 #[test]
 fn reads_written_zeros_to_the_end() {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&vec![0; usize::try_from(LEN).unwrap()]).unwrap();
-    assert_eq!(find_nonzero_byte(&file, 16, LEN).unwrap(), None);
+    assert_eq!(find_nonzero(&file, 16, LEN).unwrap(), None);
     file.write_all_at(&[1], LEN - 3).unwrap();
-    assert_eq!(find_nonzero_byte(&file, 16, LEN).unwrap(), Some(LEN - 3));
+    assert_eq!(find_nonzero(&file, 16, LEN).unwrap(), Some(LEN - 3));
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn forgets_writes_that_a_later_entry_replaces() {
     let mut wal = WalSummary::default();
     let mut add = |index, data: &[u8]| {
         wal.update_writes(&RaftEntry { entry_type: RaftEntry::NORMAL, term: 1, index, data: data.to_vec() });
-        wal.count_writes_after(0)
+        wal.writes_after(0)
     };
 
     assert_eq!([add(1, &put), add(2, &[]), add(3, &put), add(4, &put), add(5, &put)], [1, 1, 2, 3, 4]);

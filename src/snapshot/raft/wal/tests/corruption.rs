@@ -1,9 +1,9 @@
 //! Replaces every number in a WAL by extreme values. Each change must cause a defect or a different result.
 
-use super::{WalEncoder, encode_restored_wal_records, read_one_segment};
+use super::{WalEncoder, encode_wal, read_one_segment};
 use crate::snapshot::raft::fixture::create_three_member_cluster;
 use crate::snapshot::raft::messages::WalRecord;
-use crate::snapshot::schema::proto::{FieldValue, append_bytes_field, append_uint_field, parse_fields};
+use crate::snapshot::schema::proto::{FieldValue, append_bytes, append_uint, parse_fields};
 
 /// Type and data of a WAL record.
 type RecordParts = (u64, Option<Vec<u8>>);
@@ -44,10 +44,10 @@ fn encode_segment(records: &[RecordParts]) -> Vec<u8> {
     for (kind, data) in records {
         match data {
             Some(data) => encoder.push_record(*kind, data),
-            None => encoder.push_crc_record(),
+            None => encoder.push_crc(),
         }
     }
-    encoder.take_encoded_bytes()
+    encoder.take()
 }
 
 /// Calls `each` with copies of a message, each with one number replaced. Nested messages are included.
@@ -58,8 +58,8 @@ fn for_each_changed_number(message: &[u8], each: &mut dyn FnMut(Vec<u8>)) {
         for (place, (number, value)) in all.iter().enumerate() {
             match value {
                 _ if place == at => put(&mut out, *number),
-                FieldValue::Varint(value) => append_uint_field(&mut out, *number, *value),
-                FieldValue::Bytes(bytes) => append_bytes_field(&mut out, *number, bytes),
+                FieldValue::Varint(value) => append_uint(&mut out, *number, *value),
+                FieldValue::Bytes(bytes) => append_bytes(&mut out, *number, bytes),
                 _ => {}
             }
         }
@@ -69,12 +69,12 @@ fn for_each_changed_number(message: &[u8], each: &mut dyn FnMut(Vec<u8>)) {
         match value {
             FieldValue::Varint(before) => {
                 for value in corrupt_values(*before) {
-                    each(replace_field(at, &|out, number| append_uint_field(out, number, value)));
+                    each(replace_field(at, &|out, number| append_uint(out, number, value)));
                 }
             }
             FieldValue::Bytes(inner) => {
                 for_each_changed_number(inner, &mut |inner| {
-                    each(replace_field(at, &|out, number| append_bytes_field(out, number, &inner)));
+                    each(replace_field(at, &|out, number| append_bytes(out, number, &inner)));
                 });
             }
             _ => {}
@@ -84,7 +84,7 @@ fn for_each_changed_number(message: &[u8], each: &mut dyn FnMut(Vec<u8>)) {
 
 #[test]
 fn finds_every_changed_number_under_correct_checksums() {
-    let valid = encode_restored_wal_records(&create_three_member_cluster());
+    let valid = encode_wal(&create_three_member_cluster());
     let records = split_records(&valid);
     assert_eq!(valid, encode_segment(&records));
     let good = read_one_segment(valid);
@@ -106,7 +106,7 @@ fn finds_every_changed_number_under_correct_checksums() {
 
 #[test]
 fn finds_every_changed_type_and_moved_record() {
-    let records = split_records(&encode_restored_wal_records(&create_three_member_cluster()));
+    let records = split_records(&encode_wal(&create_three_member_cluster()));
     let good = read_one_segment(encode_segment(&records));
     for at in 0..records.len() {
         for kind in corrupt_values(records[at].0).into_iter().filter(|kind| *kind != WalRecord::CRC) {
@@ -131,7 +131,7 @@ fn finds_every_changed_type_and_moved_record() {
 
 #[test]
 fn finds_every_changed_word_of_a_segment() {
-    let valid = encode_restored_wal_records(&create_three_member_cluster());
+    let valid = encode_wal(&create_three_member_cluster());
     let good = read_one_segment(valid.clone());
     for at in (0..valid.len()).step_by(8) {
         let before = u64::from_le_bytes(*valid[at..].first_chunk().unwrap());

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use prost::Message;
 use tempfile::TempDir;
 
-use super::frame::{SEGMENT_SIZE, WalEncoder, wal_segment_name};
-use super::{WalSummary, encode_restored_wal_records, read_wal_dir, restored_wal_segment_name, write_restored_wal};
+use super::frame::{SEGMENT_SIZE, WalEncoder, segment_name};
+use super::{WalSummary, encode_wal, first_segment_name, read_wal_dir, write_wal};
 use crate::snapshot::raft::fixture::create_three_member_cluster;
 use crate::snapshot::raft::messages::{
     ConfChange, ConfState, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord,
@@ -28,7 +28,7 @@ fn read_segments(segments: &[(String, Vec<u8>)]) -> WalSummary {
 }
 
 fn read_one_segment(bytes: Vec<u8>) -> WalSummary {
-    read_segments(&[(restored_wal_segment_name(), bytes)])
+    read_segments(&[(first_segment_name(), bytes)])
 }
 
 /// Returns whether the reader reported a defect or an interrupted write.
@@ -54,7 +54,7 @@ fn encode_metadata() -> Vec<u8> {
 /// Returns an encoder with the first records of a WAL.
 fn segment_start() -> WalEncoder {
     let mut segment = WalEncoder::default();
-    segment.push_crc_record();
+    segment.push_crc();
     segment.push_record(WalRecord::METADATA, &encode_metadata());
     segment.push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord::default().encode_to_vec());
     segment
@@ -62,8 +62,8 @@ fn segment_start() -> WalEncoder {
 
 /// Returns the finished segment and starts the next one, like etcd's `cut`.
 fn start_next_segment(segment: &mut WalEncoder, commit: u64) -> Vec<u8> {
-    let bytes = segment.take_encoded_bytes();
-    segment.push_crc_record();
+    let bytes = segment.take();
+    segment.push_crc();
     segment.push_record(WalRecord::METADATA, &encode_metadata());
     segment.push_record(WalRecord::STATE, &encode_hard_state(commit));
     bytes
@@ -80,14 +80,14 @@ fn two_segments() -> [(String, Vec<u8>); 2] {
     let first = start_next_segment(&mut segment, 3);
     (4..=6).for_each(|index| segment.push_record(WalRecord::ENTRY, &encode_entry(index, 1, b"more")));
     segment.push_record(WalRecord::STATE, &encode_hard_state(6));
-    [(wal_segment_name(0, 0), first), (wal_segment_name(1, 4), segment.take_encoded_bytes())]
+    [(segment_name(0, 0), first), (segment_name(1, 4), segment.take())]
 }
 
 #[test]
 fn reads_back_a_restored_wal() {
     let dir = TempDir::new().unwrap();
     let membership = create_three_member_cluster();
-    write_restored_wal(dir.path(), &membership).unwrap();
+    write_wal(dir.path(), &membership).unwrap();
     fs::write(dir.path().join("0.tmp"), b"preallocated").unwrap();
     let wal = read_wal_dir(dir.path()).unwrap();
     assert_eq!(wal.defects, []);
@@ -97,14 +97,14 @@ fn reads_back_a_restored_wal() {
     assert_eq!((wal.segments[0].complete_len, wal.segments[0].len), (536, SEGMENT_SIZE));
     let ids: Vec<u64> = wal.conf_changes.iter().map(|change| change.change.node_id).collect();
     assert_eq!(ids, membership.member_ids());
-    let last = wal.valid_snapshot_records().last().unwrap();
+    let last = wal.valid_snapshots().last().unwrap();
     let conf_state = Some(ConfState::from_voters(membership.member_ids()));
     assert_eq!(*last, WalSnapshotRecord { index: 3, term: 1, conf_state });
 }
 
 #[test]
 fn reads_a_wal_without_unused_space() {
-    assert_eq!(read_one_segment(encode_restored_wal_records(&create_three_member_cluster())).defects, []);
+    assert_eq!(read_one_segment(encode_wal(&create_three_member_cluster())).defects, []);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_new_entry_replaces_later_entries() {
     segment.push_record(WalRecord::ENTRY, &conf_change(3, 1, &change(9)));
     segment.push_record(WalRecord::ENTRY, &encode_entry(2, 2, b""));
     segment.push_record(WalRecord::STATE, &encode_hard_state(2));
-    let wal = read_one_segment(segment.take_encoded_bytes());
+    let wal = read_one_segment(segment.take());
     assert_eq!(wal.defects, []);
     assert_eq!((wal.last_index, wal.entries), (2, 4));
     assert_eq!(wal.conf_changes.iter().map(|change| change.change.node_id).collect::<Vec<_>>(), [7]);
@@ -152,9 +152,9 @@ fn accepts_a_gap_after_a_snapshot_from_the_leader() {
         .push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord { index: 9, term: 2, conf_state: None }.encode_to_vec());
     segment.push_record(WalRecord::STATE, &encode_hard_state(9));
     segment.push_record(WalRecord::ENTRY, &encode_entry(10, 2, b""));
-    let wal = read_one_segment(segment.take_encoded_bytes());
+    let wal = read_one_segment(segment.take());
     assert_eq!(wal.defects, []);
-    assert_eq!(wal.valid_snapshot_records().count(), 2);
+    assert_eq!(wal.valid_snapshots().count(), 2);
 }
 
 #[test]
@@ -163,13 +163,13 @@ fn a_snapshot_after_the_commit_index_is_not_valid() {
     segment
         .push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord { index: 9, term: 2, conf_state: None }.encode_to_vec());
     segment.push_record(WalRecord::STATE, &encode_hard_state(8));
-    let wal = read_one_segment(segment.take_encoded_bytes());
-    assert_eq!(wal.valid_snapshot_records().map(|snapshot| snapshot.index).collect::<Vec<_>>(), [0]);
+    let wal = read_one_segment(segment.take());
+    assert_eq!(wal.valid_snapshots().map(|snapshot| snapshot.index).collect::<Vec<_>>(), [0]);
 }
 
 #[test]
 fn reports_the_position_of_damage() {
-    let valid = || encode_restored_wal_records(&create_three_member_cluster());
+    let valid = || encode_wal(&create_three_member_cluster());
     let with = |change: &dyn Fn(&mut Vec<u8>)| {
         let mut bytes = valid();
         change(&mut bytes);
@@ -192,7 +192,7 @@ fn reports_the_position_of_damage() {
         let found = wal.defects.iter().find(|defect| defect.code == code);
         let found = found.unwrap_or_else(|| panic!("{name}: {:?}", wal.defects));
         assert_eq!(found.offset, Some(offset), "{name}");
-        assert!(found.message.starts_with(&restored_wal_segment_name()), "{name}: {found}");
+        assert!(found.message.starts_with(&first_segment_name()), "{name}: {found}");
     }
 }
 
@@ -206,7 +206,7 @@ fn push_committed_entry(segment: &mut WalEncoder, index: u64, data: &[u8]) {
 fn an_interrupted_write_at_the_end_is_not_a_defect() {
     let mut segment = segment_start();
     (1..=3).for_each(|index| push_committed_entry(&mut segment, index, b"data"));
-    let valid = segment.take_encoded_bytes();
+    let valid = segment.take();
     let mut torn =
         append_to_segment(&valid, |segment| segment.push_record(WalRecord::ENTRY, &encode_entry(4, 1, &[7; 3000])));
     let sector = torn.len().next_multiple_of(512) - 2048;
@@ -236,7 +236,7 @@ fn an_interrupted_write_at_the_end_is_not_a_defect() {
         let mut wal = read_one_segment(bytes);
         let found = wal.torn_write.take().unwrap_or_else(|| panic!("{name}: {:?}", wal.defects));
         assert_eq!((found.code, found.offset), (code, Some(offset)), "{name}");
-        assert!(found.message.starts_with(&restored_wal_segment_name()), "{name}: {found}");
+        assert!(found.message.starts_with(&first_segment_name()), "{name}: {found}");
         wal.segments[0].len = expected.segments[0].len;
         assert_eq!(wal, expected, "{name}");
     }
@@ -247,7 +247,7 @@ fn append_to_segment(valid: &[u8], append: impl Fn(&mut WalEncoder)) -> Vec<u8> 
     let mut segment = segment_start();
     (1..=3).for_each(|index| push_committed_entry(&mut segment, index, b"data"));
     append(&mut segment);
-    let bytes = segment.take_encoded_bytes();
+    let bytes = segment.take();
     assert_eq!(&bytes[..valid.len()], valid);
     bytes
 }
@@ -257,9 +257,9 @@ fn damage_to_a_synced_record_is_a_defect() {
     let build = |after: u64| {
         let mut segment = segment_start();
         push_committed_entry(&mut segment, 1, b"data");
-        let before = segment.take_encoded_bytes();
+        let before = segment.take();
         (2..=2 + after).for_each(|index| push_committed_entry(&mut segment, index, &[7; 3000]));
-        let mut bytes = [before.clone(), segment.take_encoded_bytes()].concat();
+        let mut bytes = [before.clone(), segment.take()].concat();
         let sector = before.len().next_multiple_of(512) + 512;
         bytes[sector..sector + 512].fill(0);
         (read_one_segment(bytes), before.len() as u64)
@@ -283,10 +283,10 @@ fn reports_damaged_length_before_synced_records() {
         let read_damaged = |after: u64| {
             let mut segment = segment_start();
             push_committed_entry(&mut segment, 1, b"data");
-            let mut bytes = segment.take_encoded_bytes();
+            let mut bytes = segment.take();
             let at = bytes.len();
             (2..=2 + after).for_each(|index| push_committed_entry(&mut segment, index, &[7; 3000]));
-            bytes.extend(segment.take_encoded_bytes());
+            bytes.extend(segment.take());
             bytes[at..at + damage.len()].copy_from_slice(&damage);
             read_one_segment(bytes)
         };
@@ -335,7 +335,7 @@ fn finds_contradicting_records() {
         for (kind, data) in records {
             segment.push_record(kind, &data);
         }
-        assert_eq!(defect_codes(&read_one_segment(segment.take_encoded_bytes())), [code]);
+        assert_eq!(defect_codes(&read_one_segment(segment.take())), [code]);
     }
 }
 
@@ -344,7 +344,7 @@ fn requires_a_crc_record_at_the_start_of_a_segment() {
     let mut segment = WalEncoder::default();
     segment.push_record(WalRecord::METADATA, &encode_metadata());
     segment.push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord::default().encode_to_vec());
-    assert_eq!(defect_codes(&read_one_segment(segment.take_encoded_bytes())), ["wal-segment-start"]);
+    assert_eq!(defect_codes(&read_one_segment(segment.take())), ["wal-segment-start"]);
 }
 
 #[test]
@@ -352,11 +352,8 @@ fn reports_missing_records_and_segments() {
     let empty = TempDir::new().unwrap();
     assert_eq!(defect_codes(&read_wal_dir(empty.path()).unwrap()), ["wal-missing"]);
     let mut segment = WalEncoder::default();
-    segment.push_crc_record();
-    assert_eq!(
-        defect_codes(&read_one_segment(segment.take_encoded_bytes())),
-        ["wal-metadata-missing", "wal-snapshot-missing"]
-    );
+    segment.push_crc();
+    assert_eq!(defect_codes(&read_one_segment(segment.take())), ["wal-metadata-missing", "wal-snapshot-missing"]);
     assert!(read_wal_dir(&empty.path().join("none")).is_err());
 }
 
@@ -364,9 +361,9 @@ fn reports_missing_records_and_segments() {
 fn finds_missing_and_misnamed_segments() {
     let [first, (_, second)] = two_segments();
     let names = [
-        (wal_segment_name(2, 4), "wal-sequence"),
-        (wal_segment_name(1, 5), "wal-name"),
-        (wal_segment_name(1, 3), "wal-name"),
+        (segment_name(2, 4), "wal-sequence"),
+        (segment_name(1, 5), "wal-name"),
+        (segment_name(1, 3), "wal-name"),
         ("0000000000000001-4.wal".to_owned(), "wal-name"),
     ];
     for (name, code) in names {
@@ -374,7 +371,7 @@ fn finds_missing_and_misnamed_segments() {
         assert_eq!(defect_codes(&wal), [code], "{name}");
         assert!(wal.defects[0].message.starts_with(&name), "{}", wal.defects[0]);
     }
-    let wal = read_segments(&[(wal_segment_name(0, 7), encode_restored_wal_records(&create_three_member_cluster()))]);
+    let wal = read_segments(&[(segment_name(0, 7), encode_wal(&create_three_member_cluster()))]);
     assert_eq!(defect_codes(&wal), ["wal-name"]);
 }
 
@@ -383,7 +380,7 @@ fn finds_a_segment_that_does_not_continue_the_crc() {
     let [first, _] = two_segments();
     let mut foreign = segment_start();
     foreign.push_record(WalRecord::ENTRY, &encode_entry(4, 1, b""));
-    let wal = read_segments(&[first, (wal_segment_name(1, 4), foreign.take_encoded_bytes())]);
+    let wal = read_segments(&[first, (segment_name(1, 4), foreign.take())]);
     assert_eq!(defect_codes(&wal), ["wal-crc-mismatch"]);
     assert_eq!(wal.defects[0].offset, Some(0));
 }
@@ -391,19 +388,19 @@ fn finds_a_segment_that_does_not_continue_the_crc() {
 #[test]
 fn finds_a_directory_with_the_name_of_a_segment() {
     let dir = TempDir::new().unwrap();
-    fs::create_dir(dir.path().join(restored_wal_segment_name())).unwrap();
+    fs::create_dir(dir.path().join(first_segment_name())).unwrap();
     assert_eq!(defect_codes(&read_wal_dir(dir.path()).unwrap()), ["wal-name", "wal-missing"]);
 }
 
 #[test]
 fn finds_or_returns_every_flipped_bit() {
-    let valid = encode_restored_wal_records(&create_three_member_cluster());
+    let valid = encode_wal(&create_three_member_cluster());
     let expected = read_one_segment(valid.clone());
     let dir = TempDir::new().unwrap();
     for bit in 0..valid.len() * 8 {
         let mut bytes = valid.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
-        fs::write(dir.path().join(restored_wal_segment_name()), bytes).unwrap();
+        fs::write(dir.path().join(first_segment_name()), bytes).unwrap();
         let wal = read_wal_dir(dir.path()).unwrap();
         assert!(is_damage_reported(&wal) || wal != expected, "bit {bit} passed");
         // The record type is not covered by a checksum, so a flipped bit can turn it into another valid type.
@@ -414,7 +411,7 @@ fn finds_or_returns_every_flipped_bit() {
 
 #[test]
 fn finds_every_truncation_inside_a_record() {
-    let valid = encode_restored_wal_records(&create_three_member_cluster());
+    let valid = encode_wal(&create_three_member_cluster());
     let ends = [80, 200, 320, 440, 472];
     for len in 0..valid.len() {
         let wal = read_one_segment(valid[..len].to_vec());
@@ -426,7 +423,7 @@ fn finds_every_truncation_inside_a_record() {
 fn returns_at_most_1000_defects() {
     let mut segment = segment_start();
     (0..3000).for_each(|_| segment.push_record(7, b""));
-    assert_eq!(read_one_segment(segment.take_encoded_bytes()).defects.len(), 1000);
+    assert_eq!(read_one_segment(segment.take()).defects.len(), 1000);
 }
 
 proptest! {
@@ -438,9 +435,9 @@ proptest! {
         let mut segment = segment_start();
         for (kind, data) in records {
             let kind = kind % 7;
-            if kind == WalRecord::CRC { segment.push_crc_record() } else { segment.push_record(kind, &data) }
+            if kind == WalRecord::CRC { segment.push_crc() } else { segment.push_record(kind, &data) }
         }
-        let _ = read_one_segment(segment.take_encoded_bytes());
+        let _ = read_one_segment(segment.take());
     }
 
     #[test]
@@ -451,7 +448,7 @@ proptest! {
         }
         let last = datas.len() as u64;
         segment.push_record(WalRecord::STATE, &encode_hard_state(last));
-        let wal = read_one_segment(segment.take_encoded_bytes());
+        let wal = read_one_segment(segment.take());
         prop_assert_eq!(&wal.defects, &[]);
         prop_assert_eq!((wal.first_index, wal.last_index, wal.entries), (1, last, last));
     }
