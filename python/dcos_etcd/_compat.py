@@ -200,12 +200,12 @@ class _Module(ModuleType):
 
 def extend_star_import(module_name: str, names: list[str], caller: FrameType) -> list[str]:
     """Return the `__all__` of a module. It has the old classes only for `import *`, so that no tool offers them."""
-    return [*names, *_find_old_classes(module_name)] if _is_star_import(caller) else names
+    return [*names, *_old_classes(module_name)] if _is_star_import(caller) else names
 
 
 def get_old_class(module_name: str, name: str, caller: FrameType) -> object:
     """Return the class with an old name. `import *` gets no warning, because it imports unused names too."""
-    if name not in (classes := _find_old_classes(module_name)):
+    if name not in (classes := _old_classes(module_name)):
         raise AttributeError(f"module {module_name!r} has no attribute {name!r}")
     home, new = classes[name]
     if not _is_star_import(caller):
@@ -214,7 +214,7 @@ def get_old_class(module_name: str, name: str, caller: FrameType) -> object:
     return {"Handover": Handover, "KeyFigure": KeyFigure}.get(name, today)
 
 
-def _find_old_classes(module_name: str) -> dict[str, tuple[str, str]]:
+def _old_classes(module_name: str) -> dict[str, tuple[str, str]]:
     homes = [home for home in CLASSES if module_name in (home, "dcos_etcd")]
     return {old: (home, new) for home in homes for old, new in CLASSES[home].items()}
 

@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dcos_etcd import api, comparing, drilling, putting_back, repository
 from dcos_etcd._calls.bridge import Bridge
-from dcos_etcd._calls.tasks import get_task_creator, run_task
+from dcos_etcd._calls.tasks import run_task, task_factory
 from dcos_etcd._drill.runner import Drill
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision
     from dcos_etcd._calls.tasks import StartableTask
-    from dcos_etcd._drill.runner import TimeOrRandom
+    from dcos_etcd._drill.runner import DrillTime
     from dcos_etcd.models import DrillResult
 
     P = ParamSpec("P")
@@ -63,12 +63,12 @@ __all__ = [
 R = TypeVar("R")
 
 
-def _make_coroutine_function(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
+def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
     """Return a coroutine function with the arguments, the result and the documentation of a blocking function."""
-    create_task = get_task_creator(blocking_function)
+    create_task = task_factory(blocking_function)
 
     @wraps(blocking_function)
-    async def run_task_in_event_loop(*args: P.args, **kwargs: P.kwargs) -> R:
+    async def coroutine(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         try:
             asyncio.get_running_loop()
@@ -79,8 +79,8 @@ def _make_coroutine_function(blocking_function: Callable[P, R]) -> Callable[P, C
             ) from None
         return await _await_task(create_task(*args, **kwargs))
 
-    run_task_in_event_loop.__module__ = __name__
-    return run_task_in_event_loop
+    coroutine.__module__ = __name__
+    return coroutine
 
 
 async def _await_task(task: StartableTask[R]) -> R:
@@ -91,14 +91,14 @@ async def _await_task(task: StartableTask[R]) -> R:
     if sys.is_finalizing():
         return run_task(task)  # no other thread can wake the loop any more
     core_task = task.core_task
-    with closing(Bridge(core_task)) as bridge, task.open_core_event_handler() as handle_event:
+    with closing(Bridge(core_task)) as bridge, task.open_handler() as dispatch:
         try:
             core_task.start(pauses=False)
             is_running = True
             while is_running:
                 is_running = core_task.is_running()
                 while event := core_task.next_event(wait_briefly=False):
-                    handle_event(*event)
+                    dispatch(*event)
                     await asyncio.sleep(0)
                 if is_running:
                     await bridge.wait()
@@ -114,20 +114,20 @@ async def _await_task(task: StartableTask[R]) -> R:
                 # A second cancellation does not end the wait: the task first deletes its temporary files.
                 with suppress(asyncio.CancelledError):
                     await bridge.wait()
-            task.cancel_after_error(error)
+            task.abort(error)
             raise
 
 
-backup: Final = _make_coroutine_function(api.backup)
-verify: Final = _make_coroutine_function(api.verify)
-status: Final = _make_coroutine_function(api.status)
-restore: Final = _make_coroutine_function(api.restore)
-diagnose: Final = _make_coroutine_function(api.diagnose)
-member_list: Final = _make_coroutine_function(api.member_list)
-compare: Final = _make_coroutine_function(comparing.compare)
-put_back: Final = _make_coroutine_function(putting_back.put_back)
-plan_put_back: Final = _make_coroutine_function(putting_back.plan_put_back)
-apply: Final = _make_coroutine_function(putting_back.PutBackPlan.apply)
+backup: Final = _make_async(api.backup)
+verify: Final = _make_async(api.verify)
+status: Final = _make_async(api.status)
+restore: Final = _make_async(api.restore)
+diagnose: Final = _make_async(api.diagnose)
+member_list: Final = _make_async(api.member_list)
+compare: Final = _make_async(comparing.compare)
+put_back: Final = _make_async(putting_back.put_back)
+plan_put_back: Final = _make_async(putting_back.plan_put_back)
+apply: Final = _make_async(putting_back.PutBackPlan.apply)
 
 
 class _AwaitingDrill(Drill):
@@ -139,7 +139,7 @@ class _AwaitingDrill(Drill):
     async def start_cluster(self, cluster: AbstractAsyncContextManager[object]) -> None:
         await cluster.__aenter__()
 
-    async def run_blocking_function(self, function: Callable[[], R]) -> R:
+    async def call(self, function: Callable[[], R]) -> R:
         return await asyncio.to_thread(function)
 
 
@@ -148,7 +148,7 @@ async def _drill(
     path: StrPath,
     *,
     members: int = 3,
-    at: TimeOrRandom = None,
+    at: DrillTime = None,
     revision: Revision = None,
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
@@ -161,15 +161,13 @@ class Repository(repository.RepositoryPath):
 
     __slots__ = ()
 
-    backup: Final = repository.make_repository_method(backup, repository.BACKUP_DOCUMENTATION)
-    record: Final = repository.make_repository_method(
-        _make_coroutine_function(repository.record_changes_and_back_up_regularly)
-    )
-    list: Final = repository.make_repository_method(_make_coroutine_function(repository.list_backups))
-    check: Final = repository.make_repository_method(_make_coroutine_function(repository.check_backups))
-    prune: Final = repository.make_repository_method(_make_coroutine_function(repository.prune_backups))
-    drill: Final = repository.make_repository_method(_drill)
-    restore: Final = repository.make_repository_method(restore, repository.RESTORE_DOCUMENTATION)
+    backup: Final = repository.as_method(backup, repository.BACKUP_DOCUMENTATION)
+    record: Final = repository.as_method(_make_async(repository.record_changes_and_back_up_regularly))
+    list: Final = repository.as_method(_make_async(repository.list_backups))
+    check: Final = repository.as_method(_make_async(repository.check_backups))
+    prune: Final = repository.as_method(_make_async(repository.prune_backups))
+    drill: Final = repository.as_method(_drill)
+    restore: Final = repository.as_method(restore, repository.RESTORE_DOCUMENTATION)
 
     # A released name, which programs may still use.
     archive: Final = record

@@ -42,14 +42,14 @@ from dcos_etcd._calls.arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     check_integer,
-    convert_snapshot_path,
-    convert_timeout_to_seconds,
-    convert_to_string_list,
+    core_path,
     encode_keys,
     read_identities,
+    to_list,
+    to_seconds,
 )
 from dcos_etcd._calls.moments import TimeAgo, choose_moment
-from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, make_model_task
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, model_task
 from dcos_etcd._paths import clean_local_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
@@ -121,12 +121,12 @@ def backup(
         raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.back_up_cluster(
-        convert_snapshot_path(path),
+        core_path(path),
         access=access,
-        stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
+        stall_timeout=to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
         kind="db" if as_database else kind,
-        recipients=convert_to_string_list(recipients),
+        recipients=to_list(recipients),
         allow_other_cluster=allow_other_cluster,
     )
     note = f"the archive {resolve_path(path)} is complete"
@@ -156,9 +156,9 @@ def verify(
         MissingHashError: The snapshot has no SHA-256.
     """
     core_task = _core.verify_snapshot(
-        convert_snapshot_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
+        core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
     )
-    return make_model_task(VerifyReport, core_task, progress)
+    return model_task(VerifyReport, core_task, progress)
 
 
 @make_blocking
@@ -176,12 +176,12 @@ def status(
         SnapshotWarning: The file is not a snapshot, but the database of a member.
     """
 
-    def build_status_and_issue_warnings(core_result: dict[str, Any]) -> SnapshotStatus:
-        issue_snapshot_warnings(core_result["warnings"])
+    def build_status(core_result: dict[str, Any]) -> SnapshotStatus:
+        issue_warnings(core_result["warnings"])
         return build_model(SnapshotStatus, core_result)
 
-    core_task = _core.snapshot_status(convert_snapshot_path(path), identities=read_identities(identity))
-    return StartableTask(core_task, build_status_and_issue_warnings, progress)
+    core_task = _core.snapshot_status(core_path(path), identities=read_identities(identity))
+    return StartableTask(core_task, build_status, progress)
 
 
 @make_blocking
@@ -269,7 +269,7 @@ def restore(
     cluster = _format_initial_cluster(initial_cluster)
     advertised = None
     if initial_advertise_peer_urls is not None:
-        advertised = ",".join(convert_to_string_list(initial_advertise_peer_urls))
+        advertised = ",".join(to_list(initial_advertise_peer_urls))
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
     options: dict[str, object] = {
         "at": moment.at,
@@ -277,7 +277,7 @@ def restore(
         "data_dir": data_dir,
         "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
         "existing": existing,
-        "copy_entries": convert_to_string_list(copy_entries),
+        "copy_entries": to_list(copy_entries),
         "owner": owner,
         "name": name,
         "initial_cluster": cluster,
@@ -299,7 +299,7 @@ def restore(
     hooks = (
         {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
     )
-    core_task = _core.restore_snapshot(convert_snapshot_path(path), options, has_hooks=bool(hooks))
+    core_task = _core.restore_snapshot(core_path(path), options, has_hooks=bool(hooks))
     note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
 
     def build_report(core_report: object) -> RestoreReport:
@@ -329,11 +329,11 @@ def diagnose(
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.diagnose_cluster(
         access=access,
-        expected_members=convert_to_string_list(expected_members),
+        expected_members=to_list(expected_members),
         expect_flag="--expect",
         refuse_unknown_members=not isinstance(expected_members, _compat.LenientMembers),
     )
-    return make_model_task(Diagnosis, core_task)
+    return model_task(Diagnosis, core_task)
 
 
 @make_blocking
@@ -350,7 +350,7 @@ def member_list(
     `dcos_etcd.api` describes the arguments.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    return make_model_task(MemberList, _core.request_member_list(access=access))
+    return model_task(MemberList, _core.request_member_list(access=access))
 
 
 def _format_initial_cluster(initial_cluster: InitialCluster) -> str:
@@ -362,7 +362,7 @@ def _format_initial_cluster(initial_cluster: InitialCluster) -> str:
         return initial_cluster
     parts: list[str] = []
     for name, urls in initial_cluster.items():
-        listed = convert_to_string_list(urls)
+        listed = to_list(urls)
         if not listed:
             raise InvalidArgumentError(f'initial_cluster: member "{name}" has no peer URL')
         if "," in name or "=" in name:

@@ -24,12 +24,12 @@ from dcos_etcd._calls.arguments import (
     read_identities,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
-from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
-from dcos_etcd.reader import SnapshotAtRevision, convert_snapshot_for_core
+from dcos_etcd.reader import SnapshotAtRevision, core_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -124,19 +124,17 @@ def compare(
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
-    def convert_and_report_differences(core_differences: list[dict[str, Any]]) -> None:
+    def on_differences(core_differences: list[dict[str, Any]]) -> None:
         for difference in core_differences:
             handle_difference(build_model(KeyDifference, difference))
 
-    def build_comparison_and_issue_warnings(core_result: dict[str, Any]) -> Comparison:
-        issue_snapshot_warnings(core_result["warnings"])
+    def build_comparison(core_result: dict[str, Any]) -> Comparison:
+        issue_warnings(core_result["warnings"])
         counts = build_model(ComparedKeyCounts, core_result["counts"])
         parts: list[str] = []
         state: list[ClusterStateDifference] = []
         if core_result["metadata"] is not None:
-            parts, state = _find_compared_parts_and_differences(
-                *(build_model(ClusterMetadata, side) for side in core_result["metadata"])
-            )
+            parts, state = _diff_metadata(*(build_model(ClusterMetadata, side) for side in core_result["metadata"]))
         proxy_warnings = [_HIDDEN_MEMBERS_WARNING] if parts and "members" not in parts else []
         return Comparison(
             revision_a=core_result["revision_a"],
@@ -152,8 +150,8 @@ def compare(
         )
 
     identities = read_identities(identity)
-    side_a, moment_a = _convert_compared_side_for_core(a, "a", at_a, revision_a, identities, build_access)
-    side_b, moment_b = _convert_compared_side_for_core(b, "b", at_b, revision_b, identities, build_access)
+    side_a, moment_a = _core_side(a, "a", at_a, revision_a, identities, build_access)
+    side_b, moment_b = _core_side(b, "b", at_b, revision_b, identities, build_access)
     core_task = _core.compare_key_spaces(
         side_a,
         side_b,
@@ -165,11 +163,11 @@ def compare(
         ignore_rewritten=ignore_rewritten,
         max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
     )
-    handlers = {"found": convert_and_report_differences}
-    return StartableTask(core_task, build_comparison_and_issue_warnings, progress, handlers=handlers)
+    handlers = {"found": on_differences}
+    return StartableTask(core_task, build_comparison, progress, handlers=handlers)
 
 
-def _convert_compared_side_for_core(
+def _core_side(
     side: Side,
     side_name: str,
     at: Time,
@@ -185,11 +183,11 @@ def _convert_compared_side_for_core(
             )
         return build_access(side), choose_moment(None, revision, f"_{side_name}")
     if isinstance(side, (str, os.PathLike)):
-        if _is_endpoint_without_scheme(side) and not os.path.lexists(side):
+        if _is_bare_endpoint(side) and not os.path.lexists(side):
             raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
     elif not isinstance(side, SnapshotAtRevision):
         raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
-    return convert_snapshot_for_core(side, at, revision, identities, f"_{side_name}")
+    return core_snapshot(side, at, revision, identities, f"_{side_name}")
 
 
 def is_live_cluster(side: object) -> bool:
@@ -198,13 +196,13 @@ def is_live_cluster(side: object) -> bool:
     return is_url or isinstance(side, (list, tuple))
 
 
-def _is_endpoint_without_scheme(path_or_endpoint: object) -> bool:
+def _is_bare_endpoint(path_or_endpoint: object) -> bool:
     """Return whether the text is an endpoint such as `localhost:2379`, which etcdctl accepts."""
     _, colon, port = str(path_or_endpoint).rpartition(":")
     return bool(colon) and port.isdecimal()
 
 
-def _group_metadata_by_part_and_name(metadata: ClusterMetadata) -> dict[str, dict[str, Any]]:
+def _group_metadata(metadata: ClusterMetadata) -> dict[str, dict[str, Any]]:
     """Return the members, leases, users, roles, alarms and versions of one side, by part and name."""
     parts: dict[str, dict[str, Any]] = {
         "members": {one.id: one for one in metadata.members},
@@ -220,17 +218,15 @@ def _group_metadata_by_part_and_name(metadata: ClusterMetadata) -> dict[str, dic
     return parts
 
 
-def _find_compared_parts_and_differences(
-    a: ClusterMetadata, b: ClusterMetadata
-) -> tuple[list[str], list[ClusterStateDifference]]:
+def _diff_metadata(a: ClusterMetadata, b: ClusterMetadata) -> tuple[list[str], list[ClusterStateDifference]]:
     """Return the names of the compared parts, such as `users`, and all differences in these parts."""
     # A live cluster does not report `auth_enabled`. It has no members only if a proxy hides them.
     is_behind_proxy = any(side.auth_enabled is None and not side.members for side in (a, b))
     if (a.auth_enabled is None) != (b.auth_enabled is None):
         # Client URLs are compared only if both sides have them. A snapshot of etcd 3.5.1 contains no client URLs.
         member_ids_without_client_urls = {member.id for member in (*a.members, *b.members) if not member.client_urls}
-        a, b = (_clear_incomparable_metadata_fields(side, member_ids_without_client_urls) for side in (a, b))
-    parts_a, parts_b = _group_metadata_by_part_and_name(a), _group_metadata_by_part_and_name(b)
+        a, b = (_comparable(side, member_ids_without_client_urls) for side in (a, b))
+    parts_a, parts_b = _group_metadata(a), _group_metadata(b)
     if is_behind_proxy:
         del parts_a["members"]
     differences = [
@@ -242,9 +238,7 @@ def _find_compared_parts_and_differences(
     return list(parts_a), differences
 
 
-def _clear_incomparable_metadata_fields(
-    metadata: ClusterMetadata, member_ids_without_client_urls: set[str]
-) -> ClusterMetadata:
+def _comparable(metadata: ClusterMetadata, member_ids_without_client_urls: set[str]) -> ClusterMetadata:
     """Clear the fields that snapshots and live clusters do not both report, so that they cause no difference.
 
     The client URLs of the members in `member_ids_without_client_urls` are removed too.

@@ -7,7 +7,7 @@ from functools import singledispatch
 from dcos_etcd import models
 from dcos_etcd._output.formats import (
     dump_json,
-    escape_as_text_or_base64,
+    escape_bytes,
     format_age,
     format_count,
     format_size,
@@ -17,7 +17,7 @@ from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock,
 from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
-"""The column names for the result of `format_key_difference_cells`."""
+"""The column names for the result of `difference_cells`."""
 
 _FORMAT_DESCRIPTIONS = {
     "tar.gz": "tar archive, compressed with gzip",
@@ -57,36 +57,36 @@ _NOTES_BY_PROBLEM = {
 
 
 @singledispatch
-def build_printable_report(report: object) -> PrintableReport:
+def to_printable(report: object) -> PrintableReport:
     """Convert a report of any type to field lists and tables."""
     raise TypeError(f"{type(report).__name__} is not a report")
 
 
-def _format_byte_count(byte_count: int | None, *notes: str) -> str | None:
+def _format_size(byte_count: int | None, *notes: str) -> str | None:
     return None if byte_count is None else f"{byte_count} bytes ({', '.join([format_size(byte_count), *notes])})"
 
 
-@build_printable_report.register
-def _build_printable_status(status: models.SnapshotStatus) -> PrintableReport:
+@to_printable.register
+def _status(status: models.SnapshotStatus) -> PrintableReport:
     columns = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "STORAGE VERSION")
-    table = ReportTable("snapshot", columns, [format_status_cells(status)], right_aligned=columns, has_borders=True)
+    table = ReportTable("snapshot", columns, [status_cells(status)], right_aligned=columns, has_borders=True)
     return PrintableReport("Snapshot status", (table,))
 
 
-def format_status_cells(status: models.SnapshotStatus) -> tuple[str, ...]:
+def status_cells(status: models.SnapshotStatus) -> tuple[str, ...]:
     """Format the values of a snapshot status like `etcdutl snapshot status`."""
     size = format_size(status.total_size)
     return (f"{status.hash:x}", str(status.revision), str(status.total_key), size, status.version)
 
 
-@build_printable_report.register
-def _build_printable_backup_report(report: models.BackupReport) -> PrintableReport:
+@to_printable.register
+def _backup(report: models.BackupReport) -> PrintableReport:
     manifest = report.manifest
     pairs = [
         ("snapshot", report.path),
         ("format", report.kind and _FORMAT_DESCRIPTIONS[report.kind]),
-        ("file size", _format_byte_count(report.archive_size)),
-        ("database size", _format_byte_count(manifest.size)),
+        ("file size", _format_size(report.archive_size)),
+        ("database size", _format_size(manifest.size)),
         ("sha256", manifest.sha256),
         ("endpoint", report.endpoint),
         *(("skipped", f"{skipped.endpoint}: {skipped.reason}") for skipped in report.skipped),
@@ -99,8 +99,8 @@ def _build_printable_backup_report(report: models.BackupReport) -> PrintableRepo
     return PrintableReport("Backup", (FieldList(pairs),), report.warnings)
 
 
-@build_printable_report.register
-def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
+@to_printable.register
+def _backup_list(backups: models.BackupList) -> PrintableReport:
     """Show the backups and the recorded changes. The newest ones are the last, so they stay visible on a terminal."""
     if not backups.snapshots:
         return PrintableReport("Backups", (FieldList((), "no complete backup"),))
@@ -113,7 +113,7 @@ def _build_printable_backup_list(backups: models.BackupList) -> PrintableReport:
             backup.name,
             None if backup.problem == "from-future" else format_age(now - backup.created_at),
             format_size(backup.size),
-            _format_backup_notes(backup, last_drills.get(backup.name)),
+            _backup_notes(backup, last_drills.get(backup.name)),
         )
         for backup in backups.snapshots
     )
@@ -144,7 +144,7 @@ def _describe_gap(gap: models.RecordingGap) -> str:
     return _GAP_DESCRIPTIONS[gap.reason] + (f" ({revisions})" if revisions else "")
 
 
-def _format_backup_notes(backup: models.StoredBackup, last_drill: models.DrillResult | None) -> str:
+def _backup_notes(backup: models.StoredBackup, last_drill: models.DrillResult | None) -> str:
     """Return the notes about a backup, for example `encrypted, can be restored`."""
     notes = ["encrypted"] if backup.encrypted else []
     if backup.problem:
@@ -154,8 +154,8 @@ def _format_backup_notes(backup: models.StoredBackup, last_drill: models.DrillRe
     return ", ".join(notes)
 
 
-@build_printable_report.register
-def _build_printable_repository_check(check: models.RepositoryCheck) -> PrintableReport:
+@to_printable.register
+def _check(check: models.RepositoryCheck) -> PrintableReport:
     alarms = [FieldList((), f"alarm: {alarm.message} [{alarm.id}]", "critical") for alarm in check.alarms]
     newest, drill = check.newest, check.last_drill
     pairs = [
@@ -172,8 +172,8 @@ def _build_printable_repository_check(check: models.RepositoryCheck) -> Printabl
     return PrintableReport("Repository", (*blocks, FieldList(pairs)))
 
 
-@build_printable_report.register
-def _build_printable_drill_result(drill: models.DrillResult) -> PrintableReport:
+@to_printable.register
+def _drill(drill: models.DrillResult) -> PrintableReport:
     pairs = [
         *([("backup", drill.backup)] if drill.backup else []),
         ("revision", drill.revision),
@@ -185,8 +185,8 @@ def _build_printable_drill_result(drill: models.DrillResult) -> PrintableReport:
     return PrintableReport("Test restore", (fields,), drill.warnings)
 
 
-@build_printable_report.register
-def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport:
+@to_printable.register
+def _prune(report: models.PruneReport) -> PrintableReport:
     rows = (
         (
             decision.backup.name,
@@ -209,14 +209,14 @@ def _build_printable_prune_report(report: models.PruneReport) -> PrintableReport
     return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)), report.warnings)
 
 
-@build_printable_report.register
-def _build_printable_verify_report(report: models.VerifyReport) -> PrintableReport:
+@to_printable.register
+def _verify(report: models.VerifyReport) -> PrintableReport:
     hash_result = "matches the hash in the snapshot" if report.hash_checked else "not checked"
     pairs: list[tuple[str, object]] = [
         ("snapshot", report.path),
         ("format", report.kind),
-        ("file size", _format_byte_count(report.file_size)),
-        ("database size", _format_byte_count(report.database_size)),
+        ("file size", _format_size(report.file_size)),
+        ("database size", _format_size(report.database_size)),
         ("pages", f"{report.pages} ({report.pages_free} free)"),
         ("sha256", f"{report.sha256} ({hash_result})"),
         ("hash", f"{report.status.hash:x}"),
@@ -234,8 +234,8 @@ def _build_printable_verify_report(report: models.VerifyReport) -> PrintableRepo
     return PrintableReport("Verified snapshot", (fields,), report.warnings)
 
 
-@build_printable_report.register
-def _build_printable_restore_report(report: models.RestoreReport) -> PrintableReport:
+@to_printable.register
+def _restore(report: models.RestoreReport) -> PrintableReport:
     database = report.rewritten
     revision = database.revision if database else report.revision
     raised = "" if report.bumped_revision is None else f", raised to {report.bumped_revision}"
@@ -246,17 +246,17 @@ def _build_printable_restore_report(report: models.RestoreReport) -> PrintableRe
         *([("old data dir", report.replaced)] if report.replaced else []),
         ("member", f"{report.name} ({report.member_id})"),
         ("cluster", report.cluster_id),
-        *_build_member_fields_with_same_label("added member", report.members),
+        *_member_fields("added member", report.members),
         ("revision", f"{revision}{raised}"),
         *([("last revision", report.revision)] if revision != report.revision else []),
-        ("snapshot size" if database else "database size", _format_byte_count(report.database_size)),
+        ("snapshot size" if database else "database size", _format_size(report.database_size)),
         ("backup sha256" if report.has_recorded_changes else "sha256", report.sha256),
     ]
     if database:
         pairs += [
             ("restored keys", f"{database.keys} ({format_count(database.versions, 'version')})"),
             ("left out", format_count(database.versions_dropped, "version")),
-            ("restored size", _format_byte_count(database.database_size)),
+            ("restored size", _format_size(database.database_size)),
         ]
     if not report.dry_run:
         pairs += [("changed", change) for change in report.changes]
@@ -266,7 +266,7 @@ def _build_printable_restore_report(report: models.RestoreReport) -> PrintableRe
     return PrintableReport("Restore", (FieldList(pairs), plan), report.warnings)
 
 
-def _build_member_fields_with_same_label(label: str, members: Iterable[models.Member]) -> list[tuple[str, object]]:
+def _member_fields(label: str, members: Iterable[models.Member]) -> list[tuple[str, object]]:
     """Return one field for each member, sorted by name. All fields have the same label."""
     return [
         (label, f"{one.name or '-'} ({one.id}) {','.join(one.peer_urls)}")
@@ -274,52 +274,52 @@ def _build_member_fields_with_same_label(label: str, members: Iterable[models.Me
     ]
 
 
-@build_printable_report.register
-def _build_printable_data_dir(inspection: models.DataDirInspection) -> PrintableReport:
+@to_printable.register
+def _data_dir(inspection: models.DataDirInspection) -> PrintableReport:
     data_dir = inspection.data_dir
     pairs = [
         ("data dir", data_dir if inspection.exists else f"{data_dir} (does not exist)"),
         ("in use by", inspection.in_use or "no process"),
         ("member", f"{inspection.name or '-'} ({inspection.member_id or '-'})"),
         ("cluster", inspection.cluster_id),
-        *_build_member_fields_with_same_label("cluster member", inspection.members_at_start),
+        *_member_fields("cluster member", inspection.members_at_start),
         ("raft term", inspection.term),
         ("raft commit index", inspection.commit),
         ("raft applied index", inspection.applied_index),
         ("revision", inspection.revision),
         ("keys", inspection.total_key),
-        ("database size", _format_byte_count(inspection.database_size)),
+        ("database size", _format_size(inspection.database_size)),
         *(("defect", f"{defect.code}: {defect}") for defect in inspection.defects),
         *(("repaired at start", f"{defect.code}: {defect}") for defect in inspection.repaired_at_start),
     ]
     return PrintableReport("Data directory", (FieldList(pairs),))
 
 
-@build_printable_report.register
-def build_printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
+@to_printable.register
+def printable_diagnosis(diagnosis: models.Diagnosis, *extra_blocks: ReportBlock) -> PrintableReport:
     """Show a diagnosis: the verdict with the most important problem, the other findings, and the members."""
-    findings, gap = list(diagnosis.findings), _describe_missing_checks(diagnosis)
+    findings, gap = list(diagnosis.findings), _missing_checks(diagnosis)
     if diagnosis.healthy:
         verdict = FieldList((), f"healthy, but {gap}", "warning") if gap else FieldList((), "healthy", "good")
     else:
         cause = findings.pop(0)
         heading = f"unhealthy: {cause.message} [{cause.id}]"
-        verdict = _build_finding_field_list(cause, f"{heading}; {gap}" if gap else heading)
+        verdict = _finding_fields(cause, f"{heading}; {gap}" if gap else heading)
     members = sorted(diagnosis.members, key=lambda member: member.name)
     rows = ((one.name, one.id, ",".join(one.peer_urls), ",".join(one.client_urls)) for one in members)
     member_table = ReportTable("members", ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS"), rows, has_borders=True)
     blocks = (
         verdict,
-        *(_build_finding_field_list(one, f"{one.severity}: {one.message} [{one.id}]") for one in findings),
+        *(_finding_fields(one, f"{one.severity}: {one.message} [{one.id}]") for one in findings),
         *([member_table] if members else []),
         # If no endpoint answers, the findings already contain everything that is known.
-        *([_build_endpoint_table(diagnosis)] if any(one.reachable for one in diagnosis.endpoints) else []),
+        *([_endpoint_table(diagnosis)] if any(one.reachable for one in diagnosis.endpoints) else []),
         *extra_blocks,
     )
     return PrintableReport(f"Diagnosis of {', '.join(one.endpoint for one in diagnosis.endpoints)}", blocks)
 
 
-def _describe_missing_checks(diagnosis: models.Diagnosis) -> str | None:
+def _missing_checks(diagnosis: models.Diagnosis) -> str | None:
     """Return what the verdict does not cover. If no endpoint answers, the verdict says that already."""
     if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
         return "the keys of the members were not compared"
@@ -328,7 +328,7 @@ def _describe_missing_checks(diagnosis: models.Diagnosis) -> str | None:
     return None
 
 
-def _build_finding_field_list(finding: models.Finding, heading: str) -> FieldList:
+def _finding_fields(finding: models.Finding, heading: str) -> FieldList:
     # Each command in the advice is printed on its own line, so that the user can copy the command.
     advice = [
         ("run", line.strip()) if line.startswith("  ") else ("advice", line) for line in finding.advice.split("\n")
@@ -337,8 +337,8 @@ def _build_finding_field_list(finding: models.Finding, heading: str) -> FieldLis
     return FieldList([*place, ("evidence", finding.evidence), *advice], heading, finding.severity)
 
 
-@build_printable_report.register
-def _build_printable_member_list(member_list: models.MemberList) -> PrintableReport:
+@to_printable.register
+def _member_list(member_list: models.MemberList) -> PrintableReport:
     """Show members with the columns of `etcdctl member list`."""
     columns = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
     rows = (
@@ -356,30 +356,30 @@ def _build_printable_member_list(member_list: models.MemberList) -> PrintableRep
     return PrintableReport("Members", (table,))
 
 
-def _build_endpoint_table(diagnosis: models.Diagnosis) -> ReportTable:
+def _endpoint_table(diagnosis: models.Diagnosis) -> ReportTable:
     """Show the state of each endpoint. Only JSON output contains the raft indexes."""
     names = {member.id: member.name for member in diagnosis.members}
     columns = ("ENDPOINT", "STATE", "VERSION", "DB SIZE", "IN USE", "REVISION", "READ")
 
-    def get_endpoint_label(endpoint: models.EndpointFacts) -> str:
+    def endpoint_label(endpoint: models.EndpointFacts) -> str:
         return names.get(endpoint.member_id or "") or endpoint.endpoint
 
     rows = (
         (
-            get_endpoint_label(endpoint),
-            _describe_endpoint_state(endpoint),
+            endpoint_label(endpoint),
+            _endpoint_state(endpoint),
             endpoint.version,
             None if endpoint.db_size is None else format_size(endpoint.db_size),
             None if endpoint.db_size_in_use is None else format_size(endpoint.db_size_in_use),
             endpoint.revision,
-            _format_health_check_result(endpoint.linearizable),
+            _format_health(endpoint.linearizable),
         )
-        for endpoint in sorted(diagnosis.endpoints, key=get_endpoint_label)
+        for endpoint in sorted(diagnosis.endpoints, key=endpoint_label)
     )
     return ReportTable("endpoints", columns, rows, right_aligned=columns[2:], has_borders=True)
 
 
-def _describe_endpoint_state(endpoint: models.EndpointFacts) -> str:
+def _endpoint_state(endpoint: models.EndpointFacts) -> str:
     if endpoint.denied:
         return "access denied"
     if not endpoint.reachable:
@@ -393,14 +393,14 @@ def _describe_endpoint_state(endpoint: models.EndpointFacts) -> str:
     return "leader" if endpoint.leader == endpoint.member_id else "follower"
 
 
-def _format_health_check_result(health: models.EndpointHealth | None) -> str | None:
+def _format_health(health: models.EndpointHealth | None) -> str | None:
     if health is None:
         return None
     return f"{health.took_seconds * 1000:.1f} ms" if health.healthy else "failed"
 
 
-@build_printable_report.register
-def build_printable_stats(
+@to_printable.register
+def printable_stats(
     stats: models.SnapshotStats, *, database_size: int | None = None, database_size_in_use: int | None = None
 ) -> PrintableReport:
     """Show the statistics of a snapshot, with the largest prefixes first.
@@ -411,44 +411,44 @@ def build_printable_stats(
     sizes = (("database size", database_size), ("in use", database_size_in_use))
     summary = [
         ("revision", stats.revision),
-        *((name, _format_byte_count(size)) for name, size in sizes if size is not None),
+        *((name, _format_size(size)) for name, size in sizes if size is not None),
         ("keys", f"{total.keys} ({format_size(total.key_bytes)})"),
         ("values", format_size(total.value_bytes)),
         ("versions", f"{total.versions} ({format_size(total.version_bytes)})"),
         ("deletions", total.tombstones),
     ]
     tables = (
-        _build_prefix_table(sort_prefixes_by_size(stats)),
-        _build_key_ranking(("BYTES", "LARGEST VALUES"), stats.largest),
-        _build_key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), stats.most_rewritten),
-        _build_revision_table(stats.spans),
+        _prefix_table(largest_prefixes(stats)),
+        _key_ranking(("BYTES", "LARGEST VALUES"), stats.largest),
+        _key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), stats.most_rewritten),
+        _revision_table(stats.spans),
     )
     return PrintableReport("Snapshot statistics", (FieldList(summary), *(table for table in tables if table.rows)))
 
 
-def _build_prefix_table(prefixes: list[models.PrefixStats]) -> ReportTable:
+def _prefix_table(prefixes: list[models.PrefixStats]) -> ReportTable:
     columns = ("KEYS", "LIVE SIZE", "VERSIONS", "TOTAL SIZE", "DELETIONS", "PREFIX")
     rows = (
         (
             group.keys,
             format_size(group.key_bytes + group.value_bytes),
             group.versions,
-            format_size(_compute_size_with_old_versions(group)),
+            format_size(_stored_size(group)),
             group.tombstones,
-            escape_as_text_or_base64(group.prefix) or "(none)",
+            escape_bytes(group.prefix) or "(none)",
         )
         for group in prefixes
     )
-    sizes = map(_compute_size_with_old_versions, prefixes)
+    sizes = map(_stored_size, prefixes)
     return ReportTable("by prefix", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
 
 
-def _build_key_ranking(columns: tuple[str, str], keys_with_numbers: Iterable[tuple[bytes, int]]) -> ReportTable:
-    rows = [(number, escape_as_text_or_base64(key)) for key, number in keys_with_numbers]
+def _key_ranking(columns: tuple[str, str], keys_with_numbers: Iterable[tuple[bytes, int]]) -> ReportTable:
+    rows = [(number, escape_bytes(key)) for key, number in keys_with_numbers]
     return ReportTable("", columns, rows, right_aligned=columns[:-1], bar_lengths=[number for number, _ in rows])
 
 
-def _build_revision_table(spans: tuple[models.RevisionRangeStats, ...]) -> ReportTable:
+def _revision_table(spans: tuple[models.RevisionRangeStats, ...]) -> ReportTable:
     columns = ("VERSIONS", "VERSIONS SIZE", "DELETIONS", "WRITTEN IN REVISIONS")
     rows = (
         (one.versions, format_size(one.version_bytes), one.tombstones, f"{one.first} to {one.last}") for one in spans
@@ -457,18 +457,18 @@ def _build_revision_table(spans: tuple[models.RevisionRangeStats, ...]) -> Repor
     return ReportTable("by revision", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
 
 
-def sort_prefixes_by_size(stats: models.SnapshotStats) -> list[models.PrefixStats]:
+def largest_prefixes(stats: models.SnapshotStats) -> list[models.PrefixStats]:
     """Return the statistics of each prefix, with the largest prefix first."""
-    return sorted(stats.prefixes, key=lambda group: (-_compute_size_with_old_versions(group), group.prefix))
+    return sorted(stats.prefixes, key=lambda group: (-_stored_size(group), group.prefix))
 
 
-def _compute_size_with_old_versions(stats: models.PrefixStats) -> int:
+def _stored_size(stats: models.PrefixStats) -> int:
     """Return the size of a prefix in the database: its keys, and the values of all versions."""
     return stats.key_bytes + stats.version_bytes
 
 
-@build_printable_report.register
-def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool = True) -> PrintableReport:
+@to_printable.register
+def printable_comparison(comparison: models.Comparison, *, with_keys: bool = True) -> PrintableReport:
     """Show the differences and the summary of a comparison. Different keys are listed only if `with_keys` is true."""
     counts = comparison.counts
     summary = [
@@ -481,11 +481,11 @@ def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool
         ("rewritten", "counted as unchanged" if comparison.ignore_rewritten else counts.rewritten),
         ("unchanged", counts.same),
         ("compared", ", ".join(comparison.compared).replace("_", " ")),
-        *(("only with prefix", escape_as_text_or_base64(prefix)) for prefix in comparison.prefixes),
+        *(("only with prefix", escape_bytes(prefix)) for prefix in comparison.prefixes),
         ("verdict", "equal" if comparison.equal else "different"),
     ]
-    key_rows = map(format_key_difference_cells, comparison.keys if with_keys else ())
-    state_rows = ((one.part, one.name, *map(_format_metadata_item_as_json, (one.a, one.b))) for one in comparison.state)
+    key_rows = map(difference_cells, comparison.keys if with_keys else ())
+    state_rows = ((one.part, one.name, *map(_format_state, (one.a, one.b))) for one in comparison.state)
     tables = (
         ReportTable("different keys", KEY_DIFFERENCE_COLUMNS, key_rows, right_aligned=KEY_DIFFERENCE_COLUMNS[1:5]),
         ReportTable("other differences", ("PART", "NAME", "A", "B"), state_rows),
@@ -494,23 +494,23 @@ def build_printable_comparison(comparison: models.Comparison, *, with_keys: bool
     return PrintableReport("Comparison", (*(table for table in tables if table.rows), fields))
 
 
-def format_key_difference_cells(difference: models.KeyDifference) -> tuple[str, ...]:
+def difference_cells(difference: models.KeyDifference) -> tuple[str, ...]:
     """Return the kind of difference, the revisions and sizes in A and B, and the key."""
     a, b = difference.a, difference.b
     numbers = (a and a.mod_revision, b and b.mod_revision, difference.size_a, difference.size_b)
     cells = ("-" if number is None else str(number) for number in numbers)
-    return (difference.change, *cells, escape_as_text_or_base64(difference.key))
+    return (difference.change, *cells, escape_bytes(difference.key))
 
 
-def _format_metadata_item_as_json(state: State | None) -> str | None:
+def _format_state(state: State | None) -> str | None:
     """Format a member, lease, user, role, alarm or version as JSON. The id of a lease is left out."""
     if state is None:
         return None
     return dump_json({"ttl": state.ttl} if isinstance(state, models.Lease) else state)
 
 
-@build_printable_report.register
-def _build_printable_put_back_report(report: models.PutBackReport) -> PrintableReport:
+@to_printable.register
+def _put_back(report: models.PutBackReport) -> PrintableReport:
     pairs = [
         ("created", report.created),
         ("updated", report.updated),
@@ -521,18 +521,18 @@ def _build_printable_put_back_report(report: models.PutBackReport) -> PrintableR
         *([("created without answer", sum(one.creates for one in report.unanswered))] if report.unanswered else ()),
         ("transactions", report.transactions),
     ]
-    warnings = (*report.warnings, *map(format_conflict_warning, report.conflicts))
+    warnings = (*report.warnings, *map(conflict_warning, report.conflicts))
     return PrintableReport("Put-back result", (FieldList(pairs),), warnings)
 
 
-def format_conflict_warning(conflict: models.PutBackConflict) -> str:
+def conflict_warning(conflict: models.PutBackConflict) -> str:
     """Describe a key that was skipped, because another client changed it."""
     planned = f"had revision {conflict.planned}" if conflict.planned else "did not exist"
     found = f"has revision {conflict.found}" if conflict.found else "does not exist"
-    return f"skipped {escape_as_text_or_base64(conflict.key)}: another client changed it (it {planned} and now {found})"
+    return f"skipped {escape_bytes(conflict.key)}: another client changed it (it {planned} and now {found})"
 
 
-def format_unanswered_requests_warning(unanswered: models.UnansweredWrites) -> str:
+def unanswered_warning(unanswered: models.UnansweredWrites) -> str:
     """Warn about write requests that got no answer and can still be executed."""
     return (
         f"a request to {unanswered.endpoint} got no answer and may still be executed. It creates {unanswered.creates} "

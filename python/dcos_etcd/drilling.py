@@ -9,11 +9,11 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import check_integer, convert_snapshot_path, read_identities
-from dcos_etcd._calls.tasks import make_model_task
+from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
+from dcos_etcd._calls.tasks import model_task
 from dcos_etcd._drill.choice import NOT_STORED, choose
-from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: F401
-from dcos_etcd._drill.leftovers import delete_directories_of_killed_drills  # noqa: F401
+from dcos_etcd._drill.damage import mark_damaged, shows_damage  # noqa: F401
+from dcos_etcd._drill.leftovers import delete_leftovers  # noqa: F401
 from dcos_etcd._drill.runner import Drill, run_blocking
 from dcos_etcd.models import DrillResult
 
@@ -78,11 +78,9 @@ async def run_drill(drill: Drill) -> DrillResult:
         "members": drill.members,
     }
     if repository is not None:
-        core_task = _core.add_drill_result(
-            convert_snapshot_path(repository), failure=failure, warnings=drill.warnings, **result
-        )
+        core_task = _core.add_drill_result(core_path(repository), failure=failure, warnings=drill.warnings, **result)
         try:
-            return await drill.run_task(make_model_task(DrillResult, core_task))
+            return await drill.run_task(model_task(DrillResult, core_task))
         except OSError as error:
             if repository == drill.path:
                 raise

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._output.formats import escape_as_text_or_base64, format_size
-from dcos_etcd.display import sort_prefixes_by_size
+from dcos_etcd._output.formats import escape_bytes, format_size
+from dcos_etcd.display import largest_prefixes
 from dcos_etcd.exceptions import InvalidArgumentError, MissingDependencyError
 
 if TYPE_CHECKING:
@@ -34,37 +34,34 @@ def plot_used_space(
     if max_prefix_bars < 1:
         raise InvalidArgumentError(f"max_prefix_bars: {max_prefix_bars} is too small; at least one bar is needed")
     if by == "revision":
-        return _plot_stored_value_bytes_by_revision(stats, ax)
-    return _plot_used_bytes_by_prefix(stats, ax, max_prefix_bars)
+        return _plot_revisions(stats, ax)
+    return _plot_prefixes(stats, ax, max_prefix_bars)
 
 
-def _plot_used_bytes_by_prefix(stats: SnapshotStats, ax: Axes | None, max_prefix_bars: int) -> Axes:
-    prefixes = sort_prefixes_by_size(stats)
+def _plot_prefixes(stats: SnapshotStats, ax: Axes | None, max_prefix_bars: int) -> Axes:
+    prefixes = largest_prefixes(stats)
     if len(prefixes) == max_prefix_bars + 1:
         # A single prefix beyond the limit gets its own bar, instead of a summary bar for the remaining prefixes.
         max_prefix_bars += 1
-    labels = [
-        _shorten_and_escape_label(escape_as_text_or_base64(group.prefix) or "(none)")
-        for group in prefixes[:max_prefix_bars]
-    ]
+    labels = [_format_label(escape_bytes(group.prefix) or "(none)") for group in prefixes[:max_prefix_bars]]
     bars = [[group] for group in prefixes[:max_prefix_bars]]
     if others := prefixes[max_prefix_bars:]:
         labels.append(f"{len(others)} others")
         bars.append(others)
     live = [sum(group.key_bytes + group.value_bytes for group in bar) for bar in bars]
     old = [sum(group.version_bytes - group.value_bytes for group in bar) for bar in bars]
-    axes = _get_or_create_axes(ax, len(bars), "stats.plot()")
+    axes = _ensure_axes(ax, len(bars), "stats.plot()")
     axes.barh(range(len(bars)), live, color=_LIVE_COLOR, label="live keys and values")
     axes.barh(range(len(bars)), old, left=live, color=_HISTORY_COLOR, label="old versions")
     ends = [sum(both) for both in zip(live, old, strict=True)]
-    _label_horizontal_bars(axes, labels, [f" {format_size(end)}" for end in ends], ends)
+    _label_bars(axes, labels, [f" {format_size(end)}" for end in ends], ends)
     axes.set_title(f"Used space at revision {stats.revision}")
-    _add_legend_below_axes(axes)
+    _add_legend(axes)
     return axes
 
 
-def _plot_stored_value_bytes_by_revision(stats: SnapshotStats, ax: Axes | None) -> Axes:
-    axes = _get_or_create_axes(ax, 10, "stats.plot()")
+def _plot_revisions(stats: SnapshotStats, ax: Axes | None) -> Axes:
+    axes = _ensure_axes(ax, 10, "stats.plot()")
     widths = [span.last - span.first + 1 for span in stats.spans]
     axes.bar(
         [span.first for span in stats.spans],
@@ -74,8 +71,8 @@ def _plot_stored_value_bytes_by_revision(stats: SnapshotStats, ax: Axes | None) 
         color=_LIVE_COLOR,
         edgecolor=axes.get_facecolor(),
     )
-    axes.yaxis.set_major_formatter(_format_size_tick)
-    axes.xaxis.set_major_formatter(_format_revision_tick)
+    axes.yaxis.set_major_formatter(_size_tick)
+    axes.xaxis.set_major_formatter(_revision_tick)
     axes.locator_params(axis="y", nbins=5, steps=_TICK_STEPS)
     axes.set_xlabel("revision")
     axes.set_ylabel("size of the values in the file")
@@ -88,21 +85,19 @@ def plot_database_sizes(diagnosis: Diagnosis, ax: Axes | None) -> Axes:
     endpoints = diagnosis.endpoints
     sizes = [facts.db_size or 0 for facts in endpoints]
     in_use = [(facts.db_size or 0) if facts.db_size_in_use is None else facts.db_size_in_use for facts in endpoints]
-    axes = _get_or_create_axes(ax, len(endpoints), "diagnosis.plot()")
+    axes = _ensure_axes(ax, len(endpoints), "diagnosis.plot()")
     axes.barh(range(len(endpoints)), in_use, color=_LIVE_COLOR, label="in use")
     free = [size - used for size, used in zip(sizes, in_use, strict=True)]
     axes.barh(range(len(endpoints)), free, left=in_use, color=_FREE_COLOR, label="free")
-    notes = [f" {_describe_endpoint_size_and_role(facts)}" for facts in endpoints]
-    _label_horizontal_bars(
-        axes, [_shorten_and_escape_label(facts.name or facts.endpoint) for facts in endpoints], notes, sizes
-    )
+    notes = [f" {_bar_note(facts)}" for facts in endpoints]
+    _label_bars(axes, [_format_label(facts.name or facts.endpoint) for facts in endpoints], notes, sizes)
     databases = f"Databases of {len(endpoints)} members" if len(endpoints) != 1 else "Database of one member"
     axes.set_title(f"{databases}: {'healthy' if diagnosis.healthy else 'unhealthy'}")
-    _add_legend_below_axes(axes)
+    _add_legend(axes)
     return axes
 
 
-def _describe_endpoint_size_and_role(endpoint: EndpointFacts) -> str:
+def _bar_note(endpoint: EndpointFacts) -> str:
     """Return the text next to the bar of an endpoint: its size, role and revision, or why the size is missing."""
     if endpoint.db_size is None:
         return "did not answer" if not endpoint.reachable else "size unknown"
@@ -111,7 +106,7 @@ def _describe_endpoint_size_and_role(endpoint: EndpointFacts) -> str:
     return ", ".join([format_size(endpoint.db_size), *role, *revision])
 
 
-def _get_or_create_axes(ax: Axes | None, bar_count: int, plot_method_name: str) -> Axes:
+def _ensure_axes(ax: Axes | None, bar_count: int, plot_method_name: str) -> Axes:
     """Return the given axes, or create a figure that is high enough for the bars.
 
     `pyplot` creates the figure, so that notebooks show the figure automatically. If matplotlib is missing, the error
@@ -131,7 +126,7 @@ def _get_or_create_axes(ax: Axes | None, bar_count: int, plot_method_name: str) 
     return axes
 
 
-def _label_horizontal_bars(ax: Axes, labels: list[str], notes: list[str], bar_lengths: list[int]) -> None:
+def _label_bars(ax: Axes, labels: list[str], notes: list[str], bar_lengths: list[int]) -> None:
     """Add a label to the left of each bar and a note to its right. The first bar is at the top."""
     ax.set_yticks(range(len(labels)), labels)
     ax.invert_yaxis()
@@ -139,23 +134,23 @@ def _label_horizontal_bars(ax: Axes, labels: list[str], notes: list[str], bar_le
         ax.text(bar_length, position, note, va="center", fontsize="small")
     # The horizontal axis is longer than the longest bar, so that there is space for the text next to the bar.
     ax.set_xlim(0, max([*bar_lengths, 1]) * 1.45)
-    ax.xaxis.set_major_formatter(_format_size_tick)
+    ax.xaxis.set_major_formatter(_size_tick)
     ax.locator_params(axis="x", nbins=5, steps=_TICK_STEPS)
 
 
-def _add_legend_below_axes(ax: Axes) -> None:
+def _add_legend(ax: Axes) -> None:
     ax.legend(loc="upper center", bbox_to_anchor=(0.5, 0), borderaxespad=2.2, ncols=2, frameon=False)
 
 
-def _format_size_tick(size: float, _position: object = None) -> str:
+def _size_tick(size: float, _position: object = None) -> str:
     return format_size(round(size)) if size >= 0 else ""
 
 
-def _format_revision_tick(revision: float, _position: object = None) -> str:
+def _revision_tick(revision: float, _position: object = None) -> str:
     return f"{revision:.0f}" if revision == round(revision) else ""
 
 
-def _shorten_and_escape_label(text: str) -> str:
+def _format_label(text: str) -> str:
     """Shorten a long name in the middle, and escape dollar signs, which begin a formula in matplotlib."""
     if len(text) > _MAX_LABEL_LENGTH:
         half = (_MAX_LABEL_LENGTH - 1) // 2

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DEFAULT_ENDPOINTS, DIAL_TIMEOUT, ClusterAccess, encode_prefixes
-from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._output.formats import format_size
 from dcos_etcd._output.printable import FieldList, PrintableReport
-from dcos_etcd.display import format_unanswered_requests_warning
+from dcos_etcd.display import unanswered_warning
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._report_display import ReportDisplay
-from dcos_etcd.reader import convert_snapshot_for_core
+from dcos_etcd.reader import core_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -78,7 +78,7 @@ def put_back(
     Raises:
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
-    source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
+    source, moment = core_snapshot(snapshot, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
@@ -91,7 +91,7 @@ def put_back(
 
     def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_report()
-        return _build_plan_and_issue_snapshot_warnings(moment, applied_plan)._build_put_back_report(report)
+        return _build_plan(moment, applied_plan)._build_report(report)
 
     return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
 
@@ -117,7 +117,7 @@ def plan_put_back(
 
     The plan contains the keys and the revisions at which the cluster last changed them, but no values.
     """
-    source, moment = convert_snapshot_for_core(snapshot, at, revision, identity)
+    source, moment = core_snapshot(snapshot, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
@@ -127,12 +127,12 @@ def plan_put_back(
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
-    return StartableTask(core_task, partial(_build_plan_and_issue_snapshot_warnings, moment), progress)
+    return StartableTask(core_task, partial(_build_plan, moment), progress)
 
 
-def _build_plan_and_issue_snapshot_warnings(moment: Moment, core_plan: _core.PutBackPlan) -> PutBackPlan:
+def _build_plan(moment: Moment, core_plan: _core.PutBackPlan) -> PutBackPlan:
     plan = PutBackPlan(core_plan, moment.warnings)
-    issue_snapshot_warnings(plan._properties["warnings"])
+    issue_warnings(plan._properties["warnings"])
     return plan
 
 
@@ -188,17 +188,17 @@ class PutBackPlan(ReportDisplay):
         executed.
         """
         report = self._core.last_report()
-        return None if report is None else self._build_put_back_report(report)
+        return None if report is None else self._build_report(report)
 
-    def _build_put_back_report(self, core_report: dict[str, Any]) -> PutBackReport:
+    def _build_report(self, core_report: dict[str, Any]) -> PutBackReport:
         warnings = list(self.warnings)
         if lost_lease := core_report["lost_lease"]:
             warnings.append(f"the leases of {lost_lease} keys no longer exist; these keys have no lease now")
         unanswered = build_model(tuple[UnansweredWrites, ...], core_report["unanswered"])
-        warnings += map(format_unanswered_requests_warning, unanswered)
+        warnings += map(unanswered_warning, unanswered)
         return build_model(PutBackReport, {**self._properties, **core_report, "warnings": warnings})
 
-    def _build_printable_report(self) -> PrintableReport:
+    def _printable(self) -> PrintableReport:
         counts = self.counts
         pairs = [
             ("cluster", f"{self.endpoint} at revision {self.cluster_revision}"),
@@ -239,6 +239,4 @@ class PutBackPlan(ReportDisplay):
             AccessDeniedError: etcd rejected the certificate or the user. Nothing was written.
             InvalidArgumentError: The endpoints now belong to another cluster.
         """
-        return StartableTask(
-            self._core.apply(), self._build_put_back_report, progress, completion_note=_COMPLETION_NOTE
-        )
+        return StartableTask(self._core.apply(), self._build_report, progress, completion_note=_COMPLETION_NOTE)

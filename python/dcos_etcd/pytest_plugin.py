@@ -85,7 +85,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARK_HELP)
 
 
-def _get_installed_releases(config: pytest.Config) -> Releases:
+def _installed(config: pytest.Config) -> Releases:
     if config not in _RELEASES:
         from dcos_etcd.testing import Releases  # noqa: PLC0415 - imported only if a fixture is used
 
@@ -95,7 +95,7 @@ def _get_installed_releases(config: pytest.Config) -> Releases:
     return _RELEASES[config]
 
 
-def _read_etcd_mark_arguments(test: nodes.Node) -> dict[str, Any]:
+def _mark_arguments(test: nodes.Node) -> dict[str, Any]:
     """Return the arguments of all `etcd` marks of a test, except those that are `None`.
 
     Marks on the function override those on class and module.
@@ -107,10 +107,10 @@ def _read_etcd_mark_arguments(test: nodes.Node) -> dict[str, Any]:
             known = ", ".join(f"{name}=" for name in MARK_ARGUMENTS)
             pytest.fail(f"{test.nodeid}: the mark etcd accepts {known} but not {wrong[0]}", pytrace=False)
         arguments |= mark.kwargs
-    for version in _wrap_single_value_in_list(arguments.get("version")):
+    for version in _as_list(arguments.get("version")):
         if not isinstance(version, str | None):
             pytest.fail(f"{test.nodeid}: version={version!r} is not a string: write it in quotes", pytrace=False)
-    for members in _wrap_single_value_in_list(arguments.get("members")):
+    for members in _as_list(arguments.get("members")):
         if members is not None and (type(members) is not int or members < 1):
             pytest.fail(f"{test.nodeid}: members={members!r} is not a valid number of members", pytrace=False)
     return {name: value for name, value in arguments.items() if value is not None}
@@ -120,7 +120,7 @@ def _is_list(value: object) -> TypeGuard[Sequence[Any]]:
     return isinstance(value, list | tuple)
 
 
-def _wrap_single_value_in_list(value: object) -> Sequence[Any]:
+def _as_list(value: object) -> Sequence[Any]:
     return value if _is_list(value) else [value]
 
 
@@ -133,12 +133,12 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     fixtures = {name for name in fixtures if not _is_replaced(metafunc, name)}
     if not fixtures:
         return
-    arguments = _read_etcd_mark_arguments(metafunc.definition)
+    arguments = _mark_arguments(metafunc.definition)
     versions: list[str] = metafunc.config.option.etcd_version
     if "etcd_binaries" in fixtures and (
         _is_list(arguments.get("version")) or len(versions) > 1 or not {"all", "lines"}.isdisjoint(versions)
     ):
-        choices = _choose_releases_for_test(metafunc.config, arguments, metafunc.definition.nodeid)
+        choices = _choose_releases(metafunc.config, arguments, metafunc.definition.nodeid)
         names = [f"etcd-{choice.name}" for choice in choices]
         metafunc.parametrize("etcd_binaries", choices, ids=names, indirect=True)
     if "etcd_members" in fixtures and _is_list(arguments.get("members")):
@@ -152,9 +152,9 @@ def _is_replaced(metafunc: pytest.Metafunc, name: str) -> bool:
     return any(one.func.__module__ != __name__ and name not in one.argnames for one in definitions.get(name, ()))
 
 
-def _read_single_etcd_mark_argument(request: pytest.FixtureRequest, argument_name: str) -> Any:  # noqa: ANN401
+def _mark_argument(request: pytest.FixtureRequest, argument_name: str) -> Any:  # noqa: ANN401
     """Return a mark argument that must be a single value, because pytest could not parametrize the test."""
-    value = _read_etcd_mark_arguments(request.node).get(argument_name)
+    value = _mark_arguments(request.node).get(argument_name)
     if _is_list(value):
         pytest.fail(
             f"{request.node.nodeid}: {argument_name}={value!r} can't be a list here: a list works only in a mark on a "
@@ -164,10 +164,10 @@ def _read_single_etcd_mark_argument(request: pytest.FixtureRequest, argument_nam
     return value
 
 
-def _choose_releases_for_test(config: pytest.Config, mark_arguments: Mapping[str, Any], test_id: str) -> Sequence[Any]:
-    versions = list(_wrap_single_value_in_list(mark_arguments.get("version")))
+def _choose_releases(config: pytest.Config, mark_arguments: Mapping[str, Any], test_id: str) -> Sequence[Any]:
+    versions = list(_as_list(mark_arguments.get("version")))
     try:
-        return _get_installed_releases(config).choose_for_test(versions)
+        return _installed(config).choose_for_test(versions)
     except ValueError as error:
         wrong = str(error)
     # `pytest.fail` is called outside of the `except` block. Otherwise the report would show both exceptions.
@@ -177,7 +177,7 @@ def _choose_releases_for_test(config: pytest.Config, mark_arguments: Mapping[str
 @pytest.fixture(scope="session")
 def etcd_releases(pytestconfig: pytest.Config) -> Releases:
     """The installed etcd releases, as selected by the options. Use it in your own fixtures that start clusters."""
-    return _get_installed_releases(pytestconfig)
+    return _installed(pytestconfig)
 
 
 @pytest.fixture
@@ -189,8 +189,8 @@ def etcd_binaries(request: pytest.FixtureRequest) -> EtcdBinaries:
     if isinstance(choice, EtcdBinaries):
         return choice
     if isinstance(choice, str | None):
-        arguments = {"version": _read_single_etcd_mark_argument(request, "version") if choice is None else choice}
-        choice = _choose_releases_for_test(request.config, arguments, request.node.nodeid)[0]
+        arguments = {"version": _mark_argument(request, "version") if choice is None else choice}
+        choice = _choose_releases(request.config, arguments, request.node.nodeid)[0]
     if choice.binaries is None:
         if choice.skipped:
             pytest.skip(choice.reason)
@@ -202,9 +202,7 @@ def etcd_binaries(request: pytest.FixtureRequest) -> EtcdBinaries:
 @pytest.fixture
 def etcd_members(request: pytest.FixtureRequest) -> int | None:
     """The number of members from the mark of the test, or `None`."""
-    count: int | None = (
-        request.param if hasattr(request, "param") else _read_single_etcd_mark_argument(request, "members")
-    )
+    count: int | None = request.param if hasattr(request, "param") else _mark_argument(request, "members")
     return count
 
 
@@ -230,7 +228,7 @@ def etcd_cluster(
     """
     from dcos_etcd.testing import ClusterFactory  # noqa: PLC0415
 
-    defaults = {name: value for name, value in _read_etcd_mark_arguments(request.node).items() if name != "version"}
+    defaults = {name: value for name, value in _mark_arguments(request.node).items() if name != "version"}
     if etcd_members is not None:
         defaults["members"] = etcd_members
     made = _TEST_CLUSTERS.setdefault(request.node, [])
@@ -293,12 +291,12 @@ def etcd_state(
     The revision is not reset. If a test leaves users, roles, alarms, other members or a stopped member, the next test
     gets a new server.
     """
-    arguments = _read_etcd_mark_arguments(request.node)
+    arguments = _mark_arguments(request.node)
     if unsupported := [name for name in arguments if name not in SHARED_MARK_ARGUMENTS]:
         pytest.fail(
             f"the shared fixture etcd_state does not support {unsupported[0]}=: use the fixture etcd", pytrace=False
         )
-    cluster = _shared_clusters.get_reset_cluster(
+    cluster = _shared_clusters.acquire(
         etcd_state_snapshot, etcd_binaries, members=etcd_members or 1, extra_args=arguments.get("extra_args", ())
     )
     _SHARED_CLUSTER[request.node] = cluster, [member.log.stat().st_size for member in cluster.members]
@@ -310,10 +308,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytes
     """Add the logs of the etcd servers to the report of a failed test."""
     outcome = yield
     if outcome.excinfo is None and (report := outcome.get_result()).failed and report.when != "teardown":
-        report.sections += _collect_server_log_sections(item)
+        report.sections += _log_sections(item)
 
 
-def _collect_server_log_sections(item: pytest.Item) -> Iterator[tuple[str, str]]:
+def _log_sections(item: pytest.Item) -> Iterator[tuple[str, str]]:
     """Return a title and the last log lines for each server of a test.
 
     If a server became ready, its startup messages are left out.

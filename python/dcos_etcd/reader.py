@@ -20,7 +20,7 @@ from dcos_etcd import _compat, _core, display
 from dcos_etcd._calls.arguments import (
     check_integer,
     check_revision,
-    convert_snapshot_path,
+    core_path,
     encode_key,
     encode_prefixes,
     has_key_type,
@@ -28,9 +28,9 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Moment, choose_moment
-from dcos_etcd._calls.tasks import StartableTask, issue_snapshot_warnings, make_blocking, run_core_task_without_progress
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, run_quietly
 from dcos_etcd._output import html
-from dcos_etcd._output.formats import escape_as_text_or_base64
+from dcos_etcd._output.formats import escape_bytes
 from dcos_etcd._output.printable import FieldList, PrintableReport
 from dcos_etcd._paths import resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError, MissingDependencyError
@@ -103,18 +103,18 @@ def open(  # noqa: A001 - like `gzip.open`
     """
     snapshot_path, moment = resolve_path(path), choose_moment(at, revision)
 
-    def build_snapshot_and_issue_warnings(core: _core.SnapshotReader) -> Snapshot:
-        issue_snapshot_warnings(core.properties()["warnings"])
+    def build_snapshot(core: _core.SnapshotReader) -> Snapshot:
+        issue_warnings(core.properties()["warnings"])
         return Snapshot(core, snapshot_path, moment.warnings)
 
     core_task = _core.open_snapshot(
-        convert_snapshot_path(path),
+        core_path(path),
         at_unix_seconds=moment.at,
         revision=moment.revision,
         keep_history=keep_history,
         identities=read_identities(identity),
     )
-    return StartableTask(core_task, build_snapshot_and_issue_warnings, progress)
+    return StartableTask(core_task, build_snapshot, progress)
 
 
 class SnapshotAtRevision(Mapping[bytes, Entry]):
@@ -150,25 +150,25 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def __hash__(self) -> int:
         return object.__hash__(self)
 
-    def _get_core_reader_with_index(self) -> _core.SnapshotReader:
+    def _indexed(self) -> _core.SnapshotReader:
         """Return the reader of the Rust core. The first call builds its index, which may take long."""
         if not self._core.has_index():
-            run_core_task_without_progress(object, self._core.build_index())
+            run_quietly(object, self._core.build_index())
         return self._core
 
-    def _find_entry_fields(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
+    def _look_up(self, key: bytes) -> Any:  # noqa: ANN401 - the fields of an `Entry`, or `None`
         """Return the fields of the entry of a key. This may build the index, which may take long."""
         if self._core.has_index():
             return self._core.get_key(key, self.revision)
-        return run_core_task_without_progress(object, self._core.get_key_task(key, self.revision))
+        return run_quietly(object, self._core.get_key_task(key, self.revision))
 
     def __len__(self) -> int:
-        return self._get_core_reader_with_index().count_keys(_encode_key_range(), revision=self.revision)
+        return self._indexed().count_keys(_encode_range(), revision=self.revision)
 
     def __iter__(self) -> Iterator[bytes]:
-        core = self._get_core_reader_with_index()
-        cursor = core.cursor(_encode_key_range(), revision=self.revision, limit=None, keys_only=True)
-        return _yield_items_of_batches(cursor.next_keys)
+        core = self._indexed()
+        cursor = core.cursor(_encode_range(), revision=self.revision, limit=None, keys_only=True)
+        return _flatten(cursor.next_keys)
 
     def __contains__(self, key: object) -> bool:
         if not has_key_type(key):
@@ -180,7 +180,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             return False
         if self._core.has_index():
             return self._core.contains_key(key_bytes, self.revision)
-        return self._find_entry_fields(key_bytes) is not None
+        return self._look_up(key_bytes) is not None
 
     def __getitem__(self, key: Key) -> Entry:
         """Return the entry of a key.
@@ -192,7 +192,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         if found is None:
             key_bytes = encode_key("key", key)
             raise KeyNotFoundError(
-                f'key "{escape_as_text_or_base64(key_bytes)}" does not exist at revision {self.revision}',
+                f'key "{escape_bytes(key_bytes)}" does not exist at revision {self.revision}',
                 key=key_bytes,
                 revision=self.revision,
             )
@@ -206,7 +206,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def get(self, key: Key, default: _T) -> Entry | _T: ...
     def get(self, key: Key, default: object = None) -> object:
         """Return the entry of a key, or `default` if the key does not exist at this revision."""
-        found = self._find_entry_fields(encode_key("key", key))
+        found = self._look_up(encode_key("key", key))
         return default if found is None else Entry._make(found)
 
     def items(self) -> ItemsView[bytes, Entry]:
@@ -239,21 +239,21 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             limit: The maximum number of entries. 0 and `None` return all.
             keys_only: Return entries without values. Their leases are included.
         """
-        bounds = _encode_key_range(prefix, start, end)
-        cursor = self._get_core_reader_with_index().cursor(
+        bounds = _encode_range(prefix, start, end)
+        cursor = self._indexed().cursor(
             bounds,
             revision=self.revision if revision is None else check_revision(revision),
             limit=check_integer("limit", limit, minimum=1) if limit else None,
             keys_only=keys_only,
         )
-        return map(Entry._make, _yield_items_of_batches(cursor.next_entries))
+        return map(Entry._make, _flatten(cursor.next_entries))
 
     def history(self, key: Key) -> list[Entry]:
         """Return all versions of a key up to this revision, oldest first, including deletions.
 
         Versions that etcd has compacted are missing. This reads the whole file, unless the index already exists.
         """
-        found = run_core_task_without_progress(tuple[Entry, ...], self._core.history(encode_key("key", key)))
+        found = run_quietly(tuple[Entry, ...], self._core.history(encode_key("key", key)))
         return [entry for entry in found if entry.mod_revision <= self.revision]
 
     def hash_kv(self, revision: int | None = None, *, etcd_version: str | None = None) -> HashKv:
@@ -273,7 +273,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             CompactedError: The given etcd version can't compute the hash at this revision.
         """
         wanted = self._chosen_revision if revision is None else check_revision(revision)
-        return run_core_task_without_progress(HashKv, self._core.hash_kv(revision=wanted, etcd_version=etcd_version))
+        return run_quietly(HashKv, self._core.hash_kv(revision=wanted, etcd_version=etcd_version))
 
     def stats(
         self,
@@ -296,7 +296,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             top: The length of the lists of the largest and the most rewritten keys.
             spans: The maximum number of revision ranges.
         """
-        bounds = [_encode_key_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
+        bounds = [_encode_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
 
         def compute_stats(depth: int) -> SnapshotStats:
             core_task = self._core.stats(
@@ -306,7 +306,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
                 top_count=check_integer("top", top),
                 max_revision_spans=check_integer("spans", spans),
             )
-            return run_core_task_without_progress(SnapshotStats, core_task)
+            return run_quietly(SnapshotStats, core_task)
 
         stats = compute_stats(1 if depth is None else depth)
         if depth is None:
@@ -338,8 +338,8 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             history: Return all versions up to this revision, with a column `deleted`. This does not need the index.
             keys_only: Leave out the column `value`.
         """
-        bounds = _encode_key_range(prefix, start, end)
-        core = self._core if history else self._get_core_reader_with_index()
+        bounds = _encode_range(prefix, start, end)
+        core = self._core if history else self._indexed()
         return core.to_arrow(bounds, revision=self.revision, history=history, keys_only=keys_only)
 
     def to_pandas(self, *, keys_only: bool = False, **range_options: Any) -> Any:  # noqa: ANN401 - pandas has no types
@@ -361,7 +361,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
                 "to_pandas() needs pandas: pip install pandas", package="pandas", extra="notebook"
             ) from None
         rows = (
-            (_decode_key_if_utf_8(key), None if keys_only else value, *numbers, len(value))
+            (_decode_key(key), None if keys_only else value, *numbers, len(value))
             for key, value, *numbers in self.range(**range_options)
         )
         table = pd.DataFrame(rows, columns=[*Entry._fields, "size"])
@@ -400,9 +400,9 @@ class Snapshot(SnapshotAtRevision):
     def _repr_html_(self) -> str:
         """Show the properties and the prefixes of the snapshot in a notebook."""
         properties = [("format", self.kind), ("storage version", self.storage_version), ("closed", self.closed)]
-        blocks = () if self.closed else display.build_printable_stats(self.stats(), database_size=self.size).blocks[:2]
+        blocks = () if self.closed else display.printable_stats(self.stats(), database_size=self.size).blocks[:2]
         report = PrintableReport(f"Snapshot {self.path}", (FieldList(properties), *blocks), self.warnings)
-        return html.format_html_fragment(report)
+        return html.html_fragment(report)
 
     def __enter__(self) -> Self:
         return self
@@ -429,48 +429,48 @@ class Snapshot(SnapshotAtRevision):
     @property
     def cluster_version(self) -> str | None:
         """The etcd version that all members of the cluster supported, such as `3.5.0`."""
-        return self._read_cluster_metadata_without_leases().cluster_version
+        return self._read_metadata().cluster_version
 
     @property
     def size_in_use(self) -> int:
         """The size of the database without free pages, like etcd's `dbSizeInUse`. This reads the whole file."""
-        return run_core_task_without_progress(int, self._core.size_in_use())
+        return run_quietly(int, self._core.size_in_use())
 
     @property
     def members(self) -> tuple[Member, ...]:
         """The members of the cluster."""
-        return self._read_cluster_metadata_without_leases().members
+        return self._read_metadata().members
 
     @property
     def leases(self) -> tuple[Lease, ...]:
         """The leases with their keys. This reads the whole file."""
-        return run_core_task_without_progress(tuple[Lease, ...], self._core.read_leases())
+        return run_quietly(tuple[Lease, ...], self._core.read_leases())
 
     @property
     def alarms(self) -> tuple[Alarm, ...]:
         """The active alarms."""
-        return self._read_cluster_metadata_without_leases().alarms
+        return self._read_metadata().alarms
 
     @property
     def auth_enabled(self) -> bool:
         """True if authentication is enabled."""
-        return bool(self._read_cluster_metadata_without_leases().auth_enabled)
+        return bool(self._read_metadata().auth_enabled)
 
     @property
     def users(self) -> tuple[User, ...]:
         """The users, sorted by name."""
-        return self._read_cluster_metadata_without_leases().users
+        return self._read_metadata().users
 
     @property
     def roles(self) -> tuple[Role, ...]:
         """The roles, sorted by name."""
-        return self._read_cluster_metadata_without_leases().roles
+        return self._read_metadata().roles
 
-    def _read_cluster_metadata_without_leases(self) -> ClusterMetadata:
+    def _read_metadata(self) -> ClusterMetadata:
         return build_model(ClusterMetadata, self._core.metadata())
 
 
-def convert_snapshot_for_core(
+def core_snapshot(
     snapshot: StrPath | SnapshotAtRevision,
     at: Time,
     revision: Revision,
@@ -484,7 +484,7 @@ def convert_snapshot_for_core(
     """
     moment = choose_moment(at, revision, suffix)
     if not isinstance(snapshot, SnapshotAtRevision):
-        return (convert_snapshot_path(snapshot), moment.at, read_identities(identity)), moment
+        return (core_path(snapshot), moment.at, read_identities(identity)), moment
     if moment.at is not None:
         name, value = ("revision", '"latest"') if at is None else ("at", "the time")
         raise InvalidArgumentError(f"{name}{suffix}: the snapshot is already open; pass {value} to `open`")
@@ -509,7 +509,7 @@ class _BatchedValuesView(ValuesView[Entry]):
         return self._mapping.range()
 
 
-def _yield_items_of_batches(read_next_batch: Callable[[], list[_T]]) -> Iterator[_T]:
+def _flatten(read_next_batch: Callable[[], list[_T]]) -> Iterator[_T]:
     """Yield the items of all batches.
 
     A signal handler can run during `read_next_batch` and call `next` on the same iterator. A generator then raises
@@ -519,14 +519,14 @@ def _yield_items_of_batches(read_next_batch: Callable[[], list[_T]]) -> Iterator
         yield from batch
 
 
-def _decode_key_if_utf_8(key: bytes) -> str | bytes:
+def _decode_key(key: bytes) -> str | bytes:
     try:
         return key.decode()
     except UnicodeDecodeError:
         return key
 
 
-def _encode_key_range(
+def _encode_range(
     prefix: Key | None = None, start: Key | None = None, end: Key | None = None
 ) -> dict[str, bytes | None]:
     given = {"prefix": prefix, "start": start, "end": end}

@@ -22,12 +22,12 @@ from dcos_etcd._calls.arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     check_integer,
-    convert_snapshot_path,
-    convert_timeout_to_seconds,
-    convert_to_string_list,
+    core_path,
     read_identities,
+    to_list,
+    to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, get_task_creator, make_blocking, make_model_task
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task, task_factory
 from dcos_etcd._paths import clean_repository_path
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck
@@ -64,7 +64,7 @@ class RepositoryPath:
         return f"{type(self).__name__}({self.path!r})"
 
 
-def make_repository_method(
+def as_method(
     function: Callable[Concatenate[str, P], R], documentation: str | None = None
 ) -> Callable[Concatenate[RepositoryPath, P], R]:
     """Turn a function whose first argument is a path into a method that passes the path of its repository.
@@ -73,12 +73,12 @@ def make_repository_method(
     """
 
     @wraps(function)
-    def call_with_path(repository: RepositoryPath, /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def method(repository: RepositoryPath, /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         return function(repository.path, *args, **kwargs)
 
-    call_with_path.__doc__ = documentation or function.__doc__
-    return call_with_path
+    method.__doc__ = documentation or function.__doc__
+    return method
 
 
 @make_blocking
@@ -95,9 +95,7 @@ def list_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all: Read all change files.
     """
     identities = read_identities(identity)
-    return make_model_task(
-        BackupList, _core.list_repository(convert_snapshot_path(path), identities=identities, read_all=read_all)
-    )
+    return model_task(BackupList, _core.list_repository(core_path(path), identities=identities, read_all=read_all))
 
 
 @make_blocking
@@ -121,17 +119,17 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all: As in `list`.
     """
     data_age, drill_age = (
-        None if age is None else int(min(convert_timeout_to_seconds(name, age), _MAX_AGE_SECONDS))
+        None if age is None else int(min(to_seconds(name, age), _MAX_AGE_SECONDS))
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
     )
     core_task = _core.check_repository(
-        convert_snapshot_path(path),
+        core_path(path),
         identities=read_identities(identity),
         read_all=read_all,
         max_age=data_age,
         max_drill_age=drill_age,
     )
-    return make_model_task(RepositoryCheck, core_task)
+    return model_task(RepositoryCheck, core_task)
 
 
 @make_blocking
@@ -180,11 +178,11 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
         "monthly": keep_monthly,
     }
     rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-    within = convert_timeout_to_seconds("keep_within", keep_within) if keep_within else 0
+    within = to_seconds("keep_within", keep_within) if keep_within else 0
     rules["within_seconds"] = min(int(within), _MAX_AGE_SECONDS)
     identities = read_identities(identity)
-    core_task = _core.prune_backups(convert_snapshot_path(path), rules, identities=identities, dry_run=dry_run)
-    return make_model_task(PruneReport, core_task)
+    core_task = _core.prune_backups(core_path(path), rules, identities=identities, dry_run=dry_run)
+    return model_task(PruneReport, core_task)
 
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
@@ -238,14 +236,14 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.record_changes(
-        convert_snapshot_path(path),
+        core_path(path),
         access=access,
-        stall_timeout=convert_timeout_to_seconds("stall_timeout", stall_timeout),
+        stall_timeout=to_seconds("stall_timeout", stall_timeout),
         max_rate=None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64),
-        recipients=convert_to_string_list(recipients),
+        recipients=to_list(recipients),
         allow_other_cluster=allow_other_cluster,
-        max_delay=convert_timeout_to_seconds("max_delay", max_delay),
-        backup_interval=convert_timeout_to_seconds("backup_every", backup_every),
+        max_delay=to_seconds("max_delay", max_delay),
+        backup_interval=to_seconds("backup_every", backup_every),
     )
     handlers = {"started": on_start, "notice": on_notice}
     return StartableTask(
@@ -253,16 +251,16 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     )
 
 
-def make_background_recorder(
+def as_context(
     record: Callable[Concatenate[str, P], None],
 ) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
 
     @wraps(record)
     def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        from dcos_etcd._calls.background import run_task_in_background  # noqa: PLC0415 - the command line starts faster
+        from dcos_etcd._calls.background import in_background  # noqa: PLC0415 - the command line starts faster
 
-        return run_task_in_background(get_task_creator(record)(path, *args, **kwargs))
+        return in_background(task_factory(record)(path, *args, **kwargs))
 
     # Copy the signature of `record`, so that the documentation shows its arguments.
     signature = inspect.signature(record).replace(return_annotation="AbstractContextManager[None]")
@@ -283,7 +281,7 @@ A restored cluster uses old revisions again. `revision` selects the newest histo
 history has it too, the report has a warning with the value of `at` that selects the other one.
 """
 
-RECORD_IN_BACKGROUND_DOCUMENTATION = """Record all changes of a cluster during a `with` block, for example in a test.
+BACKGROUND_DOC = """Record all changes of a cluster during a `with` block, for example in a test.
 
 The arguments are those of `record`. The block begins as soon as changes are recorded. At its end, the last
 changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
@@ -306,19 +304,17 @@ class Repository(RepositoryPath):
 
     __slots__ = ()
 
-    backup: Final = make_repository_method(api.backup, BACKUP_DOCUMENTATION)
-    record: Final = make_repository_method(record_changes_and_back_up_regularly)
-    list: Final = make_repository_method(list_backups)
-    prune: Final = make_repository_method(prune_backups)
-    check: Final = make_repository_method(check_backups)
-    drill: Final = make_repository_method(drill_backup_and_store_result)
-    restore: Final = make_repository_method(api.restore, RESTORE_DOCUMENTATION)
-    open: Final = make_repository_method(
+    backup: Final = as_method(api.backup, BACKUP_DOCUMENTATION)
+    record: Final = as_method(record_changes_and_back_up_regularly)
+    list: Final = as_method(list_backups)
+    prune: Final = as_method(prune_backups)
+    check: Final = as_method(check_backups)
+    drill: Final = as_method(drill_backup_and_store_result)
+    restore: Final = as_method(api.restore, RESTORE_DOCUMENTATION)
+    open: Final = as_method(
         reader.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
-    record_in_background: Final = make_repository_method(
-        make_background_recorder(record_changes_and_back_up_regularly), RECORD_IN_BACKGROUND_DOCUMENTATION
-    )
+    record_in_background: Final = as_method(as_context(record_changes_and_back_up_regularly), BACKGROUND_DOC)
 
     # Released names, which programs may still use.
     archive: Final = record

@@ -13,8 +13,8 @@ import pytest
 
 from dcos_etcd import display, models
 from dcos_etcd._output.formats import dump_json, format_size, to_json_value
-from dcos_etcd._output.text import format_blocks_as_text
-from dcos_etcd.cli._diagnostic import build_diagnosis_json
+from dcos_etcd._output.text import format_blocks
+from dcos_etcd.cli._diagnostic import diagnosis_json
 from dcos_etcd.models import (
     BackupManifest,
     BackupReport,
@@ -123,7 +123,7 @@ def test_type_hints_of_all_models_can_be_resolved() -> None:
 
 
 def test_diagnosis_json_begins_like_the_member_list_of_etcdctl() -> None:
-    text = dump_json(build_diagnosis_json(build_model(Diagnosis, sample_reports.DIAGNOSIS)))
+    text = dump_json(diagnosis_json(build_model(Diagnosis, sample_reports.DIAGNOSIS)))
 
     assert text.startswith(
         '{"header":{"cluster_id":8728544135174399746,"member_id":18446744073709551615,"raft_term":2},'
@@ -141,8 +141,8 @@ def test_diagnosis_json_begins_like_the_member_list_of_etcdctl() -> None:
 def test_the_status_table_has_the_columns_of_etcdutl() -> None:
     status = SnapshotStatus(hash=0xA3B1DDFF, revision=2, total_key=7, total_size=20480, version="")
 
-    assert display.format_status_cells(status) == ("a3b1ddff", "2", "7", "20 kB", "")
-    assert format_blocks_as_text(status._build_printable_report().blocks) == (
+    assert display.status_cells(status) == ("a3b1ddff", "2", "7", "20 kB", "")
+    assert format_blocks(status._printable().blocks) == (
         "+----------+----------+------------+------------+-----------------+\n"
         "|   HASH   | REVISION | TOTAL KEYS | TOTAL SIZE | STORAGE VERSION |\n"
         "+----------+----------+------------+------------+-----------------+\n"

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from dcos_etcd import cli, models
-from dcos_etcd._output.html import format_html_page
-from dcos_etcd._output.text import format_blocks_as_text
+from dcos_etcd._output.html import html_page
+from dcos_etcd._output.text import format_blocks
 from dcos_etcd.models import KeyWithValueSize
 from support import browser
 from support.fake_api import replace_api_function
@@ -58,12 +58,12 @@ class Page(HTMLParser):
 
 def parse_page(report: Any) -> Page:
     """Build the HTML page of a report and parse it."""
-    return Page(format_html_page(report._build_printable_report(), generated_by=FOOTER))
+    return Page(html_page(report._printable(), generated_by=FOOTER))
 
 
 def split_text_output(report: Any) -> list[str]:
     """Return the words of the text output, without table borders and step numbers, to compare them with the page."""
-    text = format_blocks_as_text(report._build_printable_report().get_blocks_including_warnings())
+    text = format_blocks(report._printable().all_blocks())
     text = re.sub(r"^\+[-+]+\+$", "", text, flags=re.MULTILINE)
     text = re.sub("[\udc80-\udcff]", lambda byte: f"\\x{ord(byte[0]) - 0xDC00:02x}", text)
     return [word for word in text.replace("| ", " ").replace(" |", " ").split() if word != "|"]
@@ -103,7 +103,7 @@ def test_the_styles_of_a_notebook_fragment_affect_only_the_fragment(report: Any)
 
 
 def test_pages_contain_no_control_characters() -> None:
-    html = format_html_page(STATS._build_printable_report(), generated_by=FOOTER)
+    html = html_page(STATS._printable(), generated_by=FOOTER)
 
     assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]", html)
     assert "\\u202eelbadaer\\u2066\\u2028" in html
@@ -119,7 +119,7 @@ def test_long_tables_are_shortened_only_in_notebooks() -> None:
 
     assert "and 30 more" in long._repr_html_()
     assert "key-50" not in long._repr_html_()
-    assert "key-79" in format_html_page(long._build_printable_report(), generated_by=FOOTER)
+    assert "key-79" in html_page(long._printable(), generated_by=FOOTER)
 
 
 def test_only_reports_have_a_notebook_display() -> None:
@@ -184,7 +184,7 @@ def test_an_error_names_the_directory_that_does_not_exist(
 
 def test_a_browser_shows_html_in_names_as_text(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
-    page.write_text(format_html_page(STATS._build_printable_report(), generated_by=FOOTER), encoding="utf-8")
+    page.write_text(html_page(STATS._printable(), generated_by=FOOTER), encoding="utf-8")
 
     seen = browser.open_page(page)
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from dcos_etcd._calls.progress import open_progress_callback
+from dcos_etcd._calls.progress import open_progress
 from dcos_etcd.models import Progress
 
 
@@ -18,14 +18,14 @@ class Terminal(io.StringIO):
 
 @pytest.mark.parametrize("progress", [None, False])
 def test_without_progress_there_is_no_callback(progress: bool | None) -> None:  # noqa: FBT001
-    with open_progress_callback(progress) as callback:
+    with open_progress(progress) as callback:
         assert callback is None
 
 
 def test_a_function_is_called_with_progress_events() -> None:
     events: list[Progress] = []
 
-    with open_progress_callback(events.append) as callback:
+    with open_progress(events.append) as callback:
         assert callback is not None
         callback("read", 1, None)
         callback("read", 2, 2)
@@ -45,18 +45,18 @@ def replace_stderr_with_terminal(monkeypatch: pytest.MonkeyPatch) -> Terminal:
 def test_no_bar_is_drawn_without_a_terminal(monkeypatch: pytest.MonkeyPatch, stderr: io.StringIO | None) -> None:
     monkeypatch.setattr("sys.stderr", stderr)
 
-    with open_progress_callback(True) as callback:
+    with open_progress(True) as callback:
         assert callback is None
 
 
 def test_a_bar_is_drawn_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = replace_stderr_with_terminal(monkeypatch)
 
-    with open_progress_callback(True) as callback:
+    with open_progress(True) as callback:
         assert callback is not None
         callback("receive", 0, 1000)
         assert not terminal.getvalue(), "fast calls show no progress"
-        monkeypatch.setattr("dcos_etcd._calls.progress._SECONDS_WITHOUT_PROGRESS_LINE", 0)
+        monkeypatch.setattr("dcos_etcd._calls.progress._DELAY_SECONDS", 0)
         callback("receive", 500, 1000)
         callback("check", 1000, 1000)
 

@@ -34,7 +34,7 @@ def test_iterator_rejects_a_nested_next_and_loses_no_item() -> None:
         errors.append(str(caught.value))
         return batches.pop(0) if batches else []
 
-    items: Iterator[int] = reader._yield_items_of_batches(next_batch)
+    items: Iterator[int] = reader._flatten(next_batch)
 
     assert list(items) == [1, 2, 3]
     assert len(errors) == 3

@@ -8,7 +8,7 @@ import pytest
 
 from dcos_etcd import cli
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import collect_connection_arguments
+from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.models import Tls
 from support.command_line import run
@@ -18,7 +18,7 @@ from support.fake_api import FakeApiFunction
 def parse_cluster_flags(arguments: list[str], **environment: str) -> dict[str, Any]:
     parser = argparse.ArgumentParser()
     _flags.add_cluster_flags(parser)
-    return collect_connection_arguments(parser.parse_args(arguments), environment)
+    return read_connection(parser.parse_args(arguments), environment)
 
 
 def test_defaults_match_etcdctl() -> None:

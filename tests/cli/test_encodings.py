@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, escape_to_one_line
+from dcos_etcd._output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd.testing import make_snapshot
 
 KEYS: dict[str | bytes, str | bytes] = {
@@ -65,7 +65,7 @@ def test_json_escapes_all_characters_that_tables_escape() -> None:
     for letter in map(chr, range(0x10000)):
         written = dump_json(letter)
         assert json.loads(written) == letter
-        if letter != escape_to_one_line(letter):
+        if letter != escape_line(letter):
             assert letter not in written
 
 
@@ -74,14 +74,14 @@ def test_different_keys_are_escaped_differently() -> None:
     texts = {"".join(some) for count in range(5) for some in itertools.product(pieces, repeat=count)}
     keys = [text.encode() for text in texts] + [b"\xff", b"\xff\\", b"k\xff"]
 
-    assert len({escape_as_text_or_base64(key) for key in keys}) == len(keys)
-    assert all(escape_as_text_or_base64(key).isprintable() for key in keys)
-    assert [escape_as_text_or_base64(key) for key in (b"k\x1b", b"k\\x1b", b"\\\x1b")] == [
+    assert len({escape_bytes(key) for key in keys}) == len(keys)
+    assert all(escape_bytes(key).isprintable() for key in keys)
+    assert [escape_bytes(key) for key in (b"k\x1b", b"k\\x1b", b"\\\x1b")] == [
         "k\\x1b",
         "k\\\\x1b",
         "\\\\\\x1b",
     ]
-    assert [escape_as_text_or_base64(key) for key in (b"\xff", b"base64:/w==")] == [
+    assert [escape_bytes(key) for key in (b"\xff", b"base64:/w==")] == [
         "base64:/w==",
         "base64:YmFzZTY0Oi93PT0=",
     ]
@@ -89,4 +89,4 @@ def test_different_keys_are_escaped_differently() -> None:
 
 @pytest.mark.parametrize("key", ["/calico/ready", "a b", "C:\\dir", "^\\d+$", "\\", "\u65e5", "x-base64:", "k\\x1"])
 def test_printable_keys_are_not_escaped(key: str) -> None:
-    assert escape_as_text_or_base64(key.encode()) == key
+    assert escape_bytes(key.encode()) == key

@@ -99,7 +99,7 @@ def test_put_back_asks_for_confirmation_if_stdout_is_closed(
     monkeypatch.setattr("sys.stdin", io.StringIO("yes\n"))
     monkeypatch.setattr("sys.stdout", None)
 
-    assert _put_back._ask_for_confirmation(3)
+    assert _put_back._confirm(3)
     assert capsys.readouterr().err == "\nMake 3 changes? [y/N] "
 
 

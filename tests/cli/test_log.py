@@ -58,7 +58,7 @@ def test_a_record_removes_the_progress_line(snapshot):
         import sys
         from dcos_etcd import cli
         from dcos_etcd._calls import progress
-        progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+        progress._DELAY_SECONDS = 0
         sys.exit(cli.main(sys.argv[1:]))
     """
     status, output = run_python(code, "verify", "-v", str(snapshot))

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from dcos_etcd._output.printable import FieldList
-from dcos_etcd._output.text import format_blocks_as_text
+from dcos_etcd._output.text import format_blocks
 from dcos_etcd.cli import _report
 from dcos_etcd.testing import make_snapshot
 from support import terminal
@@ -22,7 +22,7 @@ import sys
 from support.sample_models import REPORTS
 from dcos_etcd.cli import _report
 sys.stdout.reconfigure(errors='surrogateescape')
-_report.print_report_unless_quiet(REPORTS[sys.argv[1]]._build_printable_report())
+_report.print_report(REPORTS[sys.argv[1]]._printable())
 """
 
 DIAGNOSTIC = """
@@ -36,14 +36,14 @@ sys.exit(cli.main(["diagnostic", *sys.argv[1:]]))
 
 @pytest.mark.parametrize("name", [name for name in REPORTS if name != "hostile path"])
 def test_reports_fit_80_columns_without_losing_text(name: str) -> None:
-    blocks = REPORTS[name]._build_printable_report().blocks
+    blocks = REPORTS[name]._printable().blocks
 
-    plain = terminal.remove_styles(format_blocks_as_text(blocks, terminal.COLUMNS))
+    plain = terminal.remove_styles(format_blocks(blocks, terminal.COLUMNS))
 
     assert max(map(len, plain.splitlines())) <= terminal.COLUMNS
     assert {letter for letter in plain if not letter.isprintable()} <= {"\n"}
     # Long text is wrapped, and no word is lost.
-    words = format_blocks_as_text(blocks).replace("+", " ").replace("|", " ").split()
+    words = format_blocks(blocks).replace("+", " ").replace("|", " ").split()
     assert [word for word in words if word not in "".join(plain.split()) and set(word) != {"-"}] == []
 
 
@@ -60,7 +60,7 @@ def test_lists_of_urls_are_wrapped_after_a_comma() -> None:
     long_url = f"https://{'a' * 90}.example.org:2379"
     fields = FieldList([("client urls", ",".join(urls)), ("peer url", long_url)])
 
-    lines = format_blocks_as_text([fields], terminal.COLUMNS).splitlines()
+    lines = format_blocks([fields], terminal.COLUMNS).splitlines()
 
     assert [line.split()[-1] for line in lines] == [f"{urls[0]},", f"{urls[1]},", urls[2], long_url]
 
@@ -70,7 +70,7 @@ def test_list_prints_one_line_for_each_backup() -> None:
     backup = dataclasses.replace(backup, name="20261217T060000Z-r1234567890-4f2a9c", problem="not-restorable")
     report = dataclasses.replace(REPORTS["backups"], snapshots=(backup, backup))
 
-    lines = format_blocks_as_text(report._build_printable_report().blocks, terminal.COLUMNS).splitlines()
+    lines = format_blocks(report._printable().blocks, terminal.COLUMNS).splitlines()
 
     assert lines[0].split() == ["NAME", "AGE", "SIZE", "NOTES"]
     assert sum(line.startswith(backup.name) for line in lines) == 2
@@ -82,7 +82,7 @@ def test_prune_wraps_the_rules_and_not_the_names_of_backups() -> None:
     decision = dataclasses.replace(plan.decisions[0], keep=("newest", "last", "hourly", "daily", "weekly", "monthly"))
     report = dataclasses.replace(plan, decisions=(decision,))
 
-    lines = format_blocks_as_text(report._build_printable_report().blocks, terminal.COLUMNS).splitlines()
+    lines = format_blocks(report._printable().blocks, terminal.COLUMNS).splitlines()
 
     assert [line.split()[-1] for line in lines[:3]] == ["BY", "weekly,", "monthly"]
     assert decision.backup.name in lines[1].split()
@@ -101,7 +101,7 @@ def test_critical_findings_are_red_or_bold_with_no_color() -> None:
 def test_dumb_terminal_gets_plain_text() -> None:
     assert (
         terminal.run_python(SHOW, "diagnosis", TERM="dumb")[1]
-        == format_blocks_as_text(REPORTS["diagnosis"]._build_printable_report().blocks) + "\n"
+        == format_blocks(REPORTS["diagnosis"]._printable().blocks) + "\n"
     )
 
 
@@ -111,9 +111,9 @@ def test_pipe_gets_plain_text_despite_force_color(
     for variable in ("FORCE_COLOR", "CLICOLOR_FORCE", "TTY_COMPATIBLE"):
         monkeypatch.setenv(variable, "1")
 
-    _report.print_report_unless_quiet(STATS._build_printable_report())
+    _report.print_report(STATS._printable())
 
-    assert capsys.readouterr().out == format_blocks_as_text(STATS._build_printable_report().blocks) + "\n"
+    assert capsys.readouterr().out == format_blocks(STATS._printable().blocks) + "\n"
 
 
 def test_json_is_the_same_on_a_terminal_and_in_a_pipe() -> None:
@@ -133,7 +133,7 @@ DIFF = """
 import sys
 from dcos_etcd import cli
 from dcos_etcd._calls import progress
-progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
+progress._DELAY_SECONDS = 0
 sys.exit(cli.main(["diff", *sys.argv[1:]]))
 """
 
@@ -166,9 +166,9 @@ def test_long_values_are_shortened_on_a_terminal(tmp_path: Path) -> None:
 
 FAIL = """
 from dcos_etcd._calls import progress
-from dcos_etcd._calls.progress import open_progress_callback
-progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
-with open_progress_callback(True) as callback:
+from dcos_etcd._calls.progress import open_progress
+progress._DELAY_SECONDS = 0
+with open_progress(True) as callback:
     callback("receive", 500, 1000)
     raise RuntimeError("the disk is full")
 """
@@ -187,8 +187,8 @@ def test_a_dumb_terminal_shows_no_progress() -> None:
 
 REPORT_AFTER_THE_END = """
 from dcos_etcd._calls import progress
-progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
-with progress.open_progress_callback(True) as callback:
+progress._DELAY_SECONDS = 0
+with progress.open_progress(True) as callback:
     pass
 callback("read", 500, 1000)
 """

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd.cli._flags import normalize_boolean_flags, parse_duration_to_seconds
+from dcos_etcd.cli._flags import normalize_bools, parse_duration
 from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._parser import build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
@@ -149,10 +149,10 @@ def test_parses_durations_like_go() -> None:
         *(("5s", 5.0), ("1m30s", 90.0), ("500ms", 0.5), ("1.5s", 1.5), (".5s", 0.5), ("1h", 3600.0), ("2h45m", 9900.0)),
         *(("100us", 1e-4), ("100\u00b5s", 1e-4), ("100\u03bcs", 1e-4), ("10ns", 1e-8), ("7d", 604_800.0)),
     ):
-        assert parse_duration_to_seconds(text) == pytest.approx(seconds)
+        assert parse_duration(text) == pytest.approx(seconds)
     for text in ("", "5", "s", "5 s", "5S", "-5s", "1s5", "1w", "five", "0s", "1e3s", "\u0665s"):
         with pytest.raises(argparse.ArgumentTypeError):
-            parse_duration_to_seconds(text)
+            parse_duration(text)
 
 
 @pytest.mark.parametrize(
@@ -167,7 +167,7 @@ def test_parses_durations_like_go() -> None:
     ],
 )
 def test_boolean_flags_accept_true_and_false(given: list[str], normalized: list[str]) -> None:
-    assert normalize_boolean_flags(given, build_command_parser("restore")) == normalized
+    assert normalize_bools(given, build_command_parser("restore")) == normalized
 
 
 def test_all_flags_without_value_accept_true_and_false() -> None:
@@ -181,8 +181,8 @@ def test_all_flags_without_value_accept_true_and_false() -> None:
     }
     assert {("restore", "--compact"), ("put-back", "--yes"), ("get", "--history")} <= bare
     for command, option in bare:
-        assert normalize_boolean_flags([f"{option}=true"], parsers[command]) == [option]
-        assert normalize_boolean_flags([f"{option}=false"], parsers[command]) == []
+        assert normalize_bools([f"{option}=true"], parsers[command]) == [option]
+        assert normalize_bools([f"{option}=false"], parsers[command]) == []
 
 
 @pytest.mark.parametrize("arguments", ["-w json status {}", "status {} --write-out=json", "--write-out json status {}"])

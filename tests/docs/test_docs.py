@@ -136,9 +136,9 @@ def test_every_alarm_is_listed() -> None:
 @pytest.mark.parametrize(
     ("heading", "parse"),
     [
-        ("Times", _flags.parse_time_or_age),
-        ("Durations", _flags.parse_duration_to_seconds),
-        ("Sizes and rates", _flags.parse_bytes_per_second),
+        ("Times", _flags.parse_time),
+        ("Durations", _flags.parse_duration),
+        ("Sizes and rates", _flags.parse_rate),
     ],
 )
 def test_listed_forms_are_accepted(heading: str, parse: Callable[[str], object]) -> None:

@@ -105,8 +105,8 @@ def test_a_traceback_shows_the_users_line_the_message_and_a_hint(kernel: Kernel)
 
 PROGRESS = """
 from dcos_etcd._calls import progress
-progress._SECONDS_WITHOUT_PROGRESS_LINE = 0
-with progress.open_progress_callback(True) as callback:
+progress._DELAY_SECONDS = 0
+with progress.open_progress(True) as callback:
     callback("receive", 250, 1000)
     callback("receive", 1000, 1000)
     callback("check", 10, None)

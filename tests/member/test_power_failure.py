@@ -47,7 +47,7 @@ def diagnose_files(member: Member, tmp_path: Path) -> dict[str, Finding]:
     """Returns the findings of the DC/OS diagnosis for a data directory, by id."""
     machine = FakeMaster(tmp_path / "root")
     machine.data_dir.symlink_to(member.data_dir)
-    _, findings = _diagnostic._diagnose_silent_local_etcd(
+    _, findings = _diagnostic._diagnose_local(
         _local_master.read_local_master(machine.root), (), other_masters_have_quorum=False
     )
     return {finding.id: finding for finding in findings if finding.id.startswith("data-dir")}

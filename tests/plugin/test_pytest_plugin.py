@@ -14,7 +14,7 @@ import trustme  # noqa: F401 - see below
 
 # pytester unloads modules that are first imported in its runs. These two can't be imported twice, so import them here.
 import dcos_etcd._core  # noqa: F401
-from dcos_etcd._servers.binaries import list_default_release_dirs
+from dcos_etcd._servers.binaries import release_dirs
 from dcos_etcd.testing import EtcdBinaries
 from support.command_line import run_program
 from support.etcd_releases import create_fake_releases
@@ -27,7 +27,7 @@ Suite: TypeAlias = pytest.Pytester
 
 PYTEST_OPTIONS = ("-p", "no:cacheprovider", "-p", "no:hypothesispytest", "-W", "error", "--strict-markers")
 
-ETCD_DIRECTORIES = os.pathsep.join(map(str, list_default_release_dirs()))
+ETCD_DIRECTORIES = os.pathsep.join(map(str, release_dirs()))
 """The directories with etcd releases, for test runs with another home directory."""
 
 

@@ -22,7 +22,7 @@ import dcos_etcd
 from dcos_etcd import _core
 from dcos_etcd._drill import verdict
 from dcos_etcd.drilling import (
-    delete_directories_of_killed_drills,
+    delete_leftovers,
     drill_backup_and_store_result,
 )
 from dcos_etcd.testing import Cluster, Member, ServerExitedError, make_snapshot
@@ -111,7 +111,7 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
         """Replaces the start of servers without data, which `test_repository.py` tests."""
 
     monkeypatch.setattr(Cluster, "start", damage_and_start)
-    monkeypatch.setattr(verdict, "_fail_unless_empty_cluster_starts", skip_start_of_empty_cluster)
+    monkeypatch.setattr(verdict, "_check_machine", skip_start_of_empty_cluster)
     monkeypatch.setattr(verdict, "_SERVER_ATTEMPTS", 1)
 
     def find_failure(damage: Damage) -> str | None:
@@ -239,7 +239,7 @@ def test_deletes_directories_of_killed_tests(tmp_path: Path, monkeypatch: pytest
     for directory in (old, other):
         os.utime(directory, (0, 0))
 
-    delete_directories_of_killed_drills()
+    delete_leftovers()
 
     assert sorted(tmp_path.iterdir()) == [running, other]
 

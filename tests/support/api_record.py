@@ -11,7 +11,7 @@ import dcos_etcd
 from dcos.fake_master.master import FakeMaster
 from dcos_etcd import _compat, pytest_plugin
 from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser, build_parser_for_flags_before_command
+from dcos_etcd.cli._parser import build_command_parser, build_global_parser
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.gateway import connect, delete_op
@@ -72,7 +72,7 @@ def list_parameters(path, function):
 
 def list_flags():
     """Yields the commands with their flags, and what the pytest plugin offers."""
-    parsers = {"*": build_parser_for_flags_before_command()} | {name: build_command_parser(name) for name in COMMANDS}
+    parsers = {"*": build_global_parser()} | {name: build_command_parser(name) for name in COMMANDS}
     parsers |= {alias: parsers[name] for alias, name in _compat.COMMANDS.items()}
     for command, parser in parsers.items():
         yield from (f"flag {command} {flag}" for flag in parser._option_string_actions)

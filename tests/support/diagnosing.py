@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 
 import dcos_etcd
 from dcos_etcd import Diagnosis, Finding, _core
-from dcos_etcd._calls.tasks import run_core_task_without_progress
+from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import Cluster
 from support.paths import ROOT
@@ -106,9 +106,7 @@ class Scenarios(Generic[T]):
 
 
 def inspect_data_dir(data_dir: Path) -> DataDirInspection:
-    return run_core_task_without_progress(
-        DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=True)
-    )
+    return run_quietly(DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=True))
 
 
 def list_core_finding_ids() -> set[str]:

@@ -38,14 +38,14 @@ class ClusterAccess:
         dial_timeout: float | timedelta,
         command_timeout: float | timedelta,
     ) -> None:
-        self.endpoints = convert_to_string_list(endpoints)
-        self.tls = _expand_tls_paths(tls)
+        self.endpoints = to_list(endpoints)
+        self.tls = _expand_tls(tls)
         self.user = user
-        self.dial_timeout = convert_timeout_to_seconds("dial_timeout", dial_timeout)
-        self.command_timeout = convert_timeout_to_seconds("command_timeout", command_timeout)
+        self.dial_timeout = to_seconds("dial_timeout", dial_timeout)
+        self.command_timeout = to_seconds("command_timeout", command_timeout)
 
 
-def _expand_tls_paths(tls: Tls | None) -> Tls | None:
+def _expand_tls(tls: Tls | None) -> Tls | None:
     if tls is None:
         return None
     if not isinstance(tls, Tls):
@@ -54,7 +54,7 @@ def _expand_tls_paths(tls: Tls | None) -> Tls | None:
     return replace(tls, cacert=cacert, cert=cert, key=key)
 
 
-def convert_snapshot_path(path_or_url: StrPath) -> str:
+def core_path(path_or_url: StrPath) -> str:
     """Convert the path or URL of a snapshot or repository to the text that a task of the core parses."""
     return expand_path(path_or_url)
 
@@ -70,25 +70,25 @@ def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identit
     return _core.read_identities([os.path.expanduser(path) for path in paths])  # noqa: PTH111 - keeps the spelling
 
 
-def get_local_path(path_or_url: StrPath) -> Path | None:
+def as_local_path(path_or_url: StrPath) -> Path | None:
     """Return the path of a local snapshot, or None if the snapshot is in an object store."""
     text = resolve_path(path_or_url)
     return None if _core.is_object_url(text) else Path(text)
 
 
-def is_directory_path(path: StrPath) -> bool:
+def is_repository(path: StrPath) -> bool:
     """Return whether the commands take a path or URL as a repository."""
     return _core.is_repository(expand_path(path))
 
 
-def convert_to_string_list(comma_separated_text_or_items: str | Iterable[str]) -> list[str]:
+def to_list(items: str | Iterable[str]) -> list[str]:
     """Split text at its commas, or return the items of an iterable as a list."""
-    if isinstance(comma_separated_text_or_items, str):
-        return [part for part in map(str.strip, comma_separated_text_or_items.split(",")) if part]
-    return list(comma_separated_text_or_items)
+    if isinstance(items, str):
+        return [part for part in map(str.strip, items.split(",")) if part]
+    return list(items)
 
 
-def convert_timeout_to_seconds(argument_name: str, timeout: float | timedelta) -> float:
+def to_seconds(argument_name: str, timeout: float | timedelta) -> float:
     """Return a timeout in seconds, or raise `InvalidArgumentError` with the name of the argument."""
     seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
     if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):

@@ -15,14 +15,14 @@ class _TaskThread:
 
     Attributes:
         error: The exception with which the task has ended, or `None`.
-        has_started_or_ended: Set when the task sends the event `started`, and when the task ends.
+        settled: Set when the task sends the event `started`, and when the task ends.
     """
 
     def __init__(self, task: StartableTask[None]) -> None:
         self.error: BaseException | None = None
-        self.has_started_or_ended = threading.Event()
+        self.settled = threading.Event()
         self._on_start = task.handlers["started"]
-        self._task = replace(task, handlers={**task.handlers, "started": self._handle_start})
+        self._task = replace(task, handlers={**task.handlers, "started": self._note_start})
         # If the `with` block never ends, an `atexit` handler stops the thread. It must be a daemon thread, because
         # Python waits for all other threads before it calls `atexit` handlers.
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -35,12 +35,12 @@ class _TaskThread:
         except BaseException as error:  # noqa: BLE001 - the `with` block raises it
             self.error = error
         finally:
-            self.has_started_or_ended.set()
+            self.settled.set()
 
-    def _handle_start(self) -> None:
+    def _note_start(self) -> None:
         if self._on_start is not None:
             self._on_start()
-        self.has_started_or_ended.set()
+        self.settled.set()
 
     def stop(self) -> None:
         """Cancel the task, and wait until it has ended."""
@@ -57,7 +57,7 @@ class _TaskThread:
 
 
 @contextmanager
-def run_task_in_background(task: StartableTask[None]) -> Generator[None]:
+def in_background(task: StartableTask[None]) -> Generator[None]:
     """Run a task on another thread during a `with` block.
 
     The block begins after the task has sent the event `started`. Leaving the block cancels the task, and raises the
@@ -65,7 +65,7 @@ def run_task_in_background(task: StartableTask[None]) -> Generator[None]:
     """
     thread = _TaskThread(task)
     try:
-        thread.has_started_or_ended.wait()
+        thread.settled.wait()
         if thread.error is None:
             yield
     except BaseException as error:

@@ -44,12 +44,12 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
     if not isinstance(at, datetime):
         raise InvalidArgumentError(f'at{suffix}: {at!r} is neither a datetime nor "now"')
     try:
-        return Moment(max(0, int(at.timestamp())), number, _describe_missing_zone(at))
+        return Moment(max(0, int(at.timestamp())), number, _zone_notes(at))
     except (OverflowError, ValueError):
         raise InvalidArgumentError(f"at{suffix}: {at} is out of range") from None
 
 
-def _describe_missing_zone(time: datetime) -> tuple[str, ...]:
+def _zone_notes(time: datetime) -> tuple[str, ...]:
     """Say how a time without a zone was read: as UTC on the command line, and as local time in Python."""
     is_utc = isinstance(time, AssumedUtc)
     if time.utcoffset() is not None and not is_utc:

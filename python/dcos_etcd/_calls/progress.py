@@ -25,13 +25,13 @@ _LABELS = {"receive": "receiving", "read": "reading", "check": "checking", "writ
 _BAR_LENGTH = 20
 # The progress line appears only after this number of seconds. Most calls are faster, and a line that disappears at once
 # would only distract.
-_SECONDS_WITHOUT_PROGRESS_LINE = 0.5
+_DELAY_SECONDS = 0.5
 
 _has_line = False
 
 
 @contextmanager
-def open_progress_callback(progress: ProgressArgument) -> Generator[CoreCallback | None]:
+def open_progress(progress: ProgressArgument) -> Generator[CoreCallback | None]:
     """Yield the callback for the Rust core, or `None` if the progress is not shown or reported.
 
     A progress line is shown only in a notebook, or if stderr is a terminal. It is removed at the end.
@@ -39,8 +39,8 @@ def open_progress_callback(progress: ProgressArgument) -> Generator[CoreCallback
     if progress is None or progress is False:
         yield None
     elif progress is True:
-        with _open_progress_line_if_possible() as show_text:
-            yield None if show_text is None else _make_progress_line_callback(show_text)
+        with _open_line() as show_text:
+            yield None if show_text is None else _line_callback(show_text)
     elif inspect.iscoroutinefunction(progress):
         raise InvalidArgumentError("progress: a coroutine function can't be used; pass a plain function")
     elif not callable(progress):
@@ -50,7 +50,7 @@ def open_progress_callback(progress: ProgressArgument) -> Generator[CoreCallback
 
 
 @contextmanager
-def _open_progress_line_if_possible() -> Generator[Callable[[str], object] | None]:
+def _open_line() -> Generator[Callable[[str], object] | None]:
     """Yield a function that replaces the text of a line in a notebook or terminal, or `None` if there is neither."""
     ipython: Any = sys.modules.get("IPython")
     shell = ipython.get_ipython() if ipython else None
@@ -68,7 +68,7 @@ def _open_progress_line_if_possible() -> Generator[Callable[[str], object] | Non
         def show_text(text: str) -> None:
             # `diff` removes the line before its work ends, to print the differences.
             if not is_removed:
-                _replace_stderr_line(text)
+                _redraw(text)
 
         try:
             yield show_text
@@ -82,10 +82,10 @@ def _open_progress_line_if_possible() -> Generator[Callable[[str], object] | Non
 def clear_progress_line() -> None:
     """Remove the progress line from the terminal, so that other text can follow. The next progress shows it again."""
     if _has_line:
-        _replace_stderr_line("")
+        _redraw("")
 
 
-def _replace_stderr_line(text: str) -> None:
+def _redraw(text: str) -> None:
     global _has_line  # noqa: PLW0603 - a process has one stderr
     _has_line = bool(text)
     shortened = text[: shutil.get_terminal_size().columns - 1]
@@ -95,20 +95,20 @@ def _replace_stderr_line(text: str) -> None:
         sys.stderr.flush()
 
 
-def _make_progress_line_callback(show_text: Callable[[str], object]) -> CoreCallback:
+def _line_callback(show_text: Callable[[str], object]) -> CoreCallback:
     start_times: dict[str, float] = {}
 
     def show_progress(stage: Stage, done_bytes: int, total_bytes: int | None) -> None:
         now = time.monotonic()
         elapsed_seconds = now - start_times.setdefault(stage, now)
-        if now - min(start_times.values()) < _SECONDS_WITHOUT_PROGRESS_LINE:
+        if now - min(start_times.values()) < _DELAY_SECONDS:
             return
-        show_text(f"{_LABELS.get(stage, stage)} {_format_progress_bar(done_bytes, total_bytes, elapsed_seconds)}")
+        show_text(f"{_LABELS.get(stage, stage)} {_format_bar(done_bytes, total_bytes, elapsed_seconds)}")
 
     return show_progress
 
 
-def _format_progress_bar(done_bytes: int, total_bytes: int | None, elapsed_seconds: float) -> str:
+def _format_bar(done_bytes: int, total_bytes: int | None, elapsed_seconds: float) -> str:
     """Format the progress as a bar with the size, the speed and the remaining time, as far as they are known."""
     bytes_per_second = done_bytes / elapsed_seconds if elapsed_seconds else 0.0
     speed = f", {format_size(int(bytes_per_second))}/s" if bytes_per_second else ""

@@ -16,7 +16,7 @@ from typing import Any, Generic, ParamSpec, TypeVar
 from dcos_etcd import _compat, _core
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
-from dcos_etcd._calls.progress import open_progress_callback
+from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._notes import add_note, warn_caller
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
@@ -49,27 +49,27 @@ class StartableTask(Generic[R]):
     ends_by_cancellation: bool = False
 
     @contextmanager
-    def open_core_event_handler(self) -> Generator[EventHandler]:
+    def open_handler(self) -> Generator[EventHandler]:
         """Yield the function that handles all events of `core_task`. At the end, the progress bar is removed."""
-        with log.forwarding() as forward_log, open_progress_callback(self.progress) as callback:
+        with log.forwarding() as forward_log, open_progress(self.progress) as callback:
             handlers: dict[str, Callable[..., object] | None] = {"progress": callback, **self.handlers}
 
-            def handle_event(event_name: str, arguments: tuple[Any, ...]) -> None:
+            def dispatch(event_name: str, arguments: tuple[Any, ...]) -> None:
                 forward_log()
                 handler = handlers.get(event_name)
                 if handler is not None:
                     handler(*arguments)
 
-            yield handle_event
+            yield dispatch
 
-    def cancel_after_error(self, error: BaseException) -> None:
+    def abort(self, error: BaseException) -> None:
         """Cancel the task and wait for its end. If it was already complete, add `completion_note` to the error."""
         if self.ends_by_cancellation:
-            self._raise_failure_after_cancellation(error)
+            self._raise_failure(error)
         if self.core_task.shut_down() and self.completion_note is not None:
             add_note(error, self.completion_note)
 
-    def _raise_failure_after_cancellation(self, cause: BaseException) -> None:
+    def _raise_failure(self, cause: BaseException) -> None:
         self.core_task.cancel()
         while self.core_task.is_running():
             # A second signal can't shorten the wait, and its exception would hide the result.
@@ -87,29 +87,27 @@ class StartableTask(Generic[R]):
 def run_task(task: StartableTask[R]) -> R:
     """Run a task, and block the calling thread until the task has ended."""
     core_task = task.core_task
-    with task.open_core_event_handler() as handle_event:
+    with task.open_handler() as dispatch:
         try:
             core_task.start(pauses=True)
             while core_task.is_running():
                 # Python runs signal handlers, for example for Ctrl-C, between two calls of `next_event`.
                 if event := core_task.next_event(wait_briefly=True):
-                    handle_event(*event)
+                    dispatch(*event)
             return task.build_result(core_task.wait())
         except BaseException as error:
-            task.cancel_after_error(error)
+            task.abort(error)
             raise
 
 
-def make_model_task(
-    model: type[R], core_task: _core.StartableTask, progress: ProgressArgument = None
-) -> StartableTask[R]:
+def model_task(model: type[R], core_task: _core.StartableTask, progress: ProgressArgument = None) -> StartableTask[R]:
     """Return a task whose result is converted to a model."""
     return StartableTask(core_task, partial(build_model, model), progress)
 
 
-def run_core_task_without_progress(result_type: type[R], core_task: _core.StartableTask) -> R:
+def run_quietly(result_type: type[R], core_task: _core.StartableTask) -> R:
     """Run a task without progress, block the calling thread, and convert the result to the given type."""
-    return run_task(make_model_task(result_type, core_task))
+    return run_task(model_task(result_type, core_task))
 
 
 def make_blocking(function: Callable[P, StartableTask[R]]) -> Callable[P, R]:
@@ -117,22 +115,22 @@ def make_blocking(function: Callable[P, StartableTask[R]]) -> Callable[P, R]:
     function = _compat.accept_old_parameters(function)
 
     @wraps(function)
-    def run_task_and_return_result(*args: P.args, **kwargs: P.kwargs) -> R:
+    def blocking(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         return run_task(function(*args, **kwargs))
 
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
     return_type = function.__annotations__["return"]
     function.__annotations__["return"] = return_type.removeprefix("StartableTask[").removesuffix("]")
-    return run_task_and_return_result
+    return blocking
 
 
-def get_task_creator(blocking_function: Callable[P, R]) -> Callable[P, StartableTask[R]]:
+def task_factory(blocking_function: Callable[P, R]) -> Callable[P, StartableTask[R]]:
     """Return the function that `make_blocking` has wrapped. It creates the task, but does not run it."""
     function: Callable[P, StartableTask[R]] = blocking_function.__wrapped__  # type: ignore[attr-defined] # set by `wraps`
     return function
 
 
-def issue_snapshot_warnings(messages: Iterable[str]) -> None:
+def issue_warnings(messages: Iterable[str]) -> None:
     for message in messages:
         warn_caller(message, SnapshotWarning)

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import api, reader
 from dcos_etcd._calls import log
-from dcos_etcd._calls.tasks import get_task_creator
+from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._drill.checks import RestoredClusterError, check_hash, check_keys, check_write
 from dcos_etcd._drill.choice import Source
-from dcos_etcd._drill.leftovers import DIRECTORY_PREFIX, delete_directories_of_killed_drills
+from dcos_etcd._drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._drill.runner import Drill
 from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
 from dcos_etcd._servers.cluster import Cluster
@@ -43,8 +43,8 @@ async def try_restore(drill: Drill, source: Source) -> int:
     """
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
-    restore = partial(get_task_creator(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
-    await drill.run_blocking_function(delete_directories_of_killed_drills)
+    restore = partial(task_factory(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
+    await drill.call(delete_leftovers)
     with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
             # The quota of the old cluster is not known, so the test has none.
@@ -55,7 +55,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
             await drill.run_task(restore(data_dir=Path(directory, "m1")))
             raise
-        stack.enter_context(_detect_machine_failure(cluster))
+        stack.enter_context(_blame_machine(cluster))
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             with log.timed("drill", f"restoring {member.name}"):
@@ -63,7 +63,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
         with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
             await drill.start_cluster(cluster)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
-        opening = get_task_creator(reader.open)(source.path, **moment)
+        opening = task_factory(reader.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(reader.Snapshot, path=str(source.path)))
         with await drill.run_task(opening) as snapshot:
             if source.backup is None:
@@ -77,7 +77,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
                     await check_write(drill, cluster)
             except EtcdError as error:
                 # If a member has exited, this raises an exception with its log.
-                await drill.run_blocking_function(cluster.wait)
+                await drill.call(cluster.wait)
                 cause = error.__cause__ or error
                 if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
                     raise RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
@@ -86,7 +86,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
 
 
 @contextmanager
-def _detect_machine_failure(cluster: Cluster) -> Generator[None]:
+def _blame_machine(cluster: Cluster) -> Generator[None]:
     """Turn a failure of the servers into `NotReadyError` if a log shows that the machine has caused it."""
     try:
         yield

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core, reader
 from dcos_etcd._calls.arguments import ClusterAccess
-from dcos_etcd._calls.tasks import get_task_creator, make_model_task
+from dcos_etcd._calls.tasks import model_task, task_factory
 from dcos_etcd._drill.runner import Drill
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.snapshots import make_snapshot
@@ -31,7 +31,7 @@ async def check_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) 
     """Raise `RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
         # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
-        comparison = get_task_creator(compare)(
+        comparison = task_factory(compare)(
             snapshot, [member.client_url], revision_b=snapshot.revision, only_keys=True, limit=0
         )
         compared = await drill.run_task(comparison)
@@ -51,13 +51,13 @@ async def check_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) 
         drill.warnings.append(f"{skipped}, because the data was compacted at its last revision")
         return
     core_task = snapshot._core.hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
-    expected = await drill.run_task(make_model_task(HashKv, core_task))
+    expected = await drill.run_task(model_task(HashKv, core_task))
     for member in cluster.members:
         access = ClusterAccess([member.client_url], None, None, _HASH_TIMEOUT, _HASH_TIMEOUT)
         # The request names the revision, because the newest revision changes as soon as a lease expires.
         request = _core.request_hash_kv(access=access, revision=snapshot.revision)
         try:
-            found = await drill.run_task(make_model_task(HashKv, request))
+            found = await drill.run_task(model_task(HashKv, request))
         except EtcdError as error:
             drill.warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
             continue
@@ -76,9 +76,9 @@ async def check_write(drill: Drill, cluster: Cluster) -> None:
     """Write a new key, and read it from each member. A cluster can return its old keys, but reject all writes."""
     key, written = f"dcos-etcd-drill-{secrets.token_hex(8)}", cluster.directory / "written.db"
     make_snapshot(written, {key: "written by a test restore"})
-    await drill.run_task(get_task_creator(put_back)(written, cluster.endpoints, prefix=key))
+    await drill.run_task(task_factory(put_back)(written, cluster.endpoints, prefix=key))
     for member in cluster.members:
-        comparison = get_task_creator(compare)(
+        comparison = task_factory(compare)(
             written, [member.client_url], prefix=key, only_keys=True, ignore_rewritten=True
         )
         if not (await drill.run_task(comparison)).equal:

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import StrPath, convert_snapshot_path, is_directory_path, read_identities
+from dcos_etcd._calls.arguments import StrPath, core_path, is_repository, read_identities
 from dcos_etcd._calls.moments import choose_moment
-from dcos_etcd._calls.tasks import StartableTask, make_model_task
+from dcos_etcd._calls.tasks import StartableTask, model_task
 from dcos_etcd._drill.runner import Drill
 from dcos_etcd._output.formats import to_json_value
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -50,17 +50,17 @@ class Source:
 
 async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
-    path, is_random = convert_snapshot_path(drill.path), drill.at == "random"
+    path, is_random = core_path(drill.path), drill.at == "random"
     if is_random and drill.revision is not None:
         raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
     moment = choose_moment(None if drill.at == "random" else drill.at, drill.revision)
     drill.warnings += moment.warnings
-    if is_directory_path(path):
+    if is_repository(path):
         identities = drill.identity = read_identities(drill.identity)
         plan = _core.plan_drill(
             path, at=moment.at, revision=moment.revision, is_random=is_random, identities=identities
         )
-        return drill.path, await drill.run_task(make_model_task(Source, plan))
+        return drill.path, await drill.run_task(model_task(Source, plan))
     if is_random:
         raise InvalidArgumentError(f"--at random needs a repository, but {drill.path} is a single file")
     at = None if moment.at is None or moment.at == _core.LATEST else datetime.fromtimestamp(moment.at, timezone.utc)
@@ -81,4 +81,4 @@ async def find_backup(drill: Drill) -> tuple[str, StoredBackup] | None:
     def convert(found: Any) -> tuple[str, StoredBackup] | None:  # noqa: ANN401 - data of the core
         return (found[0], build_model(StoredBackup, found[1])) if found else None
 
-    return await drill.run_task(StartableTask(_core.find_backup(convert_snapshot_path(drill.path)), convert))
+    return await drill.run_task(StartableTask(_core.find_backup(core_path(drill.path)), convert))

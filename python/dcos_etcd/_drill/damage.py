@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._calls.tasks import run_core_task_without_progress
+from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._drill.choice import find_backup
 from dcos_etcd._drill.runner import Drill, run_blocking
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
@@ -20,7 +20,7 @@ def shows_damage(error: Exception) -> bool:
     return isinstance(error, EtcdError) and error._is_damage
 
 
-def mark_backup_as_bad(archive: StrPath, failure: str) -> None:
+def mark_damaged(archive: StrPath, failure: str) -> None:
     """Store a failed test restore for a damaged archive.
 
     Raises:
@@ -38,4 +38,4 @@ def mark_backup_as_bad(archive: StrPath, failure: str) -> None:
     core_task = _core.add_drill_result(
         repository, backup=backup.name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
     )
-    run_core_task_without_progress(DrillResult, core_task)
+    run_quietly(DrillResult, core_task)

@@ -20,7 +20,7 @@ _MAX_TEST_SECONDS = 24 * 3600
 """The age in seconds after which the directory of a test restore counts as left over from a killed test."""
 
 
-def delete_directories_of_killed_drills() -> None:
+def delete_leftovers() -> None:
     """Delete the directories that killed test restores have left. They are large, and their keys are not encrypted."""
     for directory in Path(tempfile.gettempdir()).glob(f"{DIRECTORY_PREFIX}*"):
         with suppress(OSError):

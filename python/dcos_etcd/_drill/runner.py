@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.moments import Revision
     from dcos_etcd._servers.cluster import Cluster
 
-    TimeOrRandom: TypeAlias = datetime | Literal["now", "random"] | None
+    DrillTime: TypeAlias = datetime | Literal["now", "random"] | None
 
 R = TypeVar("R")
 
@@ -31,7 +31,7 @@ class Drill:
 
     path: StrPath
     members: int = 3
-    at: TimeOrRandom = None
+    at: DrillTime = None
     revision: Revision = None
     identity: IdentityFiles | _core.Identities = None
     progress: ProgressArgument = None
@@ -45,7 +45,7 @@ class Drill:
         """Block the thread until all members are ready."""
         cluster.start()
 
-    async def run_blocking_function(self, function: Callable[[], R]) -> R:
+    async def call(self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
         return function()
 

@@ -30,7 +30,7 @@ _SERVER_ATTEMPTS = 2
 async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
     """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
     try:
-        return await _test_until_certain(drill, source), None
+        return await _run_attempts(drill, source), None
     except (
         CorruptSnapshotError,
         MissingHashError,
@@ -43,7 +43,7 @@ async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
         if not isinstance(error, (ServerExitedError, RestoredClusterError)) and not shows_damage(error):
             raise
         if isinstance(error, ServerExitedError):
-            await _fail_unless_empty_cluster_starts(drill, source.name)
+            await _check_machine(drill, source.name)
         return source.revision or source.likely_revision, _summarize(error)
     except (CompactedError, FutureRevisionError) as error:
         if not source.is_recorded:
@@ -63,7 +63,7 @@ async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
         raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
 
 
-async def _test_until_certain(drill: Drill, source: Source) -> int:
+async def _run_attempts(drill: Drill, source: Source) -> int:
     """Call `try_restore`, and repeat it if only the servers fail. `prune` deletes what fails the test."""
     for _ in range(_SERVER_ATTEMPTS - 1):
         earlier_warnings = drill.warnings.copy()
@@ -97,7 +97,7 @@ def _summarize(error: Exception) -> str:
     return f"{first_line}: {reason}"
 
 
-async def _fail_unless_empty_cluster_starts(drill: Drill, name: str) -> None:
+async def _check_machine(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     try:
         with closing(Cluster(drill.members, binaries=find_server())) as cluster:

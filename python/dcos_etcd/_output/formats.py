@@ -21,24 +21,24 @@ _CONTROL_ESCAPES = {
 _LINE_ESCAPES = {**_CONTROL_ESCAPES, ord("\n"): "\\n", ord("\t"): "\\t"}
 
 _BASE64_PREFIX = "base64:"
-# Matches one escape in the output of `escape_to_one_line`, for example `\n` or `\x1b`, or two backslashes.
+# Matches one escape in the output of `escape_line`, for example `\n` or `\x1b`, or two backslashes.
 _ESCAPE = re.compile(r"\\(?:[\\nt]|x[0-9a-f]{2}|u[0-9a-f]{4})")
 
 # Maps model fields to the JSON keys of `etcdutl snapshot status`. All other keys are the names of the fields.
 _ETCD_JSON_KEYS = {"total_key": "totalKey", "total_size": "totalSize"}
 
 
-def escape_control_characters(multiline_text: str) -> str:
+def escape_text(multiline_text: str) -> str:
     """Escape control characters and text direction marks, except line feeds and tabs."""
     return multiline_text.translate(_CONTROL_ESCAPES)
 
 
-def escape_to_one_line(text: str) -> str:
+def escape_line(text: str) -> str:
     """Escape control characters and text direction marks, including line feeds and tabs."""
     return text.translate(_LINE_ESCAPES)
 
 
-def escape_as_text_or_base64(key_or_value: bytes) -> str:
+def escape_bytes(key_or_value: bytes) -> str:
     r"""Convert a key or value to one line of text. Different bytes always give different text.
 
     In UTF-8 text, only control characters are replaced by escapes such as `\x1b`. Bytes that are not UTF-8 text are
@@ -51,27 +51,27 @@ def escape_as_text_or_base64(key_or_value: bytes) -> str:
         text = _BASE64_PREFIX
     if text.startswith(_BASE64_PREFIX):
         return f"{_BASE64_PREFIX}{base64.b64encode(key_or_value).decode()}"
-    escaped = escape_to_one_line(text)
+    escaped = escape_line(text)
     if "\\" in text and (escaped != text or "\\" not in _ESCAPE.sub("", text)):
-        return escape_to_one_line(text.replace("\\", "\\\\"))
+        return escape_line(text.replace("\\", "\\\\"))
     return escaped
 
 
-def add_connection_variables(advice: str, endpoints_variable: str, credential_variables: str) -> str:
+def add_variables(advice: str, endpoints_variable: str, credential_variables: str) -> str:
     """Add connection variables to each advised command that connects to a cluster.
 
     A line that begins with two spaces contains commands. The variables are empty or end with a space, as in
     `ETCDCTL_ENDPOINTS=http://a:2379 `. The endpoints are added only to commands of `etcdctl` that have none.
     """
 
-    def insert_variables(found: re.Match[str]) -> str:
+    def insert(found: re.Match[str]) -> str:
         start, given_endpoints, command = found.groups()
         endpoints = given_endpoints or (endpoints_variable if command == "etcdctl " else "")
         return f"{start}{endpoints}{credential_variables}{command}"
 
     return re.sub(
         r"(?m)(^  |&& )(ETCDCTL_ENDPOINTS=\S+ )?(etcdctl |dcos-etcdctl (?:backup|diagnostic) )",
-        insert_variables,
+        insert,
         advice,
     )
 
@@ -116,7 +116,7 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
         document: dict[str, Any] = {}
         for name, item in cast("dict[str, Any]", value).items():
             if isinstance(item, bytes):
-                document |= _make_text_or_base64_field(name, item)
+                document |= _bytes_field(name, item)
             else:
                 document[name] = to_json_value(item)
         return document
@@ -127,7 +127,7 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
     return str(value) if isinstance(value, Path) else value
 
 
-def _make_text_or_base64_field(field_name: str, content: bytes) -> dict[str, str]:
+def _bytes_field(field_name: str, content: bytes) -> dict[str, str]:
     try:
         return {field_name: content.decode()}
     except UnicodeDecodeError:

@@ -6,7 +6,7 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 import re
 from html import escape
 
-from dcos_etcd._output.formats import escape_to_one_line
+from dcos_etcd._output.formats import escape_line
 from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 
 _STYLE = """\
@@ -33,47 +33,44 @@ _MAX_NOTEBOOK_ROWS = 50
 _CONTENT_SECURITY_POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 
 
-def format_html_fragment(report: PrintableReport, max_rows: int | None = _MAX_NOTEBOOK_ROWS) -> str:
+def html_fragment(report: PrintableReport, max_rows: int | None = _MAX_NOTEBOOK_ROWS) -> str:
     """Format a report as an HTML fragment for a notebook. Tables have at most `max_rows` rows."""
-    blocks = "".join(_format_block_as_html(block, max_rows) for block in report.get_blocks_including_warnings())
-    title = _escape_to_html_line(report.title)
+    blocks = "".join(_format_block(block, max_rows) for block in report.all_blocks())
+    title = _escape(report.title)
     return f'<section class="dcos-etcd"><style>{_STYLE}</style><h3>{title}</h3>{blocks}</section>'
 
 
-def format_html_page(report: PrintableReport, *, generated_by: str) -> str:
+def html_page(report: PrintableReport, *, generated_by: str) -> str:
     """Format a report as a complete HTML page with the text `generated_by` as its footer."""
     return (
         '<!DOCTYPE html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         f'<meta http-equiv="Content-Security-Policy" content="{_CONTENT_SECURITY_POLICY}">\n'
-        f"<title>{_escape_to_html_line(report.title)}</title>\n<style>{_PAGE_STYLE}</style>\n</head>\n"
-        f"<body>\n{format_html_fragment(report, None)}\n"
-        f"<footer>{_escape_to_html_line(generated_by)}</footer>\n</body>\n</html>\n"
+        f"<title>{_escape(report.title)}</title>\n<style>{_PAGE_STYLE}</style>\n</head>\n"
+        f"<body>\n{html_fragment(report, None)}\n"
+        f"<footer>{_escape(generated_by)}</footer>\n</body>\n</html>\n"
     )
 
 
-def _format_block_as_html(block: ReportBlock, max_rows: int | None) -> str:
+def _format_block(block: ReportBlock, max_rows: int | None) -> str:
     if not isinstance(block, FieldList):
-        return _format_table_as_html(block, max_rows)
+        return _format_table(block, max_rows)
     highlight = "" if block.highlight == "plain" else f' class="highlight {block.highlight}"'
-    rows = [
-        f"<tr><th>{_escape_to_html_line(name)}</th><td>{_escape_to_html_line(value)}</td></tr>"
-        for name, value in block.pairs
-    ]
-    heading = f"<p{highlight}>{_escape_to_html_line(block.heading)}</p>" if block.heading else ""
+    rows = [f"<tr><th>{_escape(name)}</th><td>{_escape(value)}</td></tr>" for name, value in block.pairs]
+    heading = f"<p{highlight}>{_escape(block.heading)}</p>" if block.heading else ""
     if rows and not heading:
         rows[-1] = rows[-1].replace("<td>", f"<td{highlight}>")
     return f"{heading}<table>{''.join(rows)}</table>" if rows else heading
 
 
-def _format_table_as_html(table: ReportTable, max_rows: int | None) -> str:
+def _format_table(table: ReportTable, max_rows: int | None) -> str:
     classes = [' class="right"' if column in table.right_aligned else "" for column in table.columns]
 
-    def format_html_cells(cell_tag: str, cells: tuple[str, ...]) -> str:
+    def format_row(cell_tag: str, cells: tuple[str, ...]) -> str:
         pairs = zip(classes, cells, strict=True)
-        return "".join(f"<{cell_tag}{css_class}>{_escape_to_html_line(cell)}</{cell_tag}>" for css_class, cell in pairs)
+        return "".join(f"<{cell_tag}{css_class}>{_escape(cell)}</{cell_tag}>" for css_class, cell in pairs)
 
-    header = format_html_cells("th", table.columns)
-    rows = [format_html_cells("td", row) for row in table.rows[:max_rows]]
+    header = format_row("th", table.columns)
+    rows = [format_row("td", row) for row in table.rows[:max_rows]]
     if table.bar_lengths:
         longest = max(table.bar_lengths)
         header = f"<td></td>{header}"
@@ -83,12 +80,12 @@ def _format_table_as_html(table: ReportTable, max_rows: int | None) -> str:
         ]
     if hidden_rows := len(table.rows) - len(rows):
         rows.append(f'<td colspan="{len(table.columns)}">and {hidden_rows} more</td>')
-    caption = f"<caption>{_escape_to_html_line(table.title)}</caption>" if table.title else ""
+    caption = f"<caption>{_escape(table.title)}</caption>" if table.title else ""
     return f"<table>{caption}<tr>{header}</tr>{''.join(f'<tr>{row}</tr>' for row in rows)}</table>"
 
 
-def _escape_to_html_line(text: str) -> str:
+def _escape(text: str) -> str:
     """Escape text for one line of HTML. Line feeds, control characters and invalid UTF-8 are written as escapes."""
     # Python represents invalid UTF-8 bytes in a path as lone surrogates, which can't be written to an HTML file.
-    valid = re.sub("[\ud800-\udfff]", lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escape_to_one_line(text))
+    valid = re.sub("[\ud800-\udfff]", lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escape_line(text))
     return escape(valid)

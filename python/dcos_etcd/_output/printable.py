@@ -72,7 +72,7 @@ class PrintableReport:
     blocks: tuple[ReportBlock, ...]
     warnings: tuple[str, ...] = ()
 
-    def get_blocks_including_warnings(self) -> tuple[ReportBlock, ...]:
+    def all_blocks(self) -> tuple[ReportBlock, ...]:
         """Return the blocks of the report, followed by one block for each warning."""
         return (*self.blocks, *(FieldList((), f"warning: {warning}", "warning") for warning in self.warnings))
 

@@ -5,7 +5,7 @@ import re
 import textwrap
 from collections.abc import Iterable, Sequence
 
-from dcos_etcd._output.formats import escape_to_one_line
+from dcos_etcd._output.formats import escape_line
 from dcos_etcd._output.printable import FieldList, Highlight, ReportBlock, ReportTable
 
 _COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critical": 31}
@@ -20,23 +20,21 @@ class _LineBreaker(textwrap.TextWrapper):
     wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
 
 
-def format_blocks_as_text(blocks: Iterable[ReportBlock], terminal_width: int | None = None) -> str:
+def format_blocks(blocks: Iterable[ReportBlock], terminal_width: int | None = None) -> str:
     """Format the blocks of a report as text.
 
     For a terminal, the text has colors and is wrapped. Tables that are too wide are printed as one list for each row.
     """
     return "\n\n".join(
-        _format_field_list(block, terminal_width)
-        if isinstance(block, FieldList)
-        else _format_table(block, terminal_width)
+        _format_fields(block, terminal_width) if isinstance(block, FieldList) else _format_table(block, terminal_width)
         for block in blocks
     )
 
 
-def _format_field_list(block: FieldList, terminal_width: int | None) -> str:
-    lines = _format_name_value_lines(block.pairs, terminal_width, indent="  " if block.heading else "")
+def _format_fields(block: FieldList, terminal_width: int | None) -> str:
+    lines = _format_pairs(block.pairs, terminal_width, indent="  " if block.heading else "")
     if block.heading:
-        lines.insert(0, _wrap_line(escape_to_one_line(block.heading), terminal_width, 0))
+        lines.insert(0, _wrap_line(escape_line(block.heading), terminal_width, 0))
     if terminal_width is not None and block.highlight != "plain":
         highlighted = 0 if block.heading else -1
         color = "" if os.environ.get("NO_COLOR") else f";{_COLORS[block.highlight]}"
@@ -44,11 +42,9 @@ def _format_field_list(block: FieldList, terminal_width: int | None) -> str:
     return "\n".join(lines)
 
 
-def _format_name_value_lines(
-    pairs: Iterable[tuple[str, str]], terminal_width: int | None, indent: str = ""
-) -> list[str]:
+def _format_pairs(pairs: Iterable[tuple[str, str]], terminal_width: int | None, indent: str = "") -> list[str]:
     """Format each pair as a line `name: value`, with the values in one column."""
-    lines = [(escape_to_one_line(name), escape_to_one_line(value)) for name, value in pairs]
+    lines = [(escape_line(name), escape_line(value)) for name, value in pairs]
     width = max((len(name) for name, _ in lines), default=0) + 2
     return [
         # A shell command in a report is not wrapped, because the user would copy the line breaks with the command.
@@ -59,17 +55,17 @@ def _format_name_value_lines(
 
 
 def _format_table(table: ReportTable, terminal_width: int | None) -> str:
-    rows = [[escape_to_one_line(cell) for cell in row] for row in table.rows]
+    rows = [[escape_line(cell) for cell in row] for row in table.rows]
     widths = [max(map(len, cells)) for cells in zip(table.columns, *rows, strict=True)]
     left, gap, right = ("| ", " | ", " |") if table.has_borders else ("", "  ", "")
     last_column_start = sum(widths[:-1]) + len(gap) * len(widths[:-1])
     last_column_width = widths[-1] if table.has_borders else min(widths[-1], _MIN_LAST_COLUMN_WIDTH)
     if terminal_width is not None and last_column_start + last_column_width + len(left + right) > terminal_width:
         return "\n\n".join(
-            "\n".join(_format_name_value_lines(zip(table.columns, row, strict=True), terminal_width)) for row in rows
+            "\n".join(_format_pairs(zip(table.columns, row, strict=True), terminal_width)) for row in rows
         )
 
-    def pad_and_join_cells(cells: Sequence[str]) -> str:
+    def format_row(cells: Sequence[str]) -> str:
         padded = (
             cell.rjust(width) if column in table.right_aligned else cell.ljust(width)
             for column, cell, width in zip(table.columns, cells, widths, strict=True)
@@ -77,9 +73,9 @@ def _format_table(table: ReportTable, terminal_width: int | None) -> str:
         row = f"{left}{gap.join(padded)}{right}".rstrip()
         return _wrap_line(row, terminal_width, last_column_start, can_break_words=True)
 
-    lines = [pad_and_join_cells(row) for row in rows]
+    lines = [format_row(row) for row in rows]
     if not table.has_borders:
-        return "\n".join([pad_and_join_cells(table.columns), *lines])
+        return "\n".join([format_row(table.columns), *lines])
     border = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
     header = gap.join(column.center(width) for column, width in zip(table.columns, widths, strict=True))
     return "\n".join([border, f"{left}{header}{right}", border, *lines, *([border] if rows else [])])

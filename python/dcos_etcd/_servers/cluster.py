@@ -22,7 +22,7 @@ from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_pr
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError
 from dcos_etcd._servers.processes import ReservedPort
-from dcos_etcd._servers.snapshots import get_or_create_snapshot_file
+from dcos_etcd._servers.snapshots import snapshot_path
 from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
@@ -237,11 +237,11 @@ class Cluster:
             # and the remaining members never become ready. Members that were ready can lose their leader again when
             # another member starts.
             for member in started:
-                member._fail_if_stopped()
+                member._check_running()
             late = next((member for member in started if not member.ready()), None)
             if late is None:
                 return
-            self._fail_if_closed()
+            self._check_open()
             if time.monotonic() > deadline:
                 raise NotReadyError(f"{late.name} was not ready within {timeout:g} s\n{late.log_tail()}")
             time.sleep(POLL_INTERVAL)
@@ -270,12 +270,12 @@ class Cluster:
         if self._temporary:
             self._temporary.cleanup()
 
-    def _fail_if_closed(self) -> None:
+    def _check_open(self) -> None:
         __tracebackhide__ = True
         if self._closed:
             raise NotReadyError("the cluster was closed, or its start was cancelled")
 
-    def _fail_if_no_member_runs(self) -> None:
+    def _check_running(self) -> None:
         __tracebackhide__ = True
         if not any(member.running for member in self.members):
             raise NotReadyError("no member of the cluster is running: use 'with cluster:' or call cluster.start()")
@@ -363,7 +363,7 @@ class Cluster:
         """
         __tracebackhide__ = True
         if endpoints is None:
-            self._fail_if_no_member_runs()
+            self._check_running()
         command: list[str | bytes] = [
             str(self.binaries.etcdctl),
             f"--endpoints={','.join(endpoints or self.endpoints)}",
@@ -414,7 +414,7 @@ class Cluster:
         Raises:
             NotReadyError: No member is running, or there was no leader in time.
         """
-        self._fail_if_no_member_runs()
+        self._check_running()
         deadline = time.monotonic() + START_TIMEOUT
         # Two members can be leaders for a moment, because an old leader notices late that there is a new one.
         while len(leaders := [member for member in self.members if member._is_leader()]) != 1:
@@ -433,7 +433,7 @@ class Cluster:
             *(("user", "grant-role", user, "root") for user in users),
             ("auth", "enable"),
         ):
-            self._fail_if_closed()
+            self._check_open()
             expected = [CommandFailedError] if command[0] == "role" else []  # the role root may already exist
             with contextlib.suppress(*expected):
                 self.etcdctl(*command)
@@ -447,17 +447,17 @@ class Cluster:
         member = self._make_member()
         flags = ["--learner"] if learner else []
         self.etcdctl("member", "add", member.name, f"--peer-urls={member.peer_url}", *flags)
-        self._wait_until_member_is_listed(member)
+        self._wait_listed(member)
         self.members.append(member)
         member._joining = True
         member.start()
         return member
 
-    def _wait_until_member_is_listed(self, new: Member) -> None:
+    def _wait_listed(self, new: Member) -> None:
         """Wait until the running members list a new member. It exits at its start if it gets an old member list."""
         deadline = time.monotonic() + START_TIMEOUT
         for member in self.members:
-            while member.running and new.peer_url not in member._read_listed_peer_urls():
+            while member.running and new.peer_url not in member._listed_peers():
                 if time.monotonic() > deadline:
                     raise NotReadyError(f"{member.name} did not list {new.name} within {START_TIMEOUT:g} s")
                 time.sleep(POLL_INTERVAL)
@@ -493,9 +493,9 @@ class Cluster:
         """
         # Leases are revoked before `put_back` runs. `put_back` does not write keys that already have the right value,
         # so a lease that is revoked later would delete such keys.
-        for lease in self._call_json_gateway("lease/leases").get("leases", []):
+        for lease in self._post("lease/leases").get("leases", []):
             self._revoke_lease(lease["ID"])
-        with get_or_create_snapshot_file(snapshot) as path:
+        with snapshot_path(snapshot) as path:
             for _ in range(RESET_ATTEMPTS):
                 if not put_back(path, prefix="", delete_extra=True, **self.access).conflicts:
                     return
@@ -503,12 +503,12 @@ class Cluster:
 
     def _revoke_lease(self, lease_id: str) -> None:
         try:
-            self._call_json_gateway("lease/revoke", ID=lease_id)
+            self._post("lease/revoke", ID=lease_id)
         except urllib.error.HTTPError as error:
             if error.code != HTTPStatus.NOT_FOUND:  # the lease has expired
                 raise
 
-    def _describe_change_that_prevents_reset(self) -> str | None:
+    def _reset_obstacle(self) -> str | None:
         """Describe a change that `reset` can't undo, or return `None` if there is none."""
         if [member.name for member in self.members] != list(self.initial_cluster):
             return "members were added or removed"
@@ -516,15 +516,15 @@ class Cluster:
             return f"{', '.join(stopped)} is stopped"
         try:
             for path, name in (("auth/user/list", "users"), ("auth/role/list", "roles")):
-                if self._call_json_gateway(path).get(name):
+                if self._post(path).get(name):
                     return f"{name} were added"
-            if self._call_json_gateway("maintenance/alarm", action="GET").get("alarms"):
+            if self._post("maintenance/alarm", action="GET").get("alarms"):
                 return "an alarm was raised"
         except OSError as error:
             return f"the cluster does not answer: {error}"
         return None
 
-    def _call_json_gateway(self, path: str, **body: str) -> dict[str, Any]:
+    def _post(self, path: str, **body: str) -> dict[str, Any]:
         """Send a request to the JSON gateway of etcd. This is much faster than starting etcdctl."""
         url, headers = f"{self.endpoints[0]}/v3/{path}", {"Content-Type": "application/json"}
         request = urllib.request.Request(url, json.dumps(body).encode(), headers)  # noqa: S310
@@ -541,7 +541,7 @@ class Cluster:
             RestoreDestinationNotEmptyError: A member already has a data directory.
             EtcdError: See `dcos_etcd.restore`.
         """
-        with get_or_create_snapshot_file(snapshot) as path:
+        with snapshot_path(snapshot) as path:
             for member in self.members:
                 api.restore(path, **member.restore_arguments)
 

@@ -136,18 +136,18 @@ class Member:
         __tracebackhide__ = True
         if self.running:
             raise RuntimeError(f"{self.name} is already running")
-        self._cluster._fail_if_closed()
+        self._cluster._check_open()
         self._process = spawn_process(self.command(), self.log)
         if wait:
             self.wait()
 
     def stop(self) -> None:
         """Stop the server and wait until it has ended. Does nothing if it is not running."""
-        self._send_signal_and_wait(signal.SIGTERM)
+        self._shut_down(signal.SIGTERM)
 
     def kill(self) -> None:
         """Kill the server with SIGKILL."""
-        self._send_signal_and_wait(signal.SIGKILL)
+        self._shut_down(signal.SIGKILL)
 
     def restart(self, *, wait: bool = True) -> None:
         """Stop the server and start it again."""
@@ -158,7 +158,7 @@ class Member:
         if process := self._process:
             process.send_signal(signal_number)
 
-    def _send_signal_and_wait(self, signal_number: signal.Signals) -> None:
+    def _shut_down(self, signal_number: signal.Signals) -> None:
         if (process := self._process) is None:
             return
         process.send_signal(signal_number)
@@ -197,7 +197,7 @@ class Member:
         __tracebackhide__ = True
         self._cluster._wait_for([self], timeout)
 
-    def _fail_if_stopped(self) -> None:
+    def _check_running(self) -> None:
         __tracebackhide__ = True  # pytest shows the line in the test instead
         if self._process is None:
             raise NotReadyError(f"{self.name} was not started")
@@ -231,7 +231,7 @@ class Member:
         except (OSError, HTTPException):  # the server is not running, or stops during the answer
             return False
 
-    def _read_listed_peer_urls(self) -> list[str]:
+    def _listed_peers(self) -> list[str]:
         """Return the peer URLs in the member list of the server, or none if it does not answer."""
         try:
             with self._cluster.opener.open(f"{self.peer_url}/members", timeout=METRICS_TIMEOUT) as response:

@@ -8,7 +8,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from dcos_etcd._servers.binaries import get_environment_without_etcd_variables
+from dcos_etcd._servers.binaries import clean_environ
 
 _LAUNCHER = """
 import ctypes, os, sys
@@ -23,7 +23,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 
 @functools.cache
-def _get_server_starting_thread(_pid: int) -> ThreadPoolExecutor:
+def _spawner(_pid: int) -> ThreadPoolExecutor:
     """Return the single thread of this process that starts servers.
 
     The kernel sends the parent-death signal when the *thread* that started a server ends, not when its process ends. So
@@ -38,18 +38,18 @@ def spawn_process(command: list[str], log: Path) -> subprocess.Popen[bytes]:
     if sys.platform == "linux":
         command = [sys.executable, "-I", "-S", "-c", _LAUNCHER, str(os.getpid()), *command]
 
-    def start_server_process() -> subprocess.Popen[bytes]:
+    def start() -> subprocess.Popen[bytes]:
         with log.open("ab") as output:
             return subprocess.Popen(  # noqa: S603
                 command,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
-                env=get_environment_without_etcd_variables(),
+                env=clean_environ(),
                 start_new_session=True,  # Ctrl-C on the terminal must stop only the tests
             )
 
-    return _get_server_starting_thread(os.getpid()).submit(start_server_process).result()
+    return _spawner(os.getpid()).submit(start).result()
 
 
 class ReservedPort:

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Sequence
 
     Text: TypeAlias = str | bytes
-    ValueOrVersions: TypeAlias = Text | Sequence[Text | None]
+    Versions: TypeAlias = Text | Sequence[Text | None]
 
-    Keys: TypeAlias = Mapping[Any, ValueOrVersions]
+    Keys: TypeAlias = Mapping[Any, Versions]
     """A mapping from each key (`str` or `bytes`) to its value, or to a list of its versions.
 
     The oldest version comes first, and `None` is a deletion. The key type is `Any`, because a mapping with `str` keys
@@ -49,11 +49,11 @@ def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
         TypeError: A key or a value is neither `str` nor `bytes`.
         OSError: The file could not be written.
     """
-    return _core.make_snapshot(clean_local_path("path", path), list(_list_puts_and_deletes(keys)))
+    return _core.make_snapshot(clean_local_path("path", path), list(_changes(keys)))
 
 
 @contextmanager
-def get_or_create_snapshot_file(snapshot: str | os.PathLike[str] | Keys) -> Generator[Path, None, None]:
+def snapshot_path(snapshot: str | os.PathLike[str] | Keys) -> Generator[Path, None, None]:
     """Return the path of a snapshot. If it is a mapping of keys, a temporary file is created for the `with` block."""
     if not isinstance(snapshot, Mapping):
         yield Path(snapshot)
@@ -64,7 +64,7 @@ def get_or_create_snapshot_file(snapshot: str | os.PathLike[str] | Keys) -> Gene
         yield path
 
 
-def _list_puts_and_deletes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
+def _changes(keys: Keys) -> Iterable[tuple[bytes, bytes | None]]:
     known_keys: set[bytes] = set()
     for name, value_or_versions in keys.items():
         key = _encode_text(name, "a key")

@@ -11,18 +11,18 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core, api
-from dcos_etcd._calls.arguments import STALL_TIMEOUT, get_local_path, is_directory_path
+from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository
 from dcos_etcd._output.formats import dump_json
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
-from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
-from dcos_etcd.cli._output import PROGRAM, UsageError, add_note_on_failure, print_to_stderr, print_warnings_unless_quiet
-from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
-from dcos_etcd.cli._report import print_report_unless_quiet
+from dcos_etcd.cli._connection import given_connection_flags, read_connection
+from dcos_etcd.cli._master import add_master_flags, read_master_flags
+from dcos_etcd.cli._output import PROGRAM, UsageError, failure_note, print_stderr, print_warnings
+from dcos_etcd.cli._ping import add_ping_flag, with_ping
+from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import BackupReport
 
 
-def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
+def add_backup_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "path",
         metavar="PATH",
@@ -31,10 +31,10 @@ def add_arguments_of_backup_command(parser: argparse.ArgumentParser) -> None:
         "chosen; or - for a tar.gz on standard output",
     )
     add_backup_flags(parser)
-    add_ping_url_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    add_ping_flag(parser)
+    _flags.add_output_flags(parser, "table", "json")
     _flags.add_cluster_flags(parser)
-    add_dcos_master_flags(parser, "cluster flags", with_masters_flag=False)
+    add_master_flags(parser, "cluster flags", with_masters_flag=False)
 
 
 def add_backup_flags(parser: argparse.ArgumentParser) -> None:
@@ -45,7 +45,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--max-rate",
         metavar="RATE",
-        type=_flags.parse_bytes_per_second,
+        type=_flags.parse_rate,
         help="read at most RATE bytes per second from the server, such as 20MiB or 500k",
     )
     parser.add_argument(
@@ -70,7 +70,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def read_backup_options(flags: argparse.Namespace) -> dict[str, Any]:
+def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     """Convert the flags of `add_backup_flags` to keyword arguments."""
     in_file = [key for path in flags.recipients_file for key in _core.read_recipients(path)]
     return {
@@ -81,11 +81,11 @@ def read_backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-@report_result_to_ping_url
+@with_ping
 def run_backup(flags: argparse.Namespace) -> None:
-    options = read_backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
+    options = backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
     if flags.path != "-":
-        _print_backup_report(_back_up(flags.path, options, flags), flags)
+        _print_report(_back_up(flags.path, options, flags), flags)
         return
     if sys.stdout is None or sys.stdout.isatty():
         state = "closed" if sys.stdout is None else "a terminal"
@@ -95,30 +95,30 @@ def run_backup(flags: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
         path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
         with redirect_stdout(sys.stderr):
-            _print_backup_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
+            _print_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
         with Path(path).open("rb") as archive:
             shutil.copyfileobj(archive, sys.stdout.buffer)
             sys.stdout.flush()
 
 
 def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
-    connection = collect_connection_arguments(flags, os.environ)
-    master = get_dcos_master_arguments(flags, list_given_connection_flags(connection))
+    connection = read_connection(flags, os.environ)
+    master = read_master_flags(flags, given_connection_flags(connection))
     if master is None:
         return api.backup(path, **options, **connection)
     from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 
-    if (local_path := get_local_path(path)) and not is_directory_path(path):
-        _check_new_archive_path(local_path)
+    if (local_path := as_local_path(path)) and not is_repository(path):
+        _check_path(local_path)
     timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
     return dcos.backup(path, **options, **timeouts, **master)
 
 
-def _print_backup_report(report: BackupReport, flags: argparse.Namespace) -> None:
-    with add_note_on_failure(f"the archive {report.path} is complete"):
-        print_warnings_unless_quiet(report.warnings)
+def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:
+    with failure_note(f"the archive {report.path} is complete"):
+        print_warnings(report.warnings)
         if flags.is_etcdctl_command and _core.kind_of_extension(report.path.suffix[1:]) not in (None, "db"):
-            print_to_stderr(
+            print_stderr(
                 "warning",
                 f"{report.path} is a plain database, because 'snapshot save' writes the same file as etcdctl; use "
                 f"'{PROGRAM} backup' for an archive",
@@ -126,12 +126,12 @@ def _print_backup_report(report: BackupReport, flags: argparse.Namespace) -> Non
         if flags.write_out == "json":
             print(dump_json(report))
         elif not flags.is_etcdctl_command:
-            print_report_unless_quiet(report._build_printable_report())
+            print_report(report._printable())
         elif not flags.quiet:
             print(f"Snapshot saved at {report.path}")
 
 
-def _check_new_archive_path(archive_path: Path) -> None:
+def _check_path(archive_path: Path) -> None:
     """Raise `UsageError` if the file already exists, or if its parent directory is missing.
 
     The exit status is 2 for both errors, as in the old DC/OS tool.

@@ -5,14 +5,14 @@ from typing import Any
 
 from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._output import DONE
-from dcos_etcd.cli._parser import build_command_parser, build_parser_for_flags_before_command
+from dcos_etcd.cli._parser import build_command_parser, build_global_parser
 from dcos_etcd.exceptions import MissingDependencyError
 
 _FILES = frozenset({"FILE", "PATH", "A", "B"})
 _DIRECTORIES = frozenset({"DIR"})
 
 
-def add_arguments_of_completion_command(parser: argparse.ArgumentParser) -> None:
+def add_completion_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("shell", metavar="SHELL", choices=("bash", "zsh", "fish"), help="bash, zsh or fish")
 
 
@@ -23,17 +23,17 @@ def run_completion(flags: argparse.Namespace) -> int:
         raise MissingDependencyError(
             "completion needs shtab: pip install shtab", package="shtab", extra="completion"
         ) from None
-    parser_before_command = build_parser_for_flags_before_command()
+    parser_before_command = build_global_parser()
     commands = parser_before_command.add_subparsers()
     for command, summary in COMMANDS.items():
         parser = build_command_parser(command)
-        _mark_arguments_to_complete(parser, shtab)
+        _mark_arguments(parser, shtab)
         commands.add_parser(command, help=summary, parents=[parser], add_help=False)
     print(shtab.complete(parser_before_command, flags.shell))
     return DONE
 
 
-def _mark_arguments_to_complete(parser: argparse.ArgumentParser, shtab: Any) -> None:  # noqa: ANN401 - a module without types
+def _mark_arguments(parser: argparse.ArgumentParser, shtab: Any) -> None:  # noqa: ANN401 - a module without types
     """Mark the arguments that are paths or formats, so that the shell completes them."""
     for action in parser._actions:
         if action.dest == "write_out":

@@ -8,16 +8,16 @@ from typing import Any
 
 from dcos_etcd import api
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import add_connection_variables, dump_json, to_json_value
+from dcos_etcd._output.formats import add_variables, dump_json, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import collect_connection_arguments, list_given_connection_flags
-from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
-from dcos_etcd.cli._output import DONE, FAILED, print_failure_if_quiet
-from dcos_etcd.cli._report import print_report_unless_quiet, write_html_page
+from dcos_etcd.cli._connection import given_connection_flags, read_connection
+from dcos_etcd.cli._master import add_master_flags, read_master_flags
+from dcos_etcd.cli._output import DONE, FAILED, print_quiet_failure
+from dcos_etcd.cli._report import print_report, write_html
 from dcos_etcd.models import Diagnosis, EndpointFacts
 
 
-def add_arguments_of_diagnostic_command(parser: argparse.ArgumentParser) -> None:
+def add_diagnostic_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--expect",
         metavar="MEMBER,...",
@@ -28,39 +28,39 @@ def add_arguments_of_diagnostic_command(parser: argparse.ArgumentParser) -> None
     # `--cluster` is ignored: a diagnosis always asks all members, like `etcdctl endpoint health --cluster`.
     parser.add_argument("--cluster", action="store_true", help=argparse.SUPPRESS)
     _flags.add_html_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
     _flags.add_cluster_flags(parser)
-    add_dcos_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
+    add_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
 
 
 def run_diagnostic(flags: argparse.Namespace) -> int:
-    connection = collect_connection_arguments(flags, os.environ)
-    given_flags = list_given_connection_flags(connection) + (["--expect"] if flags.expect else [])
-    master = get_dcos_master_arguments(flags, given_flags)
+    connection = read_connection(flags, os.environ)
+    given_flags = given_connection_flags(connection) + (["--expect"] if flags.expect else [])
+    master = read_master_flags(flags, given_flags)
     if master is None:
         diagnosis = api.diagnose(expected_members=",".join(flags.expect), **connection)
-        diagnosis = _add_connection_variables_to_advice(diagnosis, flags)
-        report, dcos_fields = diagnosis._build_printable_report(), {}
+        diagnosis = _complete_advice(diagnosis, flags)
+        report, dcos_fields = diagnosis._printable(), {}
     else:
         from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 
         timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
         found = dcos.diagnostic(**timeouts, **master)
-        diagnosis, report = found.diagnosis, found._build_printable_report()
+        diagnosis, report = found.diagnosis, found._printable()
         dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
     if flags.write_out == "json":
-        print(dump_json(add_old_keys("diagnostic", build_diagnosis_json(diagnosis) | to_json_value(dcos_fields))))
+        print(dump_json(add_old_keys("diagnostic", diagnosis_json(diagnosis) | to_json_value(dcos_fields))))
     else:
-        print_report_unless_quiet(report)
+        print_report(report)
     if not diagnosis.healthy:
         cause = diagnosis.findings[0]
-        print_failure_if_quiet(f"{cause.message} [{cause.id}]")
+        print_quiet_failure(f"{cause.message} [{cause.id}]")
     if flags.html is not None:
-        write_html_page(flags.html, report)
+        write_html(flags.html, report)
     return DONE if diagnosis.healthy else FAILED
 
 
-def _add_connection_variables_to_advice(diagnosis: Diagnosis, flags: argparse.Namespace) -> Diagnosis:
+def _complete_advice(diagnosis: Diagnosis, flags: argparse.Namespace) -> Diagnosis:
     """Add the endpoints, certificates and user that were given as flags to the advised commands.
 
     The password is left out. The commands ask for it.
@@ -73,25 +73,25 @@ def _add_connection_variables_to_advice(diagnosis: Diagnosis, flags: argparse.Na
     given_endpoints = ",".join(getattr(flags, "endpoints", []))
     endpoints_variable = f"ETCDCTL_ENDPOINTS={shlex.quote(given_endpoints)} " if given_endpoints else ""
     findings = (
-        replace(finding, advice=add_connection_variables(finding.advice, endpoints_variable, credential_variables))
+        replace(finding, advice=add_variables(finding.advice, endpoints_variable, credential_variables))
         for finding in diagnosis.findings
     )
     return replace(diagnosis, findings=tuple(findings))
 
 
-def build_diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
+def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
     """Build the JSON document of a diagnosis. It begins with the same fields as `etcdctl member list -w json`."""
     return {
         "header": diagnosis.header._to_etcd_json() if diagnosis.header else None,
         "members": [member._to_etcd_json() for member in diagnosis.members],
-        "endpoints": [_build_endpoint_json(endpoint) for endpoint in diagnosis.endpoints],
+        "endpoints": [_endpoint_json(endpoint) for endpoint in diagnosis.endpoints],
         "findings": diagnosis.findings,
         "healthy": diagnosis.healthy,
         "keys_compared": diagnosis.keys_compared,
     }
 
 
-def _build_endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
+def _endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
     """Build the JSON object of an endpoint, with the member id as a number and all ids as hexadecimal text.
 
     Some JSON readers store numbers as doubles, which can't represent every id. The hexadecimal text is always exact.

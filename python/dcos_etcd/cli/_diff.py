@@ -8,20 +8,20 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from dcos_etcd import comparing, display
-from dcos_etcd._calls.progress import open_progress_callback
-from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64
+from dcos_etcd._calls.progress import open_progress
+from dcos_etcd._output.formats import dump_json, escape_bytes
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import collect_connection_arguments
-from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings_unless_quiet
-from dcos_etcd.cli._reading import build_entry_json_without_value
-from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet
+from dcos_etcd.cli._connection import read_connection
+from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings
+from dcos_etcd.cli._reading import entry_json
+from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.exceptions import CompactedError, FutureRevisionError, InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
 
 _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
 
 
-def add_arguments_of_diff_command(parser: argparse.ArgumentParser) -> None:
+def add_diff_args(parser: argparse.ArgumentParser) -> None:
     # `diff` exits with status 2 if it fails, because status 1 means that it has found differences.
     parser.set_defaults(failure_status=USAGE)
     parser.add_argument("a", metavar="A", help="snapshot file, or endpoints of a cluster (http://... or https://...)")
@@ -39,11 +39,11 @@ def add_arguments_of_diff_command(parser: argparse.ArgumentParser) -> None:
         "--ignore-rewritten", action="store_true", help="ignore keys that were rewritten with the same value and lease"
     )
     _flags.add_identity_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
     _flags.add_cluster_flags(parser)
 
 
-def _read_connection_arguments_for_clusters(flags: argparse.Namespace) -> dict[str, Any]:
+def _connection(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the connection arguments, or an empty dictionary if both A and B are snapshots."""
     if hasattr(flags, "endpoints"):
         raise UsageError(
@@ -52,7 +52,7 @@ def _read_connection_arguments_for_clusters(flags: argparse.Namespace) -> dict[s
     # The `ETCDCTL_*` variables are not read for two snapshots, because `ETCDCTL_USER` can cause a password prompt.
     if not (comparing.is_live_cluster(flags.a) or comparing.is_live_cluster(flags.b)):
         return {}
-    connection = collect_connection_arguments(flags, os.environ)
+    connection = read_connection(flags, os.environ)
     connection.pop("endpoints", None)
     return connection
 
@@ -70,7 +70,7 @@ def _explain_moment_flags(flags: argparse.Namespace) -> Generator[None]:
 
 
 def run_diff(flags: argparse.Namespace) -> int:
-    connection = _read_connection_arguments_for_clusters(flags)
+    connection = _connection(flags)
     as_json = flags.write_out == "json"
     has_printed = False
 
@@ -82,17 +82,17 @@ def run_diff(flags: argparse.Namespace) -> int:
         if flags.quiet and not as_json:
             return
         if as_json:
-            print(dump_json(_build_key_difference_json(difference, with_values=flags.values)))
+            print(dump_json(_key_json(difference, with_values=flags.values)))
         else:
             if not has_printed:
                 print(_KEY_ROW.format(*display.KEY_DIFFERENCE_COLUMNS))
-            print(_KEY_ROW.format(*display.format_key_difference_cells(difference)))
+            print(_KEY_ROW.format(*display.difference_cells(difference)))
             if flags.values:
-                _print_both_values(difference)
+                _print_values(difference)
         has_printed = True
 
-    with _explain_moment_flags(flags), hide_snapshot_warnings(), ExitStack() as progress_bar:
-        update_bar = progress_bar.enter_context(open_progress_callback(flags.progress))
+    with _explain_moment_flags(flags), hide_warnings(), ExitStack() as progress_bar:
+        update_bar = progress_bar.enter_context(open_progress(flags.progress))
         result = comparing.compare(
             flags.a,
             flags.b,
@@ -109,10 +109,10 @@ def run_diff(flags: argparse.Namespace) -> int:
             progress=update_bar and (lambda event: update_bar(event.stage, event.done, event.total)),
             **connection,
         )
-    print_warnings_unless_quiet(result.warnings)
+    print_warnings(result.warnings)
     if as_json:
         for difference in result.state:
-            print(dump_json(_build_state_object_difference_json(difference)))
+            print(dump_json(_state_json(difference)))
         summary = {
             "revision_a": result.revision_a,
             "revision_b": result.revision_b,
@@ -125,21 +125,21 @@ def run_diff(flags: argparse.Namespace) -> int:
         print(dump_json({"summary": summary}))
     else:
         print("\n" * has_printed, end="")
-        print_report_unless_quiet(display.build_printable_comparison(result, with_keys=False))
+        print_report(display.printable_comparison(result, with_keys=False))
     return DONE if result.equal else FAILED
 
 
-def _print_both_values(difference: KeyDifference) -> None:
+def _print_values(difference: KeyDifference) -> None:
     for sign, entry in (("-", difference.a), ("+", difference.b)):
         if entry is not None:
-            print(f"  {sign} {escape_as_text_or_base64(entry.value)}")
+            print(f"  {sign} {escape_bytes(entry.value)}")
 
 
-def _build_key_difference_json(difference: KeyDifference, *, with_values: bool) -> dict[str, Any]:
-    def build_side_json(entry: Entry | None, value_size: int | None) -> dict[str, Any] | None:
+def _key_json(difference: KeyDifference, *, with_values: bool) -> dict[str, Any]:
+    def side_json(entry: Entry | None, value_size: int | None) -> dict[str, Any] | None:
         if entry is None:
             return None
-        fields = build_entry_json_without_value(entry, size=value_size)
+        fields = entry_json(entry, size=value_size)
         del fields["key"]
         return fields | {"value": entry.value} if with_values else fields
 
@@ -147,12 +147,12 @@ def _build_key_difference_json(difference: KeyDifference, *, with_values: bool) 
         "part": "keys",
         "key": difference.key,
         "change": difference.change,
-        "a": build_side_json(difference.a, difference.size_a),
-        "b": build_side_json(difference.b, difference.size_b),
+        "a": side_json(difference.a, difference.size_a),
+        "b": side_json(difference.b, difference.size_b),
     }
 
 
-def _build_state_object_difference_json(difference: ClusterStateDifference) -> dict[str, Any]:
+def _state_json(difference: ClusterStateDifference) -> dict[str, Any]:
     a, b = (
         {"id": state.id, "ttl": state.ttl} if isinstance(state, Lease) else state
         for state in (difference.a, difference.b)

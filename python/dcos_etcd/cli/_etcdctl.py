@@ -30,14 +30,14 @@ Each variable has one accepted value, and a hint for all other values. If the pr
 connect to the wrong servers or skip a check that the user expects.
 """
 
-_HINTS_FOR_UNSUPPORTED_FLAGS = {
+_FLAG_HINTS = {
     "--hex": "keys and values that are not text are printed as base64",
     "--insecure-discovery": "DNS is not searched for members; give them with --endpoints",
     "-d": UNSUPPORTED_VARIABLES["ETCDCTL_DISCOVERY_SRV"][1],
 }
 
 
-def translate_etcdctl_snapshot_command(command_and_arguments: list[str]) -> list[str]:
+def translate_command(command_and_arguments: list[str]) -> list[str]:
     """Replace `snapshot save`, `snapshot status` and `snapshot restore` by the commands of this program.
 
     All other commands are returned unchanged.
@@ -48,7 +48,7 @@ def translate_etcdctl_snapshot_command(command_and_arguments: list[str]) -> list
     return command_and_arguments
 
 
-def run_etcdctl_snapshot_command(run_command: Callable[[argparse.Namespace], int], flags: argparse.Namespace) -> int:
+def run_like_etcdctl(run_command: Callable[[argparse.Namespace], int], flags: argparse.Namespace) -> int:
     """Run a command. If its snapshot is damaged, print the first defect like `etcdctl`, and raise the error again.
 
     Scripts that were written for `etcdctl snapshot` search the output for the printed line `Error: ...`.
@@ -60,7 +60,7 @@ def run_etcdctl_snapshot_command(run_command: Callable[[argparse.Namespace], int
         raise
 
 
-def build_unknown_command_hint(unknown_command: str, known_commands: Collection[str]) -> str:
+def command_hint(unknown_command: str, known_commands: Collection[str]) -> str:
     """Return what to use instead of an unknown command, or how to list all commands."""
     if unknown_command == "snapshot":
         return "use 'snapshot save', 'snapshot status' or 'snapshot restore'"
@@ -68,22 +68,22 @@ def build_unknown_command_hint(unknown_command: str, known_commands: Collection[
         return f"'{PROGRAM} diagnostic' shows the members, their health and their alarms"
     if unknown_command in _COMMANDS_ONLY_IN_ETCDCTL:
         return f"use 'etcdctl {unknown_command}'"
-    return _build_similar_name_hint(unknown_command, known_commands) or f"run '{PROGRAM} --help' for all commands"
+    return _suggest(unknown_command, known_commands) or f"run '{PROGRAM} --help' for all commands"
 
 
-def build_unknown_flag_hint(unknown_flag: str, program: str, known_flags: Collection[str]) -> str:
+def flag_hint(unknown_flag: str, program: str, known_flags: Collection[str]) -> str:
     """Return what to use instead of an unknown flag, or how to list all flags."""
     variable = f"ETCDCTL_{unknown_flag.strip('-').replace('-', '_').upper()}"
     if variable in UNSUPPORTED_VARIABLES:
         return UNSUPPORTED_VARIABLES[variable][1]
-    if unknown_flag in _HINTS_FOR_UNSUPPORTED_FLAGS:
-        return _HINTS_FOR_UNSUPPORTED_FLAGS[unknown_flag]
+    if unknown_flag in _FLAG_HINTS:
+        return _FLAG_HINTS[unknown_flag]
     help_command = f"'{program} --help' lists all flags"
-    suggestion = _build_similar_name_hint(unknown_flag, known_flags)
+    suggestion = _suggest(unknown_flag, known_flags)
     return f"{suggestion} {help_command}" if suggestion else help_command
 
 
-def _build_similar_name_hint(unknown_name: str, known_names: Collection[str]) -> str | None:
+def _suggest(unknown_name: str, known_names: Collection[str]) -> str | None:
     """Return "did you mean NAME?", or `None` if no known name is similar."""
     from difflib import get_close_matches  # noqa: PLC0415 - needed only after an error
 

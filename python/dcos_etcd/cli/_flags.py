@@ -9,7 +9,7 @@ from functools import partial
 from typing import Literal
 
 from dcos_etcd._calls.moments import AssumedUtc, TimeAgo
-from dcos_etcd.cli._output import UsageError, print_to_stderr
+from dcos_etcd.cli._output import UsageError, print_stderr
 
 _SECONDS_PER_UNIT = {
     "ns": 1e-9,
@@ -34,7 +34,7 @@ _TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def parse_duration_to_seconds(text: str) -> float:
+def parse_duration(text: str) -> float:
     """Convert a duration in Go's format, such as `5s`, `1m30s` or `500ms`, to seconds. `7d` is accepted too."""
     parts = re.findall(_DURATION_PART, text, re.ASCII)
     if not parts or "".join(number + unit for number, unit in parts) != text:
@@ -45,7 +45,7 @@ def parse_duration_to_seconds(text: str) -> float:
     return total
 
 
-def parse_time_or_age(text: str) -> datetime | Literal["now"]:
+def parse_time(text: str) -> datetime | Literal["now"]:
     """Convert a time such as `2026-12-17T06:00:00Z`, or an age such as `2h`, to a `datetime`.
 
     A time without a time zone is in UTC. A time in the future is rejected, because it is often a local time.
@@ -55,7 +55,7 @@ def parse_time_or_age(text: str) -> datetime | Literal["now"]:
     now = datetime.now(timezone.utc).replace(microsecond=0)
     try:
         if re.fullmatch(f"({_DURATION_PART})+", text, re.ASCII):
-            time = now - timedelta(seconds=parse_duration_to_seconds(text))
+            time = now - timedelta(seconds=parse_duration(text))
             return TimeAgo.combine(time, time.time(), timezone.utc)
         # Users can copy a time such as `20261217T060000Z` from the name of a backup. Before Python 3.11,
         # `datetime.fromisoformat` rejects this compact format. It also rejects the suffix `Z`.
@@ -73,7 +73,7 @@ def parse_time_or_age(text: str) -> datetime | Literal["now"]:
     return time
 
 
-def parse_bytes_per_second(text: str) -> int:
+def parse_rate(text: str) -> int:
     """Convert a rate such as `20MiB`, `1.5G` or `800k` to bytes per second. `k` is 1000 and `Ki` is 1024."""
     parts = re.fullmatch(_RATE, text, re.ASCII)
     if not parts:
@@ -86,7 +86,7 @@ def parse_bytes_per_second(text: str) -> int:
     return int(total)
 
 
-def parse_go_boolean(text: str) -> bool:
+def parse_bool(text: str) -> bool:
     """Convert `true`, `T`, `1` and the other spellings of Go's boolean flags to a boolean."""
     if text in _TRUE:
         return True
@@ -95,7 +95,7 @@ def parse_go_boolean(text: str) -> bool:
     raise ValueError(f"{text!r} is neither true nor false")
 
 
-def parse_unsigned_integer(text: str) -> int:
+def parse_uint(text: str) -> int:
     try:
         number = int(text, 10)
     except ValueError:
@@ -114,7 +114,7 @@ def parse_revision(text: str) -> int | Literal["latest"]:
         raise argparse.ArgumentTypeError(f"{text!r} is not a revision; write a number, or latest") from None
 
 
-def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
+def normalize_bools(arguments: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
     """Replace `--dry-run=true` by `--dry-run` and remove `--dry-run=false`, because etcdutl accepts both spellings."""
     boolean_flags = {
         flag
@@ -134,7 +134,7 @@ def normalize_boolean_flags(arguments: Sequence[str], parser: argparse.ArgumentP
             normalized.append(argument)
             continue
         try:
-            if parse_go_boolean(value):
+            if parse_bool(value):
                 normalized.append(flag)
             else:
                 disabled.update(parser._option_string_actions[flag].option_strings)
@@ -179,12 +179,12 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
     add("--server-name", "NAME", "host name to expect in the servers' certificates")
     add("--user", "NAME[:PASSWORD]", "user name; prompts for a missing password")
     add("--password", "PASSWORD", "password of --user; other users can see it, so better set ETCDCTL_PASSWORD")
-    timeout = parse_duration_to_seconds
+    timeout = parse_duration
     add("--dial-timeout", "DURATION", "timeout for connecting, such as 500ms or 1m30s (default 2s)", value_type=timeout)
     add("--command-timeout", "DURATION", "timeout for one request (default 5s)", value_type=timeout)
 
 
-def accept_unused_global_flags(parser: argparse.ArgumentParser) -> None:
+def accept_global_flags(parser: argparse.ArgumentParser) -> None:
     """Accept the global flags of etcdctl that the command does not need, because etcdctl accepts them everywhere."""
     add = partial(parser.add_argument, help=argparse.SUPPRESS, default=argparse.SUPPRESS)
     for name in _GLOBAL_FLAGS_OF_ETCDCTL:
@@ -201,36 +201,36 @@ def add_log_flags(parser: argparse.ArgumentParser) -> None:
 
 def is_debug(flags: argparse.Namespace, arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
     """Return the value of `--debug`, or else of `ETCDCTL_DEBUG`. An invalid value gives a warning."""
-    # `normalize_boolean_flags` has removed `--debug=false`.
+    # `normalize_bools` has removed `--debug=false`.
     if hasattr(flags, "debug") or any(argument.startswith("--debug=") for argument in arguments):
         return hasattr(flags, "debug")
     try:
-        return parse_go_boolean(environment.get("ETCDCTL_DEBUG") or "false")
+        return parse_bool(environment.get("ETCDCTL_DEBUG") or "false")
     except ValueError as error:
-        print_to_stderr("warning", f"ETCDCTL_DEBUG is ignored: {error}")
+        print_stderr("warning", f"ETCDCTL_DEBUG is ignored: {error}")
         return False
 
 
-def _join_with_or(names: Sequence[str]) -> str:
+def _join_choices(names: Sequence[str]) -> str:
     """Join names, for example to `table, simple or json`."""
     return f"{', '.join(names[:-1])} or {names[-1]}"
 
 
-def add_write_out_and_quiet_flags(parser: argparse.ArgumentParser, *output_formats: str) -> None:
+def add_output_flags(parser: argparse.ArgumentParser, *output_formats: str) -> None:
     parser.set_defaults(output_formats=output_formats)
     parser.add_argument(
         "-w",
         "--write-out",
         metavar="FORMAT",
         default=argparse.SUPPRESS,
-        help=f"output format: {_join_with_or(output_formats)} (default table)",
+        help=f"output format: {_join_choices(output_formats)} (default table)",
     )
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print no report, warnings or progress"
     )
 
 
-def choose_output_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> str:
+def choose_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> str:
     """Return the format from `--write-out` or `ETCDCTL_WRITE_OUT`. The default is a table.
 
     Formats of etcdctl that contain the same data as a table, such as `fields`, are printed as a table.
@@ -248,7 +248,7 @@ def choose_output_format(flags: argparse.Namespace, environment: Mapping[str, st
     if output_format in ("simple", "fields"):
         return "table"
     raise UsageError(
-        f"{source}: {output_format} is not a supported format", f"use {_join_with_or(flags.output_formats)}"
+        f"{source}: {output_format} is not a supported format", f"use {_join_choices(flags.output_formats)}"
     )
 
 
@@ -256,10 +256,10 @@ def add_duration_flag(
     parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
 ) -> None:
     names = [flag, alias] if alias else [flag]
-    parser.add_argument(*names, metavar="DURATION", type=parse_duration_to_seconds, default=default, help=help_text)
+    parser.add_argument(*names, metavar="DURATION", type=parse_duration, default=default, help=help_text)
 
 
-def add_skip_hash_check_flag(parser: argparse.ArgumentParser) -> None:
+def add_hash_flag(parser: argparse.ArgumentParser) -> None:
     help_text = "do not check the SHA-256 of a db file; needed for a copy from a data directory"
     parser.add_argument("--skip-hash-check", action="store_true", help=help_text)
 
@@ -296,7 +296,7 @@ def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "-
     parser.add_argument(
         flag,
         metavar="TIME",
-        type=parse_time_or_age,
+        type=parse_time,
         help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, 2h for two hours ago, or now for the newest "
         "recorded data; without recorded changes, the newest backup before TIME is used",
     )
@@ -308,6 +308,6 @@ def add_revision_flag(parser: argparse.ArgumentParser, help_start: str, *flags: 
     parser.add_argument(*flags or ["--revision"], metavar="R", type=parse_revision, help=help_text)
 
 
-def add_revision_and_at_flags(parser: argparse.ArgumentParser) -> None:
+def add_moment_flags(parser: argparse.ArgumentParser) -> None:
     add_revision_flag(parser, "read the keys", "--revision", "--rev")
     add_at_flag(parser, "read the keys of a repository as they were")

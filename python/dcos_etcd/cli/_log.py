@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from dcos_etcd._calls.log import ROOT, forward_records
-from dcos_etcd._output.formats import escape_to_one_line
+from dcos_etcd._output.formats import escape_line
 from dcos_etcd.cli._output import format_message, write_line
 
 _RECORDER = f"{ROOT}.record"
@@ -24,7 +24,7 @@ class _Printer(logging.Handler):
             text = format_message(self._label, record.getMessage())
         else:
             topic = record.name.removeprefix(f"{ROOT}.")
-            text = f"{record.levelname} [{topic}] {escape_to_one_line(record.getMessage())}"
+            text = f"{record.levelname} [{topic}] {escape_line(record.getMessage())}"
         time = datetime.fromtimestamp(record.created, timezone.utc)
         write_line(f"{time:%Y-%m-%dT%H:%M:%S}.{time.microsecond // 1000:03}Z {text}")
 

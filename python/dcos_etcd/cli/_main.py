@@ -17,13 +17,13 @@ from dcos_etcd.cli._output import (
     INTERRUPTED,
     IS_QUIET,
     UsageError,
-    print_error_and_get_exit_status,
-    print_to_stderr,
-    redirect_to_devnull,
-    warn_if_world_readable,
+    print_stderr,
+    report_error,
+    silence,
+    warn_about_mode,
 )
 from dcos_etcd.cli._parser import parse_command_line
-from dcos_etcd.cli._ping import report_invalid_command_line
+from dcos_etcd.cli._ping import ping_usage_error
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -33,23 +33,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
         arguments: The command line without the program name; `None` for `sys.argv`.
     """
     arguments = sys.argv[1:] if arguments is None else arguments
-    codecs.register_error("dcos-etcdctl", _escape_unencodable_character)
+    codecs.register_error("dcos-etcdctl", _escape_char)
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
             reconfigure(errors="dcos-etcdctl")
     try:
         # The command runs in a copy of the context, so that its `IS_QUIET` does not affect later calls of `main`.
-        code = copy_context().run(_parse_and_run_command, arguments)
-        _flush_or_discard_stdout()
+        code = copy_context().run(_run, arguments)
+        _drain_stdout()
     except KeyboardInterrupt as stop:
-        print_to_stderr("error", "; ".join(("interrupted", *get_notes(stop))))
+        print_stderr("error", "; ".join(("interrupted", *get_notes(stop))))
         return INTERRUPTED
     except BrokenPipeError as error:
         if error.filename is not None:
-            return print_error_and_get_exit_status(error)
+            return report_error(error)
         if sys.stdout is not None:
-            redirect_to_devnull(sys.stdout)
+            silence(sys.stdout)
         return BROKEN_PIPE
     else:
         return code
@@ -60,17 +60,17 @@ def _flush_stdout() -> None:
         sys.stdout.flush()
 
 
-def _flush_or_discard_stdout() -> None:
+def _drain_stdout() -> None:
     """Flush stdout. If the disk is full, discard the buffered output, because the error was already reported."""
     try:
         _flush_stdout()
     except BrokenPipeError:
         raise
     except OSError:
-        redirect_to_devnull(sys.stdout)
+        silence(sys.stdout)
 
 
-def _escape_unencodable_character(error: UnicodeError) -> tuple[str | bytes, int]:
+def _escape_char(error: UnicodeError) -> tuple[str | bytes, int]:
     r"""Return the text or byte for a character that the charset of stdout does not have, and the position after it.
 
     Python calls this function as an error handler.
@@ -88,7 +88,7 @@ def _escape_unencodable_character(error: UnicodeError) -> tuple[str | bytes, int
     return text, error.start + 1
 
 
-def _parse_and_run_command(arguments: Sequence[str]) -> int:
+def _run(arguments: Sequence[str]) -> int:
     failure_status = FAILED
     try:
         try:
@@ -96,22 +96,22 @@ def _parse_and_run_command(arguments: Sequence[str]) -> int:
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
             for identity in getattr(flags, "identity", None) or ():
-                warn_if_world_readable(identity)
+                warn_about_mode(identity)
             # Scripts for etcdctl pass the same cluster flags to all of its commands.
             if flags.ignores_endpoints and not flags.is_etcdctl_command:
-                print_to_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
-            with _open_log(flags), _exit_on_sigterm_and_sighup():
+                print_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
+            with _open_log(flags), _exit_on_signals():
                 status: int = flags.run(flags)
         except SystemExit as stop:
             status = stop.code if isinstance(stop.code, int) else FAILED
             if get_notes(stop):
-                print_to_stderr("error", "; ".join(("terminated", *get_notes(stop))))
+                print_stderr("error", "; ".join(("terminated", *get_notes(stop))))
         # stdout is flushed before the program exits, so that a full disk is reported as an error of the command.
         _flush_stdout()
     except BrokenPipeError:
         raise
     except Exception as error:  # noqa: BLE001 - a bug is printed with its traceback
-        return max(failure_status, print_error_and_get_exit_status(error))
+        return max(failure_status, report_error(error))
     else:
         return status
 
@@ -129,15 +129,15 @@ def _parse_flags(arguments: Sequence[str]) -> argparse.Namespace:
     try:
         return parse_command_line(arguments)
     except UsageError:
-        report_invalid_command_line(arguments)
+        ping_usage_error(arguments)
         raise
 
 
 @contextmanager
-def _exit_on_sigterm_and_sighup() -> Generator[None]:
+def _exit_on_signals() -> Generator[None]:
     """Turn SIGTERM and SIGHUP into `SystemExit`, which cleans up like Ctrl-C. With nohup, SIGHUP stays ignored."""
 
-    def raise_system_exit(signal_number: int, _frame: object) -> NoReturn:
+    def on_signal(signal_number: int, _frame: object) -> NoReturn:
         raise SystemExit(128 + signal_number)
 
     # Python can install signal handlers only in the main thread.
@@ -149,7 +149,7 @@ def _exit_on_sigterm_and_sighup() -> Generator[None]:
     ]
     try:
         for number in numbers:
-            signal.signal(number, raise_system_exit)
+            signal.signal(number, on_signal)
         yield
     finally:
         for number in numbers:

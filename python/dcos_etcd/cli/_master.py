@@ -7,7 +7,7 @@ from typing import Any
 from dcos_etcd.cli._output import UsageError
 
 
-def add_dcos_master_flags(
+def add_master_flags(
     parser: argparse.ArgumentParser, conflicting_flags_for_help: str, *, with_masters_flag: bool
 ) -> None:
     """Add `--root` and optionally `--masters`. The help says that the conflicting flags switch off the detection."""
@@ -29,9 +29,7 @@ def add_dcos_master_flags(
     )
 
 
-def get_dcos_master_arguments(
-    flags: argparse.Namespace, given_conflicting_flags: Sequence[str]
-) -> dict[str, Any] | None:
+def read_master_flags(flags: argparse.Namespace, given_conflicting_flags: Sequence[str]) -> dict[str, Any] | None:
     """Return `--masters` and `--root` as arguments for `dcos_etcd.dcos`, or `None` if the DC/OS defaults do not apply.
 
     The defaults apply if one of these two flags is given. They also apply on a DC/OS master, as long as

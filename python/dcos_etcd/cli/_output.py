@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TextIO
 
 from dcos_etcd._notes import add_note, get_notes
-from dcos_etcd._output.formats import escape_control_characters
+from dcos_etcd._output.formats import escape_text
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 
 PROGRAM = "dcos-etcdctl"
@@ -34,7 +34,7 @@ class UsageError(Exception):
         self.hint = hint
 
 
-def get_error_message_and_hint(error: Exception) -> tuple[str, str | None] | None:
+def describe_error(error: Exception) -> tuple[str, str | None] | None:
     """Return the message and the hint that the command line prints for an error.
 
     Return `None` for an unexpected exception, which is a bug.
@@ -52,23 +52,23 @@ def get_error_message_and_hint(error: Exception) -> tuple[str, str | None] | Non
     return None
 
 
-def print_error_and_get_exit_status(error: Exception) -> int:
+def report_error(error: Exception) -> int:
     """Print an error and its hint to stderr, and return the exit status.
 
     An unexpected exception, which is a bug, is printed with its traceback.
     """
-    message_and_hint = get_error_message_and_hint(error)
+    message_and_hint = describe_error(error)
     if message_and_hint is None:
         sys.excepthook(type(error), error, error.__traceback__)
         return FAILED
     message, hint = message_and_hint
-    print_to_stderr("error", message)
+    print_stderr("error", message)
     if hint:
-        print_to_stderr("hint", hint)
+        print_stderr("hint", hint)
     return USAGE if isinstance(error, (UsageError, InvalidArgumentError)) else FAILED
 
 
-def print_to_stderr(label: str, message: str) -> None:
+def print_stderr(label: str, message: str) -> None:
     """Write a message to stderr as one line that starts with a label, such as `error`. `--quiet` hides warnings."""
     if label != "warning" or not IS_QUIET.get():
         write_line(format_message(label, message))
@@ -77,7 +77,7 @@ def print_to_stderr(label: str, message: str) -> None:
 def format_message(label: str, message: str) -> str:
     prefix = "hint" if label == "hint" else f"{PROGRAM}: {label}"
     text = " ".join(message.split())
-    return f"{prefix}: {escape_control_characters(text)}"
+    return f"{prefix}: {escape_text(text)}"
 
 
 def write_line(line: str) -> None:
@@ -89,15 +89,15 @@ def write_line(line: str) -> None:
     except OSError:
         # stderr can't be written, for example because its disk is full. The exit status still shows whether the command
         # failed.
-        redirect_to_devnull(sys.stderr)
+        silence(sys.stderr)
 
 
-def print_warnings_unless_quiet(warnings: Iterable[str]) -> None:
+def print_warnings(warnings: Iterable[str]) -> None:
     for warning in warnings:
-        print_to_stderr("warning", warning)
+        print_stderr("warning", warning)
 
 
-def warn_if_world_readable(private_key_path: str) -> None:
+def warn_about_mode(private_key_path: str) -> None:
     """Print a warning if every user can read a private key. Read access for the group of the file is not checked."""
     try:
         mode = Path(private_key_path).stat().st_mode
@@ -105,17 +105,17 @@ def warn_if_world_readable(private_key_path: str) -> None:
         return
     if stat.S_ISREG(mode) and mode & stat.S_IROTH:
         advice = f"run: chmod o-r {shlex.quote(private_key_path)}"
-        print_to_stderr("warning", f"every user can read the private key {private_key_path}; {advice}")
+        print_stderr("warning", f"every user can read the private key {private_key_path}; {advice}")
 
 
-def print_failure_if_quiet(reason: str) -> None:
+def print_quiet_failure(reason: str) -> None:
     """Print the reason for exit status 1 as an error if `--quiet` hides the report that would show it."""
     if IS_QUIET.get():
-        print_to_stderr("error", reason)
+        print_stderr("error", reason)
 
 
 @contextmanager
-def add_note_on_failure(note: str) -> Generator[None]:
+def failure_note(note: str) -> Generator[None]:
     """Add a note to any exception in the `with` block, such as "the archive x.tar.gz is complete"."""
     try:
         yield
@@ -124,6 +124,6 @@ def add_note_on_failure(note: str) -> Generator[None]:
         raise
 
 
-def redirect_to_devnull(stream: TextIO) -> None:
+def silence(stream: TextIO) -> None:
     """Redirect a stream to /dev/null, so that Python does not report its buffered data as an error at exit."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())

@@ -12,18 +12,18 @@ from typing import Any, NoReturn
 from dcos_etcd import _compat, _core
 from dcos_etcd._paths import clean_local_path
 from dcos_etcd.cli._etcdctl import (
-    build_unknown_command_hint,
-    build_unknown_flag_hint,
-    run_etcdctl_snapshot_command,
-    translate_etcdctl_snapshot_command,
+    command_hint,
+    flag_hint,
+    run_like_etcdctl,
+    translate_command,
 )
 from dcos_etcd.cli._flags import (
-    accept_unused_global_flags,
+    accept_global_flags,
     add_cluster_flags,
     add_log_flags,
-    choose_output_format,
+    choose_format,
     is_debug,
-    normalize_boolean_flags,
+    normalize_bools,
 )
 from dcos_etcd.cli._help import COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
@@ -54,7 +54,7 @@ class CommandLineParser(argparse.ArgumentParser):
     """An argument parser that raises `UsageError` for invalid arguments."""
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
-        super().__init__(allow_abbrev=False, formatter_class=FixedWidthHelpFormatter, **options)
+        super().__init__(allow_abbrev=False, formatter_class=FixedFormatter, **options)
         self.register("action", None, _StoreOnce)
         self.register("action", "store", _StoreOnce)
 
@@ -64,12 +64,12 @@ class CommandLineParser(argparse.ArgumentParser):
         raise UsageError(message, f"usage: {self.usage}; {help_command}" if is_argument_missing else help_command)
 
 
-class _ParserBeforeCommand(CommandLineParser):
+class _GlobalParser(CommandLineParser):
     def format_help(self) -> str:
         return PROGRAM_HELP
 
 
-class FixedWidthHelpFormatter(argparse.RawDescriptionHelpFormatter):
+class FixedFormatter(argparse.RawDescriptionHelpFormatter):
     """A help formatter whose output does not depend on the terminal width or the Python version."""
 
     def __init__(self, prog: str, **_options: object) -> None:
@@ -98,11 +98,11 @@ class PrintVersionAction(argparse.Action):
         raise SystemExit(DONE)
 
 
-def build_parser_for_flags_before_command() -> CommandLineParser:
-    parser = _ParserBeforeCommand(prog=PROGRAM, usage=f"{PROGRAM} COMMAND [flags]")
+def build_global_parser() -> CommandLineParser:
+    parser = _GlobalParser(prog=PROGRAM, usage=f"{PROGRAM} COMMAND [flags]")
     parser.add_argument("--version", action=PrintVersionAction, nargs=0, help="print the version and exit")
     add_cluster_flags(parser, before_command=True)
-    accept_unused_global_flags(parser)
+    accept_global_flags(parser)
     add_log_flags(parser)
     return parser
 
@@ -110,15 +110,15 @@ def build_parser_for_flags_before_command() -> CommandLineParser:
 def build_command_parser(command: str) -> CommandLineParser:
     """Create the parser for the arguments after a command, and import the module of the command.
 
-    The module has two functions, here for the command `put-back`: `add_arguments_of_put_back_command(parser)`, and
+    The module has two functions, here for the command `put-back`: `add_put_back_args(parser)`, and
     `run_put_back(flags)`, which returns the exit status.
     """
     name = command.replace("-", "_")
     module = import_module(f"dcos_etcd.cli._{_SHARED_MODULES.get(command, name)}")
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=COMMANDS[command])
     parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED, is_service=False)
-    getattr(module, f"add_arguments_of_{name}_command")(parser)
-    accept_unused_global_flags(parser)
+    getattr(module, f"add_{name}_args")(parser)
+    accept_global_flags(parser)
     add_log_flags(parser)
     for flag in _compat.SWITCHES.get(command, ()):
         parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
@@ -136,39 +136,39 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         UsageError: The command or one of its flags is unknown or invalid.
         SystemExit: `--help` or `--version` was given, and its text is printed.
     """
-    parser_before_command = build_parser_for_flags_before_command()
+    parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
     leading = list(takewhile(lambda word: word not in (*COMMANDS, *_compat.COMMANDS, "snapshot"), arguments))
-    normalized = [*normalize_boolean_flags(leading, parser_before_command), *arguments[len(leading) :]]
+    normalized = [*normalize_bools(leading, parser_before_command), *arguments[len(leading) :]]
     flags, unknown = parser_before_command.parse_known_args(normalized)
-    _reject_unknown_arguments(unknown, parser_before_command)
+    _reject_unknown(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
-    command, *rest = translate_etcdctl_snapshot_command(flags.command)
+    command, *rest = translate_command(flags.command)
     command = _compat.COMMANDS.get(command, command)
     if command not in COMMANDS:
-        raise UsageError(f"unknown command: {command}", build_unknown_command_hint(command, COMMANDS))
+        raise UsageError(f"unknown command: {command}", command_hint(command, COMMANDS))
     parser = build_command_parser(command)
-    flags, unknown = parser.parse_known_args(normalize_boolean_flags(rest, parser), flags)
-    _reject_unknown_arguments(unknown, parser)
-    _clean_local_paths(flags, parser)
+    flags, unknown = parser.parse_known_args(normalize_bools(rest, parser), flags)
+    _reject_unknown(unknown, parser)
+    _clean_paths(flags, parser)
     is_offline = parser._option_string_actions["--cacert"].dest != "cacert"
     flags.ignores_endpoints = is_offline and (hasattr(flags, "endpoints") or hasattr(flags, "unused_endpoints"))
     if flags.is_etcdctl_command:
-        flags.run = partial(run_etcdctl_snapshot_command, flags.run)
+        flags.run = partial(run_like_etcdctl, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
     flags.verbose = getattr(flags, "verbose", False)
     flags.debug = is_debug(flags, arguments, os.environ)
     if hasattr(flags, "output_formats"):
-        flags.write_out = choose_output_format(flags, os.environ)
+        flags.write_out = choose_format(flags, os.environ)
         # JSON output has no progress line. The line contains control characters, which would reach a script that reads
         # the JSON from a terminal.
         flags.progress = flags.write_out != "json" and not flags.quiet
     return flags
 
 
-def _clean_local_paths(flags: argparse.Namespace, parser: CommandLineParser) -> None:
+def _clean_paths(flags: argparse.Namespace, parser: CommandLineParser) -> None:
     """Expand `~` in the flags for files and directories, which the shell does not do after `=`, and refuse URLs."""
     for action in parser._actions:
         # The core checks `--identity`, whose value must not be printed: it can be a private key by mistake.
@@ -181,7 +181,7 @@ def _clean_local_paths(flags: argparse.Namespace, parser: CommandLineParser) -> 
             setattr(flags, action.dest, clean(value) if isinstance(value, str) else list(map(clean, value)))
 
 
-def _reject_unknown_arguments(unknown: list[str], parser: CommandLineParser) -> None:
+def _reject_unknown(unknown: list[str], parser: CommandLineParser) -> None:
     if not unknown:
         return
     if not unknown[0].startswith("-"):
@@ -189,5 +189,5 @@ def _reject_unknown_arguments(unknown: list[str], parser: CommandLineParser) -> 
         hint = f"did you mean --endpoints {unknown[0]}?" if is_endpoint else f"usage: {parser.usage}"
         raise UsageError(f"unexpected argument: {unknown[0]}", hint)
     flag = unknown[0].partition("=")[0]
-    hint = build_unknown_flag_hint(flag, parser.prog, parser._option_string_actions)
+    hint = flag_hint(flag, parser.prog, parser._option_string_actions)
     raise UsageError(f"unknown flag: {flag}", hint)

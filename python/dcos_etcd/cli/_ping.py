@@ -7,14 +7,14 @@ from functools import wraps
 from itertools import pairwise
 
 from dcos_etcd import _core
-from dcos_etcd._calls.tasks import run_core_task_without_progress
+from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._notes import get_notes
-from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, get_error_message_and_hint, print_to_stderr
+from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, describe_error, print_stderr
 
 _SCHEMES = ("https://", "http://")
 
 
-def add_ping_url_flag(parser: argparse.ArgumentParser) -> None:
+def add_ping_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--ping-url",
         metavar="URL",
@@ -30,33 +30,33 @@ def _check_scheme(url: str) -> str:
     return url
 
 
-def report_result_to_ping_url(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argparse.Namespace], int]:
+def with_ping(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argparse.Namespace], int]:
     """Make a command report its result to `--ping-url`, if this flag is given.
 
     `run` returns the reason for exit status 1, or `None` after a success.
     """
 
     @wraps(run)
-    def run_and_report_result(flags: argparse.Namespace) -> int:
+    def wrapper(flags: argparse.Namespace) -> int:
         try:
             failure = run(flags)
             # A report that can't be written is a failure of the command.
             if sys.stdout is not None:
                 sys.stdout.flush()
         except (KeyboardInterrupt, SystemExit) as stop:
-            _call_ping_url_if_given(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
+            _ping(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
             raise
         except Exception as error:
-            message, _ = get_error_message_and_hint(error) or (type(error).__name__, None)
-            _call_ping_url_if_given(flags.ping_url, message)
+            message, _ = describe_error(error) or (type(error).__name__, None)
+            _ping(flags.ping_url, message)
             raise
-        _call_ping_url_if_given(flags.ping_url, failure)
+        _ping(flags.ping_url, failure)
         return DONE if failure is None else FAILED
 
-    return run_and_report_result
+    return wrapper
 
 
-def report_invalid_command_line(arguments: Sequence[str]) -> None:
+def ping_usage_error(arguments: Sequence[str]) -> None:
     """Report a failure to each `--ping-url` in arguments that can't be parsed.
 
     The usage error is not sent, because it can quote a misplaced password.
@@ -65,10 +65,10 @@ def report_invalid_command_line(arguments: Sequence[str]) -> None:
     urls += [one.removeprefix("--ping-url=") for one in arguments if one.startswith("--ping-url=")]
     for url in dict.fromkeys(urls):
         if url.startswith(_SCHEMES):
-            _call_ping_url_if_given(url, "the command line is invalid: the log of the job has the error")
+            _ping(url, "the command line is invalid: the log of the job has the error")
 
 
-def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
+def _ping(url: str | None, failure: str | None) -> None:
     """Report a success or a failure. If this is not possible, print a warning.
 
     The command has already ended. So its exit status does not change, even if the user presses Ctrl-C now.
@@ -78,12 +78,12 @@ def _call_ping_url_if_given(url: str | None, failure: str | None) -> None:
     try:
         # Paths in the message can contain bytes that are not valid UTF-8.
         message = None if failure is None else failure.encode(errors="replace").decode()
-        reason = run_core_task_without_progress(object, _core.report_result(url, failure=message))
+        reason = run_quietly(object, _core.report_result(url, failure=message))
     except BaseException as error:  # noqa: BLE001 - see above
         # Only the type of the exception is printed, because its message could contain the secret URL.
         reason = type(error).__name__
     if reason:
         # `--quiet` does not hide this warning, because nothing else shows that alarms get lost.
         token = IS_QUIET.set(False)
-        print_to_stderr("warning", f"the service at --ping-url did not get the result: {reason}")
+        print_stderr("warning", f"the service at --ping-url did not get the result: {reason}")
         IS_QUIET.reset(token)

@@ -6,20 +6,20 @@ import sys
 
 from dcos_etcd import display
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, to_json_value
+from dcos_etcd._output.formats import dump_json, escape_bytes, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import collect_connection_arguments
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
-from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet
+from dcos_etcd.cli._connection import read_connection
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import PutBackReport
 from dcos_etcd.putting_back import PutBackPlan, plan_put_back
 
 
-def add_arguments_of_put_back_command(parser: argparse.ArgumentParser) -> None:
+def add_put_back_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     _flags.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys", required=True)
-    _flags.add_revision_and_at_flags(parser)
+    _flags.add_moment_flags(parser)
     parser.add_argument(
         "--delete-extra", action="store_true", help="delete keys with these prefixes that are not in the snapshot"
     )
@@ -27,12 +27,12 @@ def add_arguments_of_put_back_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--skip-hash-check", action="store_true", help="do not check the SHA-256 of a db file")
     _flags.add_identity_flag(parser)
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
     _flags.add_cluster_flags(parser)
 
 
 def run_put_back(flags: argparse.Namespace) -> int:
-    connection = collect_connection_arguments(flags, os.environ)
+    connection = read_connection(flags, os.environ)
     can_ask = sys.stdin is not None and sys.stdin.isatty() and flags.write_out != "json"
     if not (flags.dry_run or flags.yes or can_ask):
         raise UsageError(
@@ -40,7 +40,7 @@ def run_put_back(flags: argparse.Namespace) -> int:
             "use --yes to write, or --dry-run to see the changes",
         )
     as_json = flags.write_out == "json"
-    with hide_snapshot_warnings():
+    with hide_warnings():
         plan = plan_put_back(
             flags.path,
             prefix=flags.prefix,
@@ -53,26 +53,26 @@ def run_put_back(flags: argparse.Namespace) -> int:
             **connection,
         )
     if as_json or not flags.yes:
-        _print_planned_changes(plan, as_json=as_json)
+        _print_plan(plan, as_json=as_json)
     if as_json:
         revisions = {"endpoint": plan.endpoint, "revision": plan.revision, "cluster_revision": plan.cluster_revision}
         print(dump_json({"plan": revisions | to_json_value(plan.counts) | {"warnings": plan.warnings}}))
     else:
-        print_report_unless_quiet(plan._build_printable_report())
-    print_warnings_unless_quiet(plan.warnings)
-    if flags.dry_run or (not plan and not as_json) or not (flags.yes or _ask_for_confirmation(len(plan))):
+        print_report(plan._printable())
+    print_warnings(plan.warnings)
+    if flags.dry_run or (not plan and not as_json) or not (flags.yes or _confirm(len(plan))):
         return DONE
-    report = _apply_put_back_plan(plan, progress=flags.progress)
+    report = _apply(plan, progress=flags.progress)
     if as_json:
         print(dump_json(add_old_keys("put-back", {"summary": to_json_value(report)})))
     elif not flags.quiet:
         print()
-        print_report_unless_quiet(report._build_printable_report())
-    _print_conflicts_and_unanswered_requests(report)
+        print_report(report._printable())
+    _print_warnings(report)
     return FAILED if report.conflicts else DONE
 
 
-def _apply_put_back_plan(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
+def _apply(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
     """Write the planned changes. After an error or Ctrl-C, print the conflicts so far, and raise the error again."""
     try:
         return plan.apply(progress=progress)
@@ -80,30 +80,30 @@ def _apply_put_back_plan(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
         # Print the conflicting keys now: the next run makes a new plan, and overwrites them without a conflict.
         report = plan.report
         if report is not None:
-            _print_conflicts_and_unanswered_requests(report)
+            _print_warnings(report)
             if not isinstance(error, EtcdError):
                 confirmed = f"{report.completed_changes} of {len(plan)} changes confirmed"
-                print_to_stderr("warning", f"{confirmed}; changes of the last transaction may also have been written")
+                print_stderr("warning", f"{confirmed}; changes of the last transaction may also have been written")
         raise
 
 
-def _print_conflicts_and_unanswered_requests(report: PutBackReport) -> None:
-    print_warnings_unless_quiet(map(display.format_conflict_warning, report.conflicts))
-    print_warnings_unless_quiet(map(display.format_unanswered_requests_warning, report.unanswered))
+def _print_warnings(report: PutBackReport) -> None:
+    print_warnings(map(display.conflict_warning, report.conflicts))
+    print_warnings(map(display.unanswered_warning, report.unanswered))
 
 
-def _print_planned_changes(plan: PutBackPlan, *, as_json: bool) -> None:
+def _print_plan(plan: PutBackPlan, *, as_json: bool) -> None:
     row = "{:8} {:>10}  {}"
     if plan and not as_json:
         print(row.format("ACTION", "SIZE", "KEY"))
     for change in plan:
         size = "-" if change.action == "delete" else change.size
-        print(dump_json(change) if as_json else row.format(change.action, size, escape_as_text_or_base64(change.key)))
+        print(dump_json(change) if as_json else row.format(change.action, size, escape_bytes(change.key)))
     if plan and not as_json:
         print()
 
 
-def _ask_for_confirmation(change_count: int) -> bool:
+def _confirm(change_count: int) -> bool:
     # The question is written to stderr, so that the user sees it even if stdout is redirected to a file.
     print(end="", flush=True)
     print(f"\nMake {change_count} changes? [y/N] ", end="", file=sys.stderr, flush=True)

@@ -10,12 +10,12 @@ from typing import Any
 
 from dcos_etcd import display, reader
 from dcos_etcd._calls.arguments import check_integer, encode_prefixes
-from dcos_etcd._output.formats import dump_json, escape_as_text_or_base64, escape_control_characters, to_json_value
+from dcos_etcd._output.formats import dump_json, escape_bytes, escape_text, to_json_value
 from dcos_etcd._output.printable import FieldList
-from dcos_etcd._output.text import format_blocks_as_text
+from dcos_etcd._output.text import format_blocks
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_to_stderr, print_warnings_unless_quiet
-from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_unless_quiet, write_html_page
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._report import hide_warnings, print_report, write_html
 from dcos_etcd.models import Entry
 
 # The format of a table row with the revision, the version, the size and the key or value of an entry.
@@ -27,10 +27,10 @@ _MAX_VALUE_ON_TERMINAL = 1000
 _VALUE_WIDTH = 47
 
 
-def _open_snapshot_and_print_warnings(flags: argparse.Namespace) -> reader.Snapshot:
+def _open(flags: argparse.Namespace) -> reader.Snapshot:
     """Open the snapshot at `--revision` or `--at`. In a repository, this can be any recorded revision."""
     with_history = getattr(flags, "history", False)
-    with hide_snapshot_warnings():
+    with hide_warnings():
         snapshot = reader.open(
             flags.path,
             at=flags.at,
@@ -39,24 +39,24 @@ def _open_snapshot_and_print_warnings(flags: argparse.Namespace) -> reader.Snaps
             identity=flags.identity,
             progress=flags.progress,
         )
-    print_warnings_unless_quiet(snapshot.warnings)
+    print_warnings(snapshot.warnings)
     return snapshot
 
 
-def build_entry_json_without_value(entry: Entry, **more_fields: object) -> dict[str, Any]:
+def entry_json(entry: Entry, **more_fields: object) -> dict[str, Any]:
     """Build the JSON object of an entry, with `more_fields` instead of the value."""
     return {name: value for name, value in entry._asdict().items() if name != "value"} | more_fields
 
 
-def add_arguments_of_keys_command(parser: argparse.ArgumentParser) -> None:
+def add_keys_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     parser.add_argument("start", metavar="P", nargs="?", type=os.fsencode, help="the same as --prefix P")
     _flags.add_prefix_flag(parser, "list only keys that start with P")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
-    _flags.add_revision_and_at_flags(parser)
+    _flags.add_moment_flags(parser)
     _flags.add_identity_flag(parser)
     parser.add_argument("--limit", metavar="N", type=int, default=0, help="list at most N keys (default 0: all)")
-    _flags.add_write_out_and_quiet_flags(parser, "table", "simple", "json")
+    _flags.add_output_flags(parser, "table", "simple", "json")
 
 
 def run_keys(flags: argparse.Namespace) -> int:
@@ -64,36 +64,36 @@ def run_keys(flags: argparse.Namespace) -> int:
         flags.write_out = "simple"
     prefixes = encode_prefixes([*(flags.prefix or []), *([flags.start] if flags.start else [])] or b"")
     limit = check_integer("--limit", flags.limit) or None
-    with _open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open(flags) as snapshot:
         ranges = (snapshot.range(prefix=one, limit=limit, keys_only=flags.write_out == "simple") for one in prefixes)
         entries = islice(chain.from_iterable(ranges), limit)
         first = next(entries, None)
         if first is None:
-            _warn_about_no_keys(snapshot, prefixes)
+            _warn_no_keys(snapshot, prefixes)
             return DONE
         if flags.write_out == "table":
             print(_ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "KEY"))
         for entry in chain([first], entries):
             if flags.write_out == "json":
-                print(dump_json(build_entry_json_without_value(entry, size=len(entry.value))))
+                print(dump_json(entry_json(entry, size=len(entry.value))))
             elif flags.write_out == "simple":
-                print(escape_as_text_or_base64(entry.key))
+                print(escape_bytes(entry.key))
             else:
-                key = escape_as_text_or_base64(entry.key)
+                key = escape_bytes(entry.key)
                 print(_ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), key))
     return DONE
 
 
-def _warn_about_no_keys(snapshot: reader.Snapshot, prefixes: list[bytes]) -> None:
-    listed = " or ".join(map(escape_as_text_or_base64, prefixes))
+def _warn_no_keys(snapshot: reader.Snapshot, prefixes: list[bytes]) -> None:
+    listed = " or ".join(map(escape_bytes, prefixes))
     message = f"no keys start with {listed}" if listed else "the snapshot has no keys"
-    print_to_stderr("warning", f"{message} at revision {snapshot.revision}")
+    print_stderr("warning", f"{message} at revision {snapshot.revision}")
 
 
-def add_arguments_of_get_command(parser: argparse.ArgumentParser) -> None:
+def add_get_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     parser.add_argument("key", metavar="KEY", help="the key")
-    _flags.add_revision_and_at_flags(parser)
+    _flags.add_moment_flags(parser)
     _flags.add_identity_flag(parser)
     parser.add_argument(
         "--history",
@@ -103,7 +103,7 @@ def add_arguments_of_get_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--print-value-only", action="store_true", help="print only the bytes of the value")
     parser.add_argument("--prefix", action="store_true", help="print all keys that start with KEY, and their values")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys")
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
 
 
 def run_get(flags: argparse.Namespace) -> int:
@@ -112,19 +112,17 @@ def run_get(flags: argparse.Namespace) -> int:
     if flags.keys_only and (flags.history or flags.print_value_only):
         raise UsageError("--keys-only cannot be used with --history or --print-value-only")
     if flags.prefix:
-        return _print_entries_with_prefix(flags)
+        return _print_prefix(flags)
     # `os.fsencode` returns the original bytes of the argument KEY, which can be invalid UTF-8.
     key = os.fsencode(flags.key)
-    with _open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open(flags) as snapshot:
         entries = snapshot.history(key) if flags.history else [snapshot[key]]
         if flags.history:
-            _warn_about_compacted_versions(snapshot, entries)
+            _warn_compacted(snapshot, entries)
         if not entries:
-            message = f'key "{escape_as_text_or_base64(key)}" has no versions up to revision {snapshot.revision}'
-            print_to_stderr("error", message)
-            print_to_stderr(
-                "hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot"
-            )
+            message = f'key "{escape_bytes(key)}" has no versions up to revision {snapshot.revision}'
+            print_stderr("error", message)
+            print_stderr("hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot")
             return FAILED
     _print_versions(entries, flags)
     return DONE
@@ -134,13 +132,13 @@ def _print_versions(entries: list[Entry], flags: argparse.Namespace) -> None:
     if flags.write_out == "json":
         for entry in entries:
             value = {"deleted": True} if entry.deleted else {} if flags.keys_only else {"value": entry.value}
-            print(dump_json(build_entry_json_without_value(entry, **value)))
+            print(dump_json(entry_json(entry, **value)))
     elif flags.keys_only:
-        print(escape_as_text_or_base64(entries[0].key))
+        print(escape_bytes(entries[0].key))
     elif flags.history:
         print(_ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "VALUE"))
         for entry in entries:
-            print(_format_key_version_as_table_row(entry))
+            print(_format_row(entry))
     elif flags.print_value_only:
         # `sys.stdout` is `None` if the shell has closed standard output (`>&-`). The command `get` prints nothing in
         # that case, like `print`.
@@ -148,78 +146,78 @@ def _print_versions(entries: list[Entry], flags: argparse.Namespace) -> None:
             sys.stdout.flush()
             sys.stdout.buffer.write(entries[0].value + b"\n" * sys.stdout.isatty())
     else:
-        print(_format_entry_fields_and_value(entries[0]))
+        print(_format_entry(entries[0]))
 
 
-def _warn_about_compacted_versions(snapshot: reader.Snapshot, versions: list[Entry]) -> None:
+def _warn_compacted(snapshot: reader.Snapshot, versions: list[Entry]) -> None:
     """Warn if a compaction may have removed the key, or the first versions of its history."""
     compacted = snapshot.compact_revision
     if compacted > 1 and (not versions or versions[0].version != 1):
-        print_to_stderr(
+        print_stderr(
             "warning",
             f"the snapshot was compacted at revision {compacted}, so older versions are missing; an older backup can "
             f"have them (in a repository: --revision {compacted - 1})",
         )
 
 
-def _print_entries_with_prefix(flags: argparse.Namespace) -> int:
+def _print_prefix(flags: argparse.Namespace) -> int:
     """Print each key and its value on its own line, like `etcdctl get --prefix`."""
     if flags.history:
         raise UsageError("--prefix cannot be used with --history")
-    with _open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open(flags) as snapshot:
         prefix, is_empty = os.fsencode(flags.key), True
         for entry in snapshot.range(prefix=prefix):
             is_empty = False
             if flags.write_out == "json":
                 fields = {} if flags.keys_only else {"value": entry.value}
-                print(dump_json(build_entry_json_without_value(entry, **fields)))
+                print(dump_json(entry_json(entry, **fields)))
                 continue
             if not flags.print_value_only:
-                print(escape_as_text_or_base64(entry.key))
+                print(escape_bytes(entry.key))
             if not flags.keys_only:
-                print(_format_value_for_stdout(entry.value))
+                print(_format_value(entry.value))
         if is_empty:
-            _warn_about_no_keys(snapshot, [prefix])
+            _warn_no_keys(snapshot, [prefix])
     return DONE
 
 
-def _format_value_for_stdout(value: bytes) -> str:
+def _format_value(value: bytes) -> str:
     """Format a value as text. On a terminal, a long value is shortened."""
     try:
-        text = escape_control_characters(value.decode())
+        text = escape_text(value.decode())
     except UnicodeDecodeError:
-        text = escape_as_text_or_base64(value)
+        text = escape_bytes(value)
     if len(text) <= _MAX_VALUE_ON_TERMINAL or sys.stdout is None or not sys.stdout.isatty():
         return text
     return f"{text[:_MAX_VALUE_ON_TERMINAL]}...\n(shortened; --print-value-only prints all {len(value)} bytes)"
 
 
-def _format_key_version_as_table_row(entry: Entry) -> str:
+def _format_row(entry: Entry) -> str:
     """Format a version of a key as a table row. A long value is shortened, so that the row has 80 columns."""
     if entry.deleted:
         return _ENTRY_ROW.format(entry.mod_revision, "deleted", "", "").rstrip()
-    value = escape_as_text_or_base64(entry.value)
+    value = escape_bytes(entry.value)
     shortened = value if len(value) <= _VALUE_WIDTH else f"{value[: _VALUE_WIDTH - 3]}..."
     return _ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), shortened)
 
 
-def _format_entry_fields_and_value(entry: Entry) -> str:
+def _format_entry(entry: Entry) -> str:
     """Format an entry as a list of fields, followed by the value. On a terminal, a long value is shortened."""
     fields = FieldList(
         [
-            ("key", escape_as_text_or_base64(entry.key)),
+            ("key", escape_bytes(entry.key)),
             ("create revision", entry.create_revision),
             ("mod revision", entry.mod_revision),
             ("version", entry.version),
             ("lease", f"{entry.lease:x}" if entry.lease else "none"),
             ("size", f"{len(entry.value)} bytes"),
-            *([("kubernetes object", kind)] if (kind := _describe_kubernetes_object(entry.value)) else []),
+            *([("kubernetes object", kind)] if (kind := _kubernetes_hint(entry.value)) else []),
         ]
     )
-    return f"{format_blocks_as_text([fields])}\n\n{_format_value_for_stdout(entry.value)}"
+    return f"{format_blocks([fields])}\n\n{_format_value(entry.value)}"
 
 
-def _describe_kubernetes_object(value: bytes) -> str | None:
+def _kubernetes_hint(value: bytes) -> str | None:
     """Return the API version and the kind of a binary Kubernetes object, and the command that decodes it.
 
     Return `None` for all other values.
@@ -231,7 +229,7 @@ def _describe_kubernetes_object(value: bytes) -> str | None:
     return f"{found[2].decode()} {found[4][: found[3][0]].decode()}; pipe --print-value-only into 'auger decode'"
 
 
-def add_arguments_of_stats_command(parser: argparse.ArgumentParser) -> None:
+def add_stats_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     _flags.add_prefix_flag(parser, "count only keys that start with P")
     parser.add_argument(
@@ -243,22 +241,22 @@ def add_arguments_of_stats_command(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--top", metavar="N", type=int, default=10, help="list the N largest and the N most rewritten keys (default 10)"
     )
-    _flags.add_revision_and_at_flags(parser)
+    _flags.add_moment_flags(parser)
     _flags.add_identity_flag(parser)
     _flags.add_html_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
 
 
 def run_stats(flags: argparse.Namespace) -> int:
-    with _open_snapshot_and_print_warnings(flags) as snapshot:
+    with _open(flags) as snapshot:
         stats = snapshot.stats(flags.depth, prefix=flags.prefix, top=flags.top)
         size, in_use = snapshot.size, snapshot.size_in_use
-    report = display.build_printable_stats(stats, database_size=size, database_size_in_use=in_use)
+    report = display.printable_stats(stats, database_size=size, database_size_in_use=in_use)
     if flags.write_out == "json":
         fields = to_json_value(stats)
         print(dump_json({"revision": fields.pop("revision"), "size": size, "size_in_use": in_use, **fields}))
     else:
-        print_report_unless_quiet(report)
+        print_report(report)
     if flags.html is not None:
-        write_html_page(flags.html, replace(report, title=f"{report.title} of {flags.path}"))
+        write_html(flags.html, replace(report, title=f"{report.title} of {flags.path}"))
     return DONE

@@ -9,13 +9,13 @@ from dcos_etcd import _core
 from dcos_etcd._calls import log
 from dcos_etcd._notes import add_note, get_notes
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._backup import add_backup_flags, read_backup_options
-from dcos_etcd.cli._connection import collect_connection_arguments
+from dcos_etcd.cli._backup import add_backup_flags, backup_options
+from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._output import DONE, PROGRAM, UsageError
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
 
-def add_arguments_of_record_command(parser: argparse.ArgumentParser) -> None:
+def add_record_args(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(is_service=True)
     parser.add_argument("path", metavar="REPO", help="directory or URL for the changes and the backups")
     _flags.add_duration_flag(
@@ -31,7 +31,7 @@ def add_arguments_of_record_command(parser: argparse.ArgumentParser) -> None:
     _flags.add_cluster_flags(parser)
 
 
-def _return_large_buffers_to_system() -> None:
+def _tune_malloc() -> None:
     """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
 
     Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
@@ -50,13 +50,13 @@ def run_record(flags: argparse.Namespace) -> int:
             f"argument REPO: {flags.path} is the name of a file, but 'record' needs a directory",
             f"run '{PROGRAM} backup {flags.path}' for a single backup",
         )
-    connection = collect_connection_arguments(flags, os.environ)
-    _return_large_buffers_to_system()
+    connection = read_connection(flags, os.environ)
+    _tune_malloc()
     started = threading.Event()
     try:
         Repository(flags.path).record(
             **connection,
-            **read_backup_options(flags),
+            **backup_options(flags),
             max_delay=flags.max_delay,
             backup_every=flags.backup_every,
             on_start=started.set,

@@ -12,44 +12,44 @@ from dcos_etcd import _core
 from dcos_etcd._output import html
 from dcos_etcd._output.formats import dump_json
 from dcos_etcd._output.printable import PrintableReport
-from dcos_etcd._output.text import format_blocks_as_text
-from dcos_etcd.cli._output import IS_QUIET, print_warnings_unless_quiet
+from dcos_etcd._output.text import format_blocks
+from dcos_etcd.cli._output import IS_QUIET, print_warnings
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models._report_display import ReportDisplay
 
 
-def print_report_unless_quiet(report: PrintableReport) -> None:
+def print_report(report: PrintableReport) -> None:
     """Print a report, with colors on a terminal and as plain text elsewhere. With `--quiet`, print nothing."""
     if IS_QUIET.get():
         return
     width = None
     if sys.stdout is not None and sys.stdout.isatty() and os.environ.get("TERM") not in ("dumb", "unknown"):
         width = shutil.get_terminal_size().columns
-    print(format_blocks_as_text(report.blocks, width))
+    print(format_blocks(report.blocks, width))
 
 
-def print_report_or_json(result: ReportDisplay, output_format: str, json_document: object = None) -> None:
+def print_result(result: ReportDisplay, output_format: str, json_document: object = None) -> None:
     """Print the warnings of a result to stderr, and the result to stdout.
 
     JSON output contains the fields of the result, unless `json_document` replaces them.
     """
-    report = result._build_printable_report()
-    print_warnings_unless_quiet(report.warnings)
+    report = result._printable()
+    print_warnings(report.warnings)
     if output_format == "json":
         print(dump_json(json_document or result))
     else:
-        print_report_unless_quiet(report)
+        print_report(report)
 
 
-def write_html_page(path: str, report: PrintableReport) -> None:
+def write_html(path: str, report: PrintableReport) -> None:
     """Write a report to a file as an HTML page, and replace an existing file."""
     now = datetime.now(timezone.utc)
-    text = html.format_html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
+    text = html.html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
     _core.replace_file(path, text.encode(), mode=0o600, owner=None)
 
 
 @contextmanager
-def hide_snapshot_warnings() -> Generator[None]:
+def hide_warnings() -> Generator[None]:
     """Hide the Python warnings of a function whose result contains them too."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)

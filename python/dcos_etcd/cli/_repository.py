@@ -7,15 +7,15 @@ from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._output import DONE, print_failure_if_quiet, print_to_stderr
-from dcos_etcd.cli._ping import add_ping_url_flag, report_result_to_ping_url
-from dcos_etcd.cli._report import print_report_or_json
+from dcos_etcd.cli._output import DONE, print_quiet_failure, print_stderr
+from dcos_etcd.cli._ping import add_ping_flag, with_ping
+from dcos_etcd.cli._report import print_result
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import RepositoryCheck
 from dcos_etcd.repository import Repository
 
 
-def _add_repository_argument(parser: argparse.ArgumentParser) -> None:
+def _add_repository(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="REPO", help="directory or URL that contains the backups")
 
 
@@ -26,20 +26,20 @@ def _add_reading_flags(parser: argparse.ArgumentParser) -> None:
     _flags.add_identity_flag(parser)
 
 
-def add_arguments_of_list_command(parser: argparse.ArgumentParser) -> None:
-    _add_repository_argument(parser)
+def add_list_args(parser: argparse.ArgumentParser) -> None:
+    _add_repository(parser)
     _add_reading_flags(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
 
 
 def run_list(flags: argparse.Namespace) -> int:
     listed = Repository(flags.path).list(identity=flags.identity, read_all=flags.read_all)
-    print_report_or_json(listed, flags.write_out)
+    print_result(listed, flags.write_out)
     return DONE
 
 
-def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
-    _add_repository_argument(parser)
+def add_prune_args(parser: argparse.ArgumentParser) -> None:
+    _add_repository(parser)
     for rule, kept in (
         ("last", "the N newest backups"),
         ("hourly", "the newest backup of each of the last N hours that have one"),
@@ -47,9 +47,7 @@ def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
         ("weekly", "the same for weeks, which begin on Monday"),
         ("monthly", "the same for months"),
     ):
-        parser.add_argument(
-            f"--keep-{rule}", metavar="N", type=_flags.parse_unsigned_integer, default=0, help=f"keep {kept}"
-        )
+        parser.add_argument(f"--keep-{rule}", metavar="N", type=_flags.parse_uint, default=0, help=f"keep {kept}")
     _flags.add_duration_flag(
         parser,
         "--keep-within",
@@ -58,33 +56,33 @@ def add_arguments_of_prune_command(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--yes", action="store_true", help="delete; without this flag, the plan is only printed")
     _flags.add_identity_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
 
 
 def run_prune(flags: argparse.Namespace) -> int:
     rules = {name: value for name, value in vars(flags).items() if name.startswith("keep_")}
     report = Repository(flags.path).prune(**rules, dry_run=not flags.yes, identity=flags.identity)
-    print_report_or_json(report, flags.write_out)
+    print_result(report, flags.write_out)
     has_old_backups = not all(decision.keep for decision in report.decisions)
     if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):
         deleted = "backups" if has_old_backups else "files"
-        print_to_stderr("hint", f"nothing was deleted; add --yes to delete these {deleted}")
+        print_stderr("hint", f"nothing was deleted; add --yes to delete these {deleted}")
     return DONE
 
 
-def add_arguments_of_check_command(parser: argparse.ArgumentParser) -> None:
-    _add_repository_argument(parser)
+def add_check_args(parser: argparse.ArgumentParser) -> None:
+    _add_repository(parser)
     _flags.add_duration_flag(parser, "--max-age", "fail if the newest saved data is older, such as 2h")
     _flags.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
     parser.add_argument(
         "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
     )
     _add_reading_flags(parser)
-    add_ping_url_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    add_ping_flag(parser)
+    _flags.add_output_flags(parser, "table", "json")
 
 
-@report_result_to_ping_url
+@with_ping
 def run_check(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
     try:
@@ -94,29 +92,29 @@ def run_check(flags: argparse.Namespace) -> str | None:
     except Exception:
         # A failed check writes metrics too. Otherwise the old metrics would still say that there is no problem.
         try:
-            _write_metrics_if_requested(flags.textfile, repository.path, None)
+            _write_metrics(flags.textfile, repository.path, None)
         except OSError as error:
-            print_to_stderr("error", f"--textfile {flags.textfile} was not written: {error.strerror}")
+            print_stderr("error", f"--textfile {flags.textfile} was not written: {error.strerror}")
         raise
     failure = "; ".join(f"{alarm.message} [{alarm.id}]" for alarm in check.alarms)
     try:
-        print_report_or_json(check, flags.write_out)
+        print_result(check, flags.write_out)
         if failure:
-            print_failure_if_quiet(failure)
+            print_quiet_failure(failure)
     finally:
         # The metrics do not depend on a report that can be printed.
-        _write_metrics_if_requested(flags.textfile, repository.path, check)
+        _write_metrics(flags.textfile, repository.path, check)
     return failure or None
 
 
-def _write_metrics_if_requested(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
+def _write_metrics(textfile: str | None, repository_path: str, check: RepositoryCheck | None) -> None:
     if textfile is not None:
         metrics = format_metrics(repository_path, check, time.time())
         # All users can read the file, because the Prometheus exporter usually runs as another user.
         _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
 
 
-def _quote_label_value(text: str) -> str:
+def _quote_label(text: str) -> str:
     """Quote text for Prometheus, which needs valid UTF-8 and knows only three escapes."""
     valid = text.encode(errors="backslashreplace").decode()
     escaped = valid.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
@@ -140,7 +138,7 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, now: flo
             ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
             ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
         ]
-    label = _quote_label_value(repository_path)
+    label = _quote_label(repository_path)
     lines: list[str] = []
     for name, description, value in metrics:
         if value is not None:
@@ -151,33 +149,33 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, now: flo
     return "\n".join([*lines, ""])
 
 
-def add_arguments_of_drill_command(parser: argparse.ArgumentParser) -> None:
+def add_drill_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="repository, whose newest backup is tested, or a snapshot")
     parser.add_argument(
         "--members",
         metavar="N",
-        type=_flags.parse_unsigned_integer,
+        type=_flags.parse_uint,
         default=3,
         help="number of etcd servers (default 3)",
     )
     parser.add_argument(
         "--at",
         metavar="TIME",
-        type=_parse_time_or_random,
+        type=_parse_drill_time,
         help="test the recorded data as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
         "for two hours ago; 'now' chooses the newest and 'random' a random recorded revision",
     )
     _flags.add_revision_flag(parser, "test the data as it was")
     _flags.add_identity_flag(parser)
-    add_ping_url_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    add_ping_flag(parser)
+    _flags.add_output_flags(parser, "table", "json")
 
 
-def _parse_time_or_random(text: str) -> datetime | Literal["now", "random"]:
-    return "random" if text == "random" else _flags.parse_time_or_age(text)
+def _parse_drill_time(text: str) -> datetime | Literal["now", "random"]:
+    return "random" if text == "random" else _flags.parse_time(text)
 
 
-@report_result_to_ping_url
+@with_ping
 def run_drill(flags: argparse.Namespace) -> str | None:
     result = drill_backup_and_store_result(
         flags.path,
@@ -187,9 +185,9 @@ def run_drill(flags: argparse.Namespace) -> str | None:
         identity=flags.identity,
         progress=flags.progress,
     )
-    print_report_or_json(result, flags.write_out)
+    print_result(result, flags.write_out)
     if not result.failure:
         return None
     failure = f"{result.tested_data} can't be restored: {result.failure}"
-    print_failure_if_quiet(failure)
+    print_quiet_failure(failure)
     return failure

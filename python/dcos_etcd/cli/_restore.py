@@ -11,12 +11,12 @@ from functools import partial
 from typing import cast
 
 from dcos_etcd import api
-from dcos_etcd._calls.arguments import get_local_path
-from dcos_etcd._output.formats import dump_json, escape_to_one_line, to_json_value
+from dcos_etcd._calls.arguments import as_local_path
+from dcos_etcd._output.formats import dump_json, escape_line, to_json_value
 from dcos_etcd.cli import _flags
-from dcos_etcd.cli._master import add_dcos_master_flags, get_dcos_master_arguments
-from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, add_note_on_failure, print_warnings_unless_quiet
-from dcos_etcd.cli._report import print_report_unless_quiet
+from dcos_etcd.cli._master import add_master_flags, read_master_flags
+from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import RestoreReport
 
 # Flags that select the restored member or its directories. If none of these flags is given on a DC/OS master, the
@@ -36,7 +36,7 @@ _REPEATED_FLAGS = (
 )  # fmt: skip
 
 
-def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
+def add_restore_args(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("path", metavar="PATH", help="snapshot to read, or a repository to restore its newest backup")
     _flags.add_at_flag(parser, "restore the data of a repository as it was")
@@ -65,7 +65,7 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add(
         "--bump-revision",
         metavar="N",
-        type=_flags.parse_unsigned_integer,
+        type=_flags.parse_uint,
         help="increase the revision by N, so that watching clients notice the restore; needs --mark-compacted",
     )
     add("--mark-compacted", action="store_true", help="mark old revisions as compacted; needs --bump-revision")
@@ -84,7 +84,7 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     )
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
     add("--drop-leases", action="store_true", help="do not restore leases; their keys are kept and never expire")
-    _flags.add_skip_hash_check_flag(parser)
+    _flags.add_hash_flag(parser)
     _flags.add_identity_flag(parser)
     add(
         "--replace", action="store_true", help="replace an existing data directory; the old one is kept as DIR.old-DATE"
@@ -93,15 +93,15 @@ def add_arguments_of_restore_command(parser: argparse.ArgumentParser) -> None:
     add(
         "--owner",
         metavar="USER[:GROUP]",
-        type=find_user_and_group_ids,
+        type=parse_owner,
         help="owner of the restored files, as names or ids",
     )
     add("--dry-run", action="store_true", help="print the plan and write nothing")
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
-    add_dcos_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
+    _flags.add_output_flags(parser, "table", "json")
+    add_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
 
 
-def find_user_and_group_ids(user_and_group: str) -> tuple[int, int]:
+def parse_owner(user_and_group: str) -> tuple[int, int]:
     """Convert `USER[:GROUP]` to a user id and a group id. The default group is the primary group of the user."""
     user, _, group = user_and_group.partition(":")
     try:
@@ -118,7 +118,7 @@ def find_user_and_group_ids(user_and_group: str) -> tuple[int, int]:
 def run_restore(flags: argparse.Namespace) -> int:
     member = {name: getattr(flags, name) for name in _MEMBER_FLAGS if getattr(flags, name) is not None}
     data = {name: getattr(flags, name) for name in _DATA_FLAGS}
-    master = get_dcos_master_arguments(flags, [f"--{name.replace('_', '-')}" for name in member])
+    master = read_master_flags(flags, [f"--{name.replace('_', '-')}" for name in member])
     if master is None:
         if flags.name not in (None, "default") and not flags.initial_cluster:
             raise UsageError(
@@ -136,32 +136,32 @@ def run_restore(flags: argparse.Namespace) -> int:
             raise UsageError(
                 "--owner needs --data-dir on a DC/OS master", "without --data-dir the files belong to dcos_etcd"
             )
-        local_path = get_local_path(flags.path)
+        local_path = as_local_path(flags.path)
         if local_path and not local_path.exists():
             raise UsageError(f"argument PATH: {flags.path} does not exist")
         report = dcos.restore(flags.path, discard_old=flags.discard_old, progress=flags.progress, **master, **data)
     note = f"the restore is complete: the new data directory is {report.data_dir}"
-    with nullcontext() if flags.dry_run else add_note_on_failure(note):
-        print_warnings_unless_quiet(report.warnings)
+    with nullcontext() if flags.dry_run else failure_note(note):
+        print_warnings(report.warnings)
         if flags.write_out == "json":
             print(dump_json(report))
         else:
-            print_report_unless_quiet(report._build_printable_report())
+            print_report(report._printable())
             if not flags.dry_run and not IS_QUIET.get():
                 # This line is not wrapped, because the user would copy the line breaks with the flags.
-                print(f"\n{escape_to_one_line(_describe_next_step(report, flags))}")
+                print(f"\n{escape_line(_next_step(report, flags))}")
     return DONE
 
 
-def _describe_next_step(report: RestoreReport, flags: argparse.Namespace) -> str:
+def _next_step(report: RestoreReport, flags: argparse.Namespace) -> str:
     """Say that the restore succeeded, and what the user does next."""
     others = sorted(member.name for member in report.members if member.name != report.name)
-    source = " ".join(map(_quote_for_shell, _list_data_arguments(report, flags)))
+    source = " ".join(map(_quote, _data_arguments(report, flags)))
     next_step = f"restore {', '.join(others)} from {source}, then start etcd on all members"
     return f"restored {report.name} to {report.data_dir}; next: {next_step if others else 'start etcd'}"
 
 
-def _list_data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[str]:
+def _data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[str]:
     """Return the path and the flags with which another member gets the same data, even if the repository grows."""
     revision = report.rewritten.revision if report.rewritten else report.revision
     values: dict[str, object] = {
@@ -185,7 +185,7 @@ def _list_data_arguments(report: RestoreReport, flags: argparse.Namespace) -> li
     return arguments
 
 
-def _quote_for_shell(argument: str) -> str:
+def _quote(argument: str) -> str:
     """Quote an argument for bash. Control characters and bytes that are not text become escapes."""
     if argument.isprintable():
         return shlex.quote(argument)

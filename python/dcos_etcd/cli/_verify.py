@@ -5,36 +5,36 @@ import argparse
 from dcos_etcd import api
 from dcos_etcd._calls.arguments import read_identities
 from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import dump_json, escape_control_characters, format_count, to_json_value
+from dcos_etcd._output.formats import dump_json, escape_text, format_count, to_json_value
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
-    print_error_and_get_exit_status,
-    print_to_stderr,
-    print_warnings_unless_quiet,
+    print_stderr,
+    print_warnings,
+    report_error,
 )
-from dcos_etcd.cli._report import hide_snapshot_warnings, print_report_or_json
-from dcos_etcd.display import format_status_cells
+from dcos_etcd.cli._report import hide_warnings, print_result
+from dcos_etcd.display import status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
 
 
-def add_arguments_of_verify_command(parser: argparse.ArgumentParser) -> None:
+def add_verify_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("paths", metavar="PATH", nargs="+", help="snapshots to read")
-    _flags.add_skip_hash_check_flag(parser)
+    _flags.add_hash_flag(parser)
     parser.add_argument(
         "--mark-bad", action="store_true", help="mark a damaged backup in its repository, so that 'check' reports it"
     )
     _flags.add_identity_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "json")
+    _flags.add_output_flags(parser, "table", "json")
 
 
 def run_verify(flags: argparse.Namespace) -> int:
     flags.identity = read_identities(flags.identity)
-    return max([_verify_snapshot_and_report(path, flags) for path in flags.paths])
+    return max([_verify(path, flags) for path in flags.paths])
 
 
-def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
+def _verify(path: str, flags: argparse.Namespace) -> int:
     """Verify a snapshot, print the result or the error, and return the exit status."""
     try:
         report = api.verify(
@@ -46,44 +46,44 @@ def _verify_snapshot_and_report(path: str, flags: argparse.Namespace) -> int:
             print(dump_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects})))
         else:
             for defect in error.defects:
-                print(escape_control_characters(f"{defect.code}: {defect}"))
-        print_to_stderr("error", f"{error.path} is damaged: {format_count(len(error.defects), 'defect')} found")
-        _mark_backup_as_bad_if_requested(error, flags)
+                print(escape_text(f"{defect.code}: {defect}"))
+        print_stderr("error", f"{error.path} is damaged: {format_count(len(error.defects), 'defect')} found")
+        _maybe_mark_bad(error, flags)
         return FAILED
     except (EtcdError, OSError) as error:
-        status = print_error_and_get_exit_status(error)
+        status = report_error(error)
         if isinstance(error, SnapshotError):
-            _mark_backup_as_bad_if_requested(error, flags)
+            _maybe_mark_bad(error, flags)
         return status
-    print_report_or_json(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
+    print_result(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
     return DONE
 
 
-def _mark_backup_as_bad_if_requested(error: SnapshotError, flags: argparse.Namespace) -> None:
+def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
     if not flags.mark_bad:
         return
-    from dcos_etcd._drill.damage import mark_backup_as_bad, shows_damage  # noqa: PLC0415 - `verify` starts faster
+    from dcos_etcd._drill.damage import mark_damaged, shows_damage  # noqa: PLC0415 - `verify` starts faster
 
     if not shows_damage(error):
         return
     try:
-        mark_backup_as_bad(error.path, error.message)
+        mark_damaged(error.path, error.message)
     except (EtcdError, OSError) as reason:
-        print_to_stderr("warning", f"{error.path} was not marked as bad: {reason}")
+        print_stderr("warning", f"{error.path} was not marked as bad: {reason}")
 
 
-def add_arguments_of_status_command(parser: argparse.ArgumentParser) -> None:
+def add_status_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     _flags.add_identity_flag(parser)
-    _flags.add_write_out_and_quiet_flags(parser, "table", "simple", "json")
+    _flags.add_output_flags(parser, "table", "simple", "json")
 
 
 def run_status(flags: argparse.Namespace) -> int:
-    with hide_snapshot_warnings():
+    with hide_warnings():
         status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
-    print_warnings_unless_quiet(status.warnings)
+    print_warnings(status.warnings)
     if flags.write_out == "simple":
-        print(", ".join(format_status_cells(status)))
+        print(", ".join(status_cells(status)))
     else:
-        print_report_or_json(status, flags.write_out)
+        print_result(status, flags.write_out)
     return DONE

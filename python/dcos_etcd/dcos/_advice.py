@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Literal, NamedTuple
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import add_connection_variables
+from dcos_etcd._output.formats import add_variables
 from dcos_etcd.dcos._local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
@@ -37,20 +37,20 @@ class Repair(NamedTuple):
     member_id: str | None = None
 
 
-def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> Finding:
+def adapt_advice(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> Finding:
     """Replace the advice of a finding of the Rust core by steps for DC/OS.
 
     Commands for etcdctl are kept, and get the endpoints and certificates of the masters.
     """
     advice = finding.advice
     if finding.id == "quorum-lost":
-        advice = _build_steps_to_regain_quorum(master, diagnosis)
+        advice = _quorum_steps(master, diagnosis)
     elif finding.id in ("member-unreachable", "expected-member-missing"):
         advice = f"{_START_STEPS}\nDC/OS adds a master to the cluster if its etcd starts without data."
         if repair.action in ("add", "replace"):
             advice += (
                 " Only if the log says that the data is damaged, or that the member was removed, replace the data:\n"
-                + build_commands_to_replace_data_dir(master)
+                + replace_commands(master)
             )
     elif finding.id == "member-unstarted":
         advice = _START_STEPS
@@ -63,33 +63,31 @@ def adapt_advice_to_dcos(master: LocalMaster, diagnosis: Diagnosis, finding: Fin
         wrong = next(facts.endpoint for facts in diagnosis.endpoints if facts.member_id == repair.member_id)
         advice = (
             f"Most masters agree, so {wrong} is wrong. Run on this master, to replace its data by the data of the "
-            f"others:\n{build_commands_to_replace_data_dir(master)}"
+            f"others:\n{replace_commands(master)}"
         )
     elif finding.id == "key-space-mismatch" and repair.action == "restore":
-        advice = f"The correct data is unknown. {build_steps_to_restore_chosen_data(master, diagnosis.endpoints)}"
+        advice = f"The correct data is unknown. {choice_steps(master, diagnosis.endpoints)}"
     elif finding.id == "duplicate-member-id":
         advice = (
             "One of these masters uses a copy of the other one's data. Stop etcd on the master with the copy, and move "
             f"{master.data_dir} away. When etcd starts there again, it gets its data from the other masters."
         )
-    endpoints_variable = f"ETCDCTL_ENDPOINTS={_join_answering_endpoints(diagnosis)} "
-    return replace(
-        finding, advice=add_connection_variables(advice, endpoints_variable, _format_certificate_variables(master))
-    )
+    endpoints_variable = f"ETCDCTL_ENDPOINTS={_live_endpoints(diagnosis)} "
+    return replace(finding, advice=add_variables(advice, endpoints_variable, _tls_variables(master)))
 
 
-def build_command_to_diagnose_masters(masters: Iterable[str]) -> str:
+def diagnose_command(masters: Iterable[str]) -> str:
     """Return the command that diagnoses the masters with these addresses, and uses no other list of masters."""
     return f"  dcos-etcdctl diagnostic --masters {','.join(masters)}"
 
 
-def build_commands_to_replace_data_dir(master: LocalMaster) -> str:
+def replace_commands(master: LocalMaster) -> str:
     """Return commands that give a master the data of the other masters. The old data directory is kept."""
     old_data_dir = f"{master.data_dir}.old-{_core.now_stamp()}"
     return f"  systemctl stop {UNIT} && mv {master.data_dir} {old_data_dir} && {START_COMMAND}"
 
 
-def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> str:
+def rejoin_steps(diagnosis: Diagnosis, cluster_id: str) -> str:
     """Return steps that let a skipped master join the restored cluster with this id, which needs the same flags."""
     is_bumped = any(
         facts.cluster_id == cluster_id and (facts.revision or 0) > _core.USUAL_BUMP for facts in diagnosis.endpoints
@@ -102,10 +100,10 @@ def build_steps_to_restore_one_master(diagnosis: Diagnosis, cluster_id: str) -> 
     )
 
 
-def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
+def choice_steps(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
     """Return steps that save the keys of each master, and restore the correct ones on all masters."""
     name = f"/root/etcd-repair-{_core.now_stamp()}"
-    certificates = _format_certificate_variables(master)
+    certificates = _tls_variables(master)
     backups = " && ".join(
         f"{certificates}dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {facts.endpoint}"
         for number, facts in enumerate((facts for facts in endpoints if facts.reachable), 1)
@@ -113,16 +111,16 @@ def build_steps_to_restore_chosen_data(master: LocalMaster, endpoints: Iterable[
     save = f"Stop all programs that write to etcd, and save the keys of each master:\n  {backups}\n" if backups else ""
     return (
         f"{save}Choose the backup with the correct keys ('dcos-etcdctl diff' compares two backups). Copy it to every "
-        f"master as {name}.tar.gz, and run on each of them:\n{_build_steps_to_restore_all_masters(f'{name}.tar.gz')}"
+        f"master as {name}.tar.gz, and run on each of them:\n{_restore_steps(f'{name}.tar.gz')}"
     )
 
 
-def _build_steps_to_regain_quorum(master: LocalMaster, diagnosis: Diagnosis) -> str:
+def _quorum_steps(master: LocalMaster, diagnosis: Diagnosis) -> str:
     archive = f"/root/etcd-rescue-{_core.now_stamp()}.tar.gz"
     # The advised command `dcos-etcdctl backup` gets all endpoints that answer. Without a quorum, it uses the one with
     # the newest data.
-    endpoints = _join_answering_endpoints(diagnosis)
-    certificates = _format_certificate_variables(master)
+    endpoints = _live_endpoints(diagnosis)
+    certificates = _tls_variables(master)
     return f"""\
 {_START_STEPS}
 The cluster works again, with all its data, as soon as most masters run it. Do not remove or add a member now: the \
@@ -131,10 +129,10 @@ Only if the data of most masters is lost for good, save what is left. It lacks t
 masters lagged behind. Do not stop or restart their etcd before this backup, because it would not answer again:
   {certificates}dcos-etcdctl backup {archive} --endpoints {endpoints}
 Copy the archive to every master, and run on each of them:
-{_build_steps_to_restore_all_masters(archive)}"""
+{_restore_steps(archive)}"""
 
 
-def _build_steps_to_restore_all_masters(archive: str) -> str:
+def _restore_steps(archive: str) -> str:
     return f"""\
   systemctl stop {UNIT} && dcos-etcdctl restore {archive} {_BUMP_FLAGS}
 If a restore names a higher --bump-revision, repeat it with that value on all masters. When all masters are \
@@ -142,10 +140,10 @@ restored, run on each of them:
   {START_COMMAND}"""
 
 
-def _join_answering_endpoints(diagnosis: Diagnosis) -> str:
+def _live_endpoints(diagnosis: Diagnosis) -> str:
     return ",".join(facts.endpoint for facts in diagnosis.endpoints if facts.reachable)
 
 
-def _format_certificate_variables(master: LocalMaster) -> str:
+def _tls_variables(master: LocalMaster) -> str:
     tls = master.tls
     return f"ETCDCTL_CACERT={tls.cacert} ETCDCTL_CERT={tls.cert} ETCDCTL_KEY={tls.key} " if tls else ""

@@ -35,8 +35,8 @@ def backup(
         OSError: The archive could not be written.
     """
     master = _local_master.read_local_master(root)
-    leader = master.build_client_url(_local_master.LEADER)
-    endpoints = [leader, master.build_client_url(master.address)]
+    leader = master.client_url(_local_master.LEADER)
+    endpoints = [leader, master.client_url(master.address)]
     report = api.backup(path, endpoints=endpoints, tls=master.tls, **options)
     if report.endpoint == leader or not report.skipped:
         return report
@@ -69,5 +69,5 @@ def member_list(
     with contextlib.suppress(DcosError):
         masters = _masters.find_masters(master, None, allow_disagreeing_sources=True)
         hosts += [host for host in masters.addresses if host != master.address]
-    listed = api.member_list([master.build_client_url(host) for host in hosts], tls=master.tls, **timeouts)
+    listed = api.member_list([master.client_url(host) for host in hosts], tls=master.tls, **timeouts)
     return {"header": listed.header._to_etcd_json(), "members": [member._to_etcd_json() for member in listed.members]}

@@ -38,7 +38,7 @@ _UNREACHABLE = ("member-unreachable", "endpoint-unreachable")
 _Repairs = dict[Finding, _advice.Repair]
 
 
-class ClusterIdAndSource(NamedTuple):
+class KnownCluster(NamedTuple):
     """The id of the cluster to which a master belongs, and the source of the id as text for the report."""
 
     cluster_id: str
@@ -82,10 +82,10 @@ class Diagnostic(ReportDisplay):
         """Draw a chart that compares the members, like `Diagnosis.plot`."""
         return self.diagnosis.plot(ax)
 
-    def _build_printable_report(self) -> PrintableReport:
+    def _printable(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
-        local = self.local._build_printable_report().blocks if self.local else ()
-        return display.build_printable_diagnosis(self.diagnosis, FieldList([("masters", masters)]), *local)
+        local = self.local._printable().blocks if self.local else ()
+        return display.printable_diagnosis(self.diagnosis, FieldList([("masters", masters)]), *local)
 
 
 def diagnostic(
@@ -109,22 +109,22 @@ def diagnostic(
         InvalidArgumentError: An argument is invalid.
     """
     master = _local_master.read_local_master(root)
-    master_list, findings = _find_masters_and_problems(master, masters)
+    master_list, findings = _find_masters(master, masters)
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
-    urls = [master.build_client_url(host) for host in hosts]
+    urls = [master.client_url(host) for host in hosts]
     access = ClusterAccess(urls, master.tls, None, dial_timeout, command_timeout)
     repairs: _Repairs = {}
     try:
         diagnosis, repairs, members_findings = _diagnose_masters(access, master_list.addresses)
         findings += members_findings
-        if masters is not None and set(_list_member_addresses(diagnosis)) == set(master_list.addresses):
+        if masters is not None and set(_member_hosts(diagnosis)) == set(master_list.addresses):
             # The given masters are the members of the cluster. So it does not matter that another list is outdated.
             findings = [finding for finding in findings if finding.id != "masters-unclear"]
     except OSError as error:
-        findings.append(_make_unreadable_certificate_finding(error))
+        findings.append(_tls_finding(error))
         diagnosis = Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False, keys_compared=False)
-    own = master.build_client_url(master.address)
+    own = master.client_url(master.address)
     local = None
     remote_findings = diagnosis.findings
     if not any(facts.endpoint == own and facts.reachable for facts in diagnosis.endpoints):
@@ -132,16 +132,16 @@ def diagnostic(
         # detailed finding `local-etcd-silent`.
         unreachable = [finding for finding in remote_findings if finding.endpoint == own and finding.id in _UNREACHABLE]
         remote_findings = tuple(finding for finding in remote_findings if finding not in unreachable)
-        local, local_findings = _diagnose_silent_local_etcd(
+        local, local_findings = _diagnose_local(
             master,
             master_list.addresses,
             other_masters_have_quorum=any(repairs[one].action == "replace" for one in unreachable),
         )
         findings += local_findings
-    clusters = _find_clusters_by_host(master, diagnosis.endpoints, hosts, local, access.dial_timeout)
-    findings += _find_masters_outside_main_cluster(master, diagnosis, clusters)
+    clusters = _find_clusters(master, diagnosis.endpoints, hosts, local, access.dial_timeout)
+    findings += _find_outsiders(master, diagnosis, clusters)
     findings += [
-        _advice.adapt_advice_to_dcos(master, diagnosis, finding, repairs[finding])
+        _advice.adapt_advice(master, diagnosis, finding, repairs[finding])
         for finding in remote_findings
         # The finding `cluster-id-mismatch` is left out, because `masters-split` and `master-not-restored` say more.
         # DC/OS adds a member for each master, so `even-voter-count` is only a consequence of a missing master.
@@ -149,7 +149,7 @@ def diagnostic(
     ]
     # A lost quorum is listed before all other findings, because it is the cause of most of them.
     findings.sort(key=lambda finding: (_SEVERITIES.index(finding.severity), finding.id != "quorum-lost"))
-    healthy = diagnosis.healthy and not _has_critical_finding(findings)
+    healthy = diagnosis.healthy and not _has_critical(findings)
     return Diagnostic(
         address=master.address,
         masters=master_list.addresses,
@@ -187,18 +187,18 @@ def _diagnose_masters(access: ClusterAccess, masters: tuple[str, ...]) -> tuple[
             message="none of the listed masters is a member of this cluster",
             evidence=error.message,
             advice="Do not remove any member before the list is right. If the members of this cluster are the "
-            "masters, run:\n" + _advice.build_command_to_diagnose_masters(_list_member_addresses(diagnosis)),
+            "masters, run:\n" + _advice.diagnose_command(_member_hosts(diagnosis)),
         )
         return diagnosis, repairs, [finding]
 
 
-def _list_member_addresses(diagnosis: Diagnosis) -> list[str]:
+def _member_hosts(diagnosis: Diagnosis) -> list[str]:
     """Return the hosts in the peer URLs of all members."""
     hosts = {urlsplit(url).hostname for member in diagnosis.members for url in member.peer_urls}
     return sorted(host for host in hosts if host)
 
 
-def _find_masters_and_problems(
+def _find_masters(
     master: LocalMaster, given_masters: str | Iterable[str] | None
 ) -> tuple[_masters.MasterList, list[Finding]]:
     """Find all masters. The findings are problems of the list, for example that its sources disagree."""
@@ -220,7 +220,7 @@ def _find_masters_and_problems(
             message="the list of masters may be wrong",
             evidence=warning,
             advice="Check whether these are all masters. Run this diagnosis with the right list:\n"
-            + _advice.build_command_to_diagnose_masters(master_list.addresses),
+            + _advice.diagnose_command(master_list.addresses),
         )
         for warning in master_list.warnings
     ]
@@ -238,7 +238,7 @@ def _find_masters_and_problems(
     return master_list, findings
 
 
-def _make_unreadable_certificate_finding(error: OSError) -> Finding:
+def _tls_finding(error: OSError) -> Finding:
     return Finding(
         id="certificate-unreadable",
         severity="critical",
@@ -249,39 +249,37 @@ def _make_unreadable_certificate_finding(error: OSError) -> Finding:
     )
 
 
-def _find_clusters_by_host(
+def _find_clusters(
     master: LocalMaster,
     endpoints: Iterable[EndpointFacts],
     hosts: Iterable[str],
     local_data_dir: DataDirInspection | None,
     timeout_seconds: float,
-) -> dict[str, ClusterIdAndSource]:
+) -> dict[str, KnownCluster]:
     """Return the cluster of each master whose cluster is known.
 
     The cluster id comes from the client port of etcd, from its peer port, or from the data directory of this master.
     """
     facts_by_endpoint = {facts.endpoint: facts for facts in endpoints}
-    clusters: dict[str, ClusterIdAndSource] = {}
+    clusters: dict[str, KnownCluster] = {}
     for host in hosts:
-        facts = facts_by_endpoint.get(master.build_client_url(host))
+        facts = facts_by_endpoint.get(master.client_url(host))
         if facts is not None and facts.reachable and facts.cluster_id:
-            clusters[host] = ClusterIdAndSource(facts.cluster_id, "")
-    from_peers = _peers.query_cluster_ids_by_host(
-        master, [host for host in hosts if host not in clusters], timeout_seconds
-    )
+            clusters[host] = KnownCluster(facts.cluster_id, "")
+    from_peers = _peers.query_cluster_ids(master, [host for host in hosts if host not in clusters], timeout_seconds)
     clusters |= {
-        host: ClusterIdAndSource(found, " (from its peer port: it does not serve clients)")
+        host: KnownCluster(found, " (from its peer port: it does not serve clients)")
         for host, found in from_peers.items()
     }
     if local_data_dir is not None and local_data_dir.cluster_id:
         clusters.setdefault(
-            master.address, ClusterIdAndSource(local_data_dir.cluster_id, f" (from {local_data_dir.data_dir})")
+            master.address, KnownCluster(local_data_dir.cluster_id, f" (from {local_data_dir.data_dir})")
         )
     return clusters
 
 
-def _find_masters_outside_main_cluster(
-    master: LocalMaster, diagnosis: Diagnosis, clusters_by_host: dict[str, ClusterIdAndSource]
+def _find_outsiders(
+    master: LocalMaster, diagnosis: Diagnosis, clusters_by_host: dict[str, KnownCluster]
 ) -> list[Finding]:
     """Find masters that are not in the cluster of most masters, for example because a restore skipped them."""
     counted = Counter(cluster.cluster_id for cluster in clusters_by_host.values()).most_common()
@@ -297,7 +295,7 @@ def _find_masters_outside_main_cluster(
                 evidence="; ".join(
                     f"{host}: cluster {cluster.cluster_id}" for host, cluster in clusters_by_host.items()
                 ),
-                advice=_advice.build_steps_to_restore_chosen_data(master, diagnosis.endpoints),
+                advice=_advice.choice_steps(master, diagnosis.endpoints),
             )
         ]
     return [
@@ -307,27 +305,27 @@ def _find_masters_outside_main_cluster(
             message=f"master {host} belongs to a different cluster than most masters",
             evidence=f"{host} is in cluster {cluster.cluster_id}{cluster.source}; {number} masters are in cluster "
             f"{main_cluster}",
-            advice=_advice.build_steps_to_restore_one_master(diagnosis, main_cluster),
-            endpoint=master.build_client_url(host),
+            advice=_advice.rejoin_steps(diagnosis, main_cluster),
+            endpoint=master.client_url(host),
         )
         for host, cluster in clusters_by_host.items()
         if cluster.cluster_id != main_cluster
     ]
 
 
-def _diagnose_silent_local_etcd(
+def _diagnose_local(
     master: LocalMaster, masters: tuple[str, ...], *, other_masters_have_quorum: bool
 ) -> tuple[DataDirInspection | None, list[Finding]]:
     """Find out why etcd on this master does not answer, from its systemd unit, its ports and its files.
 
     `masters` is empty if the list is unknown. The returned inspection is `None` if the data directory can't be read.
     """
-    state = _service.read_systemd_unit_state(master)
-    signs = _service.find_signs_of_running_etcd(master)
+    state = _service.unit_state(master)
+    signs = _service.signs_of_etcd(master)
     inspection: DataDirInspection | None = None
     try:
         inspection = _masters.inspect_data_dir(master, check_pages=not signs)
-        problem = _find_data_dir_problem(
+        problem = _check_data_dir(
             master, inspection, is_running=bool(signs), other_masters_have_quorum=other_masters_have_quorum
         )
     except OSError as error:
@@ -339,9 +337,9 @@ def _diagnose_silent_local_etcd(
             advice=_advice.DIAGNOSE_AS_ROOT_STEPS,
         )
     causes = [problem] if problem else []
-    if not _has_critical_finding(causes) and (missing_files := _find_missing_files_that_prevent_start(master, masters)):
+    if not _has_critical(causes) and (missing_files := _check_start_files(master, masters)):
         causes.append(missing_files)
-    if _has_critical_finding(causes):
+    if _has_critical(causes):
         advice = "Follow the advice of the other findings about this master."
     elif signs:
         advice = (
@@ -359,16 +357,16 @@ def _diagnose_silent_local_etcd(
         evidence="; ".join(signs)
         or f"the unit {_local_master.UNIT} is {state or 'unknown'}, and nothing listens on its ports",
         advice=advice,
-        endpoint=master.build_client_url(master.address),
+        endpoint=master.client_url(master.address),
     )
     return inspection, [silent, *causes]
 
 
-def _has_critical_finding(findings: Iterable[Finding]) -> bool:
+def _has_critical(findings: Iterable[Finding]) -> bool:
     return any(finding.severity == "critical" for finding in findings)
 
 
-def _find_data_dir_problem(
+def _check_data_dir(
     master: LocalMaster, inspection: DataDirInspection, *, is_running: bool, other_masters_have_quorum: bool
 ) -> Finding | None:
     """Return a finding if the data is missing or damaged, and `None` if no problem was found.
@@ -390,7 +388,7 @@ def _find_data_dir_problem(
     if inspection.defects:
         advice = (
             "Do not start etcd with this data. Replace it by the data of the other masters:\n"
-            + _advice.build_commands_to_replace_data_dir(master)
+            + _advice.replace_commands(master)
             if other_masters_have_quorum
             else "Do not start etcd with this data. Repair the other masters first: run this diagnosis on each of "
             "them. If most masters have damaged data, restore a backup on all masters."
@@ -415,7 +413,7 @@ def _find_data_dir_problem(
     return None
 
 
-def _find_missing_files_that_prevent_start(master: LocalMaster, masters_for_advice: tuple[str, ...]) -> Finding | None:
+def _check_start_files(master: LocalMaster, masters_for_advice: tuple[str, ...]) -> Finding | None:
     """Return a finding if etcd has data, but a file that its start script reads is missing.
 
     The script fails without these files, although etcd ignores their content if it has a write-ahead log. DC/OS writes

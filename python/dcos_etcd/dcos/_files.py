@@ -22,7 +22,7 @@ _DEFAULT_MODE = 0o644
 
 
 @dataclass(frozen=True, slots=True)
-class FileStateBeforeRestore:
+class SavedFile:
     """The original content, permissions and owner of a file. The content is `None` if the file did not exist."""
 
     path: Path
@@ -31,7 +31,7 @@ class FileStateBeforeRestore:
     owner: tuple[int, int] | None = None
 
     @classmethod
-    def read_from_disk(cls, path: Path) -> FileStateBeforeRestore:
+    def read(cls, path: Path) -> SavedFile:
         """Read the content, permissions and owner of a file."""
         try:
             content, mode, owner = _core.read_small_file(str(path))
@@ -41,37 +41,37 @@ class FileStateBeforeRestore:
             raise DcosError(f"{path}: {error.strerror}; remove it, and restore again") from None
         return cls(path, content, mode, owner)
 
-    def restore_original_file(self) -> None:
+    def restore(self) -> None:
         """Write the saved content, mode and owner to the file again, or delete the file if it did not exist."""
         if self.content is not None:
             _core.replace_file(str(self.path), self.content, mode=self.mode, owner=self.owner)
         else:
             self.path.unlink(missing_ok=True)
-            _sync_directory(self.path.parent)
+            _sync_dir(self.path.parent)
 
 
-def write_temp_file_for(target_path: Path, content: bytes, *, mode: int, owner: tuple[int, int] | None) -> None:
+def stage_file(target_path: Path, content: bytes, *, mode: int, owner: tuple[int, int] | None) -> None:
     """Write a temporary file next to `target_path`. Renaming it to `target_path` later works even on a full disk."""
-    delete_temp_file_for(target_path)
-    _core.replace_file(str(_get_temp_file_path(target_path)), content, mode=mode, owner=owner)
+    discard_staged(target_path)
+    _core.replace_file(str(_staged_path(target_path)), content, mode=mode, owner=owner)
 
 
-def rename_temp_file_to(target_path: Path) -> None:
+def commit_file(target_path: Path) -> None:
     """Rename the temporary file to `target_path`, and replace an existing file."""
-    _get_temp_file_path(target_path).replace(target_path)
-    _sync_directory(target_path.parent)
+    _staged_path(target_path).replace(target_path)
+    _sync_dir(target_path.parent)
 
 
-def delete_temp_file_for(target_path: Path) -> None:
-    _get_temp_file_path(target_path).unlink(missing_ok=True)
+def discard_staged(target_path: Path) -> None:
+    _staged_path(target_path).unlink(missing_ok=True)
 
 
-def _get_temp_file_path(target_path: Path) -> Path:
+def _staged_path(target_path: Path) -> Path:
     """Return the path of the temporary file. The name is fixed, so killed restores leave at most one file."""
     return target_path.with_name(f".{target_path.name}.restore")
 
 
-def _sync_directory(path: Path) -> None:
+def _sync_dir(path: Path) -> None:
     """Sync a directory, so that a rename in it survives a power loss."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:

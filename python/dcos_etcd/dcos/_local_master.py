@@ -52,14 +52,14 @@ class LocalMaster:
     mesos_dns: str
 
     @property
-    def etcd_state_dir(self) -> Path:
+    def state_dir(self) -> Path:
         """The directory with the data of etcd and the files of its start script."""
         return self.root / "var/lib/dcos/etcd"
 
     @property
     def data_dir(self) -> Path:
         """The data directory of etcd."""
-        return self.etcd_state_dir / "default.etcd"
+        return self.state_dir / "default.etcd"
 
     @property
     def has_wal(self) -> bool:
@@ -69,15 +69,15 @@ class LocalMaster:
     @property
     def initial_nodes_path(self) -> Path:
         """The file with the value of `--initial-cluster` for the next start of etcd."""
-        return self.etcd_state_dir / "initial-nodes"
+        return self.state_dir / "initial-nodes"
 
     @property
     def initial_state_path(self) -> Path:
         """The file with the value of `--initial-cluster-state` for the next start of etcd."""
-        return self.etcd_state_dir / "initial-state"
+        return self.state_dir / "initial-state"
 
     @property
-    def dcos_config_path(self) -> Path:
+    def config_path(self) -> Path:
         """The DC/OS configuration file without secrets."""
         return self.root / CONFIG
 
@@ -96,22 +96,22 @@ class LocalMaster:
             key=pki / "tls/private/etcd-client-root.key",
         )
 
-    def build_client_url(self, host: str) -> str:
+    def client_url(self, host: str) -> str:
         """Return the client URL of a host."""
         return f"{'https' if self.enterprise else 'http'}://{host}:{CLIENT_PORT}"
 
 
-def build_member_name(address: str) -> str:
+def member_name(address: str) -> str:
     return f"etcd-{address}"
 
 
-def build_peer_url(address: str) -> str:
+def peer_url(address: str) -> str:
     return f"https://{address}:{PEER_PORT}"
 
 
 def build_initial_cluster(masters: Iterable[str]) -> str:
     """Return the value of `--initial-cluster` for a cluster of the masters with these addresses."""
-    return ",".join(f"{build_member_name(master)}={build_peer_url(master)}" for master in masters)
+    return ",".join(f"{member_name(master)}={peer_url(master)}" for master in masters)
 
 
 def is_master(root: StrPath = "/") -> bool:
@@ -128,12 +128,12 @@ def read_local_master(root: StrPath = "/") -> LocalMaster:
     base = Path(root)
     # The script `detect_ip` runs before other files are read. If it is missing, the error says that this machine is not
     # a master.
-    own = _run_detect_ip_script(base / DETECT_IP)
-    enterprise, master_count = _read_dcos_config(base / CONFIG)
+    own = _detect_ip(base / DETECT_IP)
+    enterprise, master_count = _read_config(base / CONFIG)
     return LocalMaster(root=base, address=own, enterprise=enterprise, master_count=master_count, mesos_dns=MESOS_DNS)
 
 
-def _run_detect_ip_script(script: Path) -> str:
+def _detect_ip(script: Path) -> str:
     if not script.exists():
         raise DcosError(
             f"this is not a DC/OS master ({script} does not exist); give --endpoints or --data-dir, or --root DIR"
@@ -150,10 +150,10 @@ def _run_detect_ip_script(script: Path) -> str:
         raise DcosError(
             f"{script} exited with status {result.returncode}: {result.stderr.strip() or 'no error message'}"
         )
-    return parse_ipv4_address(result.stdout.strip(), str(script))
+    return parse_ipv4(result.stdout.strip(), str(script))
 
 
-def parse_ipv4_address(text: str, source_name: str) -> str:
+def parse_ipv4(text: str, source_name: str) -> str:
     """Check that a text is an IPv4 address, and return it in normal form. `source_name` is named in the error.
 
     IPv6 is not supported, because DC/OS writes peer URLs as `https://ADDRESS:2380`, without brackets.
@@ -167,7 +167,7 @@ def parse_ipv4_address(text: str, source_name: str) -> str:
     return str(parsed)
 
 
-def _read_dcos_config(config_path: Path) -> tuple[bool, int | None]:
+def _read_config(config_path: Path) -> tuple[bool, int | None]:
     """Return whether this is DC/OS Enterprise, and the number of masters if it is set.
 
     `num_masters` is a string in the configuration. DC/OS sets it if the operator lists the masters.
@@ -187,7 +187,7 @@ def _read_dcos_config(config_path: Path) -> tuple[bool, int | None]:
     return bool(variant == "enterprise"), int(number) if number.isdecimal() else None
 
 
-def find_etcd_user_and_group_ids(master: LocalMaster) -> tuple[int, int]:
+def etcd_owner(master: LocalMaster) -> tuple[int, int]:
     """Return the ids of the user and the group `dcos_etcd`.
 
     If `master.root` is not `/`, the ids are read from the files `etc/passwd` and `etc/group` below it.
@@ -201,14 +201,14 @@ def find_etcd_user_and_group_ids(master: LocalMaster) -> tuple[int, int]:
             return user.pw_uid, grp.getgrnam(USER).gr_gid
         except KeyError:
             return user.pw_uid, user.pw_gid
-    found = _read_fields_of_dcos_etcd_line(master.root / "etc/passwd")
+    found = _etcd_entry(master.root / "etc/passwd")
     if found is None:
         raise DcosError(f"{master.root / 'etc/passwd'} has no user {USER}, which must own the files of etcd")
-    group = _read_fields_of_dcos_etcd_line(master.root / "etc/group")
+    group = _etcd_entry(master.root / "etc/group")
     return int(found[2]), int(group[2] if group else found[3])
 
 
-def _read_fields_of_dcos_etcd_line(passwd_or_group_file: Path) -> list[str] | None:
+def _etcd_entry(passwd_or_group_file: Path) -> list[str] | None:
     try:
         lines = passwd_or_group_file.read_text(encoding="utf-8", errors="surrogateescape").splitlines()
     except FileNotFoundError:

@@ -26,12 +26,12 @@ class RestoreLock:
     process.
     """
 
-    def __init__(self, etcd_state_dir: Path) -> None:
-        self._state_dir = etcd_state_dir
+    def __init__(self, state_dir: Path) -> None:
+        self._state_dir = state_dir
         self._descriptors: list[int] = []
 
     def __enter__(self) -> Self:
-        self.lock_state_dir_or_nearest_parent()
+        self.acquire()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -40,11 +40,11 @@ class RestoreLock:
         self._descriptors.clear()
 
     @property
-    def has_locked_state_dir(self) -> bool:
+    def holds_state_dir(self) -> bool:
         """True if this object has locked the state directory of etcd, and not only a parent directory."""
         return any(_is_same_file(descriptor, self._state_dir) for descriptor in self._descriptors)
 
-    def lock_state_dir_or_nearest_parent(self) -> None:
+    def acquire(self) -> None:
         """Lock the state directory of etcd if it exists, else its nearest parent.
 
         Does nothing if this directory is already locked.

@@ -36,9 +36,9 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import convert_to_string_list
-from dcos_etcd._calls.tasks import run_core_task_without_progress
-from dcos_etcd.dcos._local_master import LocalMaster, parse_ipv4_address
+from dcos_etcd._calls.arguments import to_list
+from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd.dcos._local_master import LocalMaster, parse_ipv4
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import DataDirInspection
 
@@ -73,19 +73,19 @@ def find_masters(
         DcosError: The sources disagree, or no source has a list.
         InvalidArgumentError: `given_masters` contains something else than IP addresses.
     """
-    wanted = None if given_masters is None else _parse_given_masters(given_masters)
-    mesos_dns, mesos_dns_error = _query_mesos_dns_masters(master)
+    wanted = None if given_masters is None else _parse_masters(given_masters)
+    mesos_dns, mesos_dns_error = _query_mesos_dns(master)
     initial_nodes, initial_nodes_error = _read_initial_nodes(master)
-    old_members = _read_old_member_addresses(master)
+    old_members = _old_addresses(master)
     sources = _MasterListSources(master, mesos_dns, initial_nodes, old_members, allow_disagreeing_sources)
     if wanted is not None:
         warnings = [
-            f"--masters says {_join_addresses(wanted)}, {name} says {text}: using --masters"
-            for name, text in sources.describe_sources_that_disagree(wanted).items()
+            f"--masters says {_join(wanted)}, {name} says {text}: using --masters"
+            for name, text in sources.disagreements(wanted).items()
         ]
         return MasterList(addresses=wanted, source="--masters", warnings=tuple(warnings))
     if mesos_dns is not None:
-        return _reconcile_with_mesos_dns(sources, mesos_dns)
+        return _reconcile(sources, mesos_dns)
     if initial_nodes is None:
         raise DcosError(
             f"the list of masters is unknown: Mesos-DNS ({master.mesos_dns}): {mesos_dns_error}; {initial_nodes_error}"
@@ -93,8 +93,8 @@ def find_masters(
         )
     source = str(master.initial_nodes_path)
     found = MasterList(addresses=initial_nodes, source=source)
-    if sources.describe_sources_that_disagree(initial_nodes):
-        found = _handle_master_list_conflict(sources, found)
+    if sources.disagreements(initial_nodes):
+        found = _report_conflict(sources, found)
     warnings = [f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}"]
     warnings += found.warnings
     if initial_nodes == (master.address,):
@@ -114,7 +114,7 @@ class _MasterListSources:
     """True if the caller accepts sources that disagree."""
 
     @property
-    def master_lists_by_source(self) -> dict[str, tuple[str, ...]]:
+    def by_source(self) -> dict[str, tuple[str, ...]]:
         """The available lists by the name of their source, for messages."""
         master = self.master
         lists = {
@@ -124,22 +124,18 @@ class _MasterListSources:
         }
         return {name: found for name, found in lists.items() if found is not None}
 
-    def describe_sources_that_disagree(self, masters: tuple[str, ...]) -> dict[str, str]:
+    def disagreements(self, masters: tuple[str, ...]) -> dict[str, str]:
         """Return the sources that disagree with a list of masters, and what each of them says instead."""
-        others = {
-            name: _join_addresses(found)
-            for name, found in self.master_lists_by_source.items()
-            if set(found) != set(masters)
-        }
+        others = {name: _join(found) for name, found in self.by_source.items() if set(found) != set(masters)}
         if self.master.master_count not in (None, len(masters)):
-            others[str(self.master.dcos_config_path)] = f"there are {self.master.master_count} masters"
+            others[str(self.master.config_path)] = f"there are {self.master.master_count} masters"
         return others
 
 
-def _reconcile_with_mesos_dns(sources: _MasterListSources, mesos_dns: tuple[str, ...]) -> MasterList:
+def _reconcile(sources: _MasterListSources, mesos_dns: tuple[str, ...]) -> MasterList:
     """Return the list from Mesos-DNS if its differences from the other sources are harmless.
 
-    Otherwise, the result is that of `_handle_master_list_conflict`.
+    Otherwise, the result is that of `_report_conflict`.
     """
     master = sources.master
     initial_nodes = set(sources.initial_nodes or mesos_dns)
@@ -150,24 +146,24 @@ def _reconcile_with_mesos_dns(sources: _MasterListSources, mesos_dns: tuple[str,
         initial_nodes < set(mesos_dns) and master.address in initial_nodes
     )
     if not is_compatible or (other_members and not is_complete) or master.master_count not in (None, len(mesos_dns)):
-        return _handle_master_list_conflict(sources, found, keep_preferred_list=is_complete)
+        return _report_conflict(sources, found, keep_preferred_list=is_complete)
     warnings: list[str] = []
     if initial_nodes != set(mesos_dns):
         warnings.append(
-            f"{master.initial_nodes_path} lists only {_join_addresses(sources.initial_nodes or ())}, Mesos-DNS lists "
-            f"{_join_addresses(mesos_dns)}: using the list from Mesos-DNS"
+            f"{master.initial_nodes_path} lists only {_join(sources.initial_nodes or ())}, Mesos-DNS lists "
+            f"{_join(mesos_dns)}: using the list from Mesos-DNS"
         )
     if other_members:
         warnings.append(
-            f"{master.data_dir} also has the members {_join_addresses(other_members)}, but Mesos-DNS lists "
-            f"{_join_addresses(mesos_dns)}, which are all {master.master_count} masters of "
-            f"{master.dcos_config_path}: assuming that the others were replaced; if they were not, give all masters "
+            f"{master.data_dir} also has the members {_join(other_members)}, but Mesos-DNS lists "
+            f"{_join(mesos_dns)}, which are all {master.master_count} masters of "
+            f"{master.config_path}: assuming that the others were replaced; if they were not, give all masters "
             "with --masters IP,..."
         )
     return replace(found, warnings=tuple(warnings))
 
 
-def _handle_master_list_conflict(
+def _report_conflict(
     sources: _MasterListSources, preferred_list: MasterList, *, keep_preferred_list: bool = False
 ) -> MasterList:
     """Report that the sources disagree about the masters, by default with an error that shows each source's list.
@@ -176,30 +172,30 @@ def _handle_master_list_conflict(
     returned list has only the masters of `preferred_list`.
     """
     statements = {
-        preferred_list.source: _join_addresses(preferred_list.addresses),
-        **sources.describe_sources_that_disagree(preferred_list.addresses),
+        preferred_list.source: _join(preferred_list.addresses),
+        **sources.disagreements(preferred_list.addresses),
     }
     listed = "; ".join(f"{name} says {text}" for name, text in statements.items())
     message = f"the sources for the list of masters disagree: {listed}"
     if not sources.may_disagree:
         raise DcosError(f"{message}; give all masters with --masters IP,...")
-    merged = _sort_unique_addresses(host for addresses in sources.master_lists_by_source.values() for host in addresses)
+    merged = _sort_unique(host for addresses in sources.by_source.values() for host in addresses)
     if keep_preferred_list or set(merged) == set(preferred_list.addresses):
         return replace(preferred_list, warnings=(message,))
-    return MasterList(addresses=merged, source=" and ".join(sources.master_lists_by_source), warnings=(message,))
+    return MasterList(addresses=merged, source=" and ".join(sources.by_source), warnings=(message,))
 
 
-def _parse_given_masters(given_masters: str | Iterable[str]) -> tuple[str, ...]:
-    listed = [text.strip() for text in convert_to_string_list(given_masters)]
+def _parse_masters(given_masters: str | Iterable[str]) -> tuple[str, ...]:
+    listed = [text.strip() for text in to_list(given_masters)]
     if not listed:
         raise InvalidArgumentError("--masters: at least one address is needed")
     try:
-        return _sort_unique_addresses(parse_ipv4_address(text, "--masters") for text in listed)
+        return _sort_unique(parse_ipv4(text, "--masters") for text in listed)
     except DcosError as error:
         raise InvalidArgumentError(error.message) from None
 
 
-def _query_mesos_dns_masters(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
+def _query_mesos_dns(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
     """Return the masters, or `None` and the reason why there is no valid list."""
     # Requests to Mesos-DNS do not use the proxy from the environment, because Mesos-DNS runs on this machine.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -210,7 +206,7 @@ def _query_mesos_dns_masters(master: LocalMaster) -> tuple[tuple[str, ...] | Non
         found = [host["ip"] for host in hosts if host["ip"]]
         if not found:
             return None, "it lists no master"
-        return _sort_unique_addresses(parse_ipv4_address(text, "Mesos-DNS") for text in found), ""
+        return _sort_unique(parse_ipv4(text, "Mesos-DNS") for text in found), ""
     except urllib.error.URLError as error:
         return None, f"{error.reason}"
     except OSError as error:
@@ -232,41 +228,41 @@ def _read_initial_nodes(master: LocalMaster) -> tuple[tuple[str, ...] | None, st
     for node in content.decode(errors="replace").strip().split(","):
         _, _, url = node.partition("=")
         try:
-            found.add(parse_ipv4_address(urlsplit(url.strip()).hostname or url, str(path)))
+            found.add(parse_ipv4(urlsplit(url.strip()).hostname or url, str(path)))
         except (DcosError, ValueError):
             return None, f"{path} contains {node!r} instead of etcd-IP=https://IP:2380"
-    return _sort_unique_addresses(found), ""
+    return _sort_unique(found), ""
 
 
-def _read_old_member_addresses(master: LocalMaster) -> tuple[str, ...] | None:
+def _old_addresses(master: LocalMaster) -> tuple[str, ...] | None:
     """Return the addresses of the members in the old data directory, or `None` if it has none."""
-    found = inspect_data_dir_if_readable(master)
+    found = try_inspect(master)
     if found is None:
         return None
     hosts = {urlsplit(url).hostname or "" for member in found.members_at_start for url in member.peer_urls}
     try:
-        return _sort_unique_addresses(parse_ipv4_address(host, str(master.data_dir)) for host in hosts) or None
+        return _sort_unique(parse_ipv4(host, str(master.data_dir)) for host in hosts) or None
     except (DcosError, ValueError):
         return None
 
 
 def inspect_data_dir(master: LocalMaster, *, check_pages: bool) -> DataDirInspection:
     """Inspect the data directory of this master, and with `check_pages` also check all pages of the database."""
-    return run_core_task_without_progress(
+    return run_quietly(
         DataDirInspection, _core.inspect_member_dir(str(master.data_dir), wal_dir=None, check_pages=check_pages)
     )
 
 
-def inspect_data_dir_if_readable(master: LocalMaster) -> DataDirInspection | None:
+def try_inspect(master: LocalMaster) -> DataDirInspection | None:
     try:
         return inspect_data_dir(master, check_pages=False)
     except OSError:
         return None
 
 
-def _sort_unique_addresses(addresses: Iterable[str]) -> tuple[str, ...]:
+def _sort_unique(addresses: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(set(addresses), key=ipaddress.ip_address))
 
 
-def _join_addresses(addresses: Iterable[str]) -> str:
+def _join(addresses: Iterable[str]) -> str:
     return ", ".join(addresses)

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
-from dcos_etcd.dcos._local_master import build_peer_url
+from dcos_etcd.dcos._local_master import peer_url
 
 if TYPE_CHECKING:
     import ssl
@@ -22,21 +22,21 @@ if TYPE_CHECKING:
 _CLUSTER_ID = "X-Etcd-Cluster-Id"
 
 
-def query_cluster_ids_by_host(master: LocalMaster, hosts: Iterable[str], timeout_seconds: float) -> dict[str, str]:
+def query_cluster_ids(master: LocalMaster, hosts: Iterable[str], timeout_seconds: float) -> dict[str, str]:
     """Return the cluster id of each host that answers on its peer port. All hosts are queried in parallel."""
     host_list = list(hosts)
     if not host_list:
         return {}
     try:
-        context = _create_tls_context_for_peer_ports(master)
+        context = _tls_context(master)
     except OSError:  # the caller reports the unreadable certificate
         return {}
     with ThreadPoolExecutor(len(host_list)) as pool:
-        ids = pool.map(partial(_request_cluster_id, context, timeout_seconds), host_list)
+        ids = pool.map(partial(_cluster_id, context, timeout_seconds), host_list)
         return {host: found for host, found in zip(host_list, ids, strict=True) if found}
 
 
-def _create_tls_context_for_peer_ports(master: LocalMaster) -> ssl.SSLContext:
+def _tls_context(master: LocalMaster) -> ssl.SSLContext:
     """Create the TLS settings for the peer ports. Only DC/OS Enterprise has a CA that verifies the other masters."""
     import ssl  # noqa: PLC0415 - the container image has no OpenSSL
 
@@ -53,13 +53,13 @@ def _create_tls_context_for_peer_ports(master: LocalMaster) -> ssl.SSLContext:
     return context
 
 
-def _request_cluster_id(tls_context: ssl.SSLContext, timeout_seconds: float, host: str) -> str | None:
+def _cluster_id(tls_context: ssl.SSLContext, timeout_seconds: float, host: str) -> str | None:
     opener = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls_context)
     )
     with (
         contextlib.suppress(OSError, http.client.HTTPException),
-        opener.open(f"{build_peer_url(host)}/members", timeout=timeout_seconds) as answer,
+        opener.open(f"{peer_url(host)}/members", timeout=timeout_seconds) as answer,
     ):
         found: str | None = answer.headers[_CLUSTER_ID]
         return found

@@ -40,7 +40,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core, api
-from dcos_etcd._calls.arguments import get_local_path
+from dcos_etcd._calls.arguments import as_local_path
 from dcos_etcd.dcos import _files, _local_master, _lock, _masters, _service
 from dcos_etcd.exceptions import DataDirInUseError, DcosError
 
@@ -91,11 +91,11 @@ def restore(
     if os.geteuid() != 0:
         message = f"only root can restore on a DC/OS master, because the files must belong to {_local_master.USER}"
         raise PermissionError(errno.EPERM, message)
-    if local_path := get_local_path(path):
+    if local_path := as_local_path(path):
         local_path.stat()
     master = _local_master.read_local_master(root)
-    with _lock.RestoreLock(master.etcd_state_dir) as lock:
-        _fail_if_etcd_runs(master)
+    with _lock.RestoreLock(master.state_dir) as lock:
+        _check_stopped(master)
         master_list = _masters.find_masters(master, masters)
         if master.address not in master_list.addresses:
             raise DcosError(
@@ -103,30 +103,27 @@ def restore(
                 f"(from {master_list.source}): restore those masters, or give all masters with --masters IP,..."
             )
         initial_cluster = _local_master.build_initial_cluster(master_list.addresses)
-        hooks = _StartFileWriter(master, initial_cluster, _local_master.find_etcd_user_and_group_ids(master), lock)
+        hooks = _StartFileWriter(master, initial_cluster, _local_master.etcd_owner(master), lock)
         restore_data_dir = partial(
             api.restore,
             path,
             data_dir=master.data_dir,
-            name=_local_master.build_member_name(master.address),
+            name=_local_master.member_name(master.address),
             initial_cluster=initial_cluster,
             existing="discard" if discard_old else "keep",
             copy_entries=_COPY_ENTRIES,
             owner=hooks.owner,
             **options,
         )
-        if dry_run:
-            report = restore_data_dir(dry_run=True)
-        else:
-            report = hooks.restore_with_file_rollback(partial(restore_data_dir, move_hooks=hooks))
+        report = restore_data_dir(dry_run=True) if dry_run else hooks.run(partial(restore_data_dir, move_hooks=hooks))
         warnings = (*master_list.warnings, *report.warnings)
         if report.snapshot_members > len(master_list.addresses):
-            warnings = (*warnings, _build_member_count_warning(report, master_list))
+            warnings = (*warnings, _count_warning(report, master_list))
         last_step = f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script"
         return dataclasses.replace(report, steps=(*report.steps, last_step), warnings=warnings)
 
 
-def _build_member_count_warning(report: RestoreReport, master_list: _masters.MasterList) -> str:
+def _count_warning(report: RestoreReport, master_list: _masters.MasterList) -> str:
     return (
         f"the snapshot is from a cluster with {report.snapshot_members} members, but was restored for "
         f"{len(master_list.addresses)}: {', '.join(master_list.addresses)} (from {master_list.source}); if there are "
@@ -134,10 +131,10 @@ def _build_member_count_warning(report: RestoreReport, master_list: _masters.Mas
     )
 
 
-def _fail_if_etcd_runs(master: _local_master.LocalMaster) -> None:
+def _check_stopped(master: _local_master.LocalMaster) -> None:
     holder = _core.find_lock_holder(str(master.data_dir), wal_dir=None)
     signs = [f"{master.data_dir} is locked by {holder}"] if holder else []
-    signs += _service.find_signs_of_running_etcd(master)
+    signs += _service.signs_of_etcd(master)
     if signs:
         message = f"etcd runs on this master: {'; '.join(signs)}; stop it on all masters (systemctl stop "
         raise DataDirInUseError(f"{message}{_local_master.UNIT}); nothing was changed", path=str(master.data_dir))
@@ -151,73 +148,73 @@ class _StartFileWriter:
     initial_cluster: str
     owner: tuple[int, int]
     lock: _lock.RestoreLock
-    _saved_files: tuple[_files.FileStateBeforeRestore, ...] = ()
+    _saved_files: tuple[_files.SavedFile, ...] = ()
     _handlers: dict[int, Any] = dataclasses.field(default_factory=dict[int, Any])
     _is_new_dir_in_place: bool = False
 
-    def restore_with_file_rollback(self, restore_data_dir: Callable[[], RestoreReport]) -> RestoreReport:
+    def run(self, restore_data_dir: Callable[[], RestoreReport]) -> RestoreReport:
         """Call `restore_data_dir`, which restores the data directory.
 
         If it fails before the new data directory is in place, write back the old `initial-nodes` and `initial-state`.
         """
         try:
-            self._remember_old_start_files()
-            if not self.master.has_wal and self.lock.has_locked_state_dir:
-                self._write_file_owned_by_etcd(self.master.initial_state_path, "existing")
+            self._save_old()
+            if not self.master.has_wal and self.lock.holds_state_dir:
+                self._write(self.master.initial_state_path, "existing")
             return restore_data_dir()
         except BaseException:
             if not self._is_new_dir_in_place:
-                self._write_back_initial_cluster_files()
+                self._roll_back()
             raise
         finally:
-            self._restore_signal_handlers()
+            self._restore_signals()
 
     def on_before_move(self) -> None:
         """Check again that etcd is stopped, and write `initial-nodes` and `initial-state` for the new member."""
         # The new data directory was built in the state directory of etcd. So the state directory exists now, and can be
         # locked. If it was missing at the start of the restore, another restore may have used it in the meantime.
-        self.lock.lock_state_dir_or_nearest_parent()
-        self._remember_old_start_files()
-        _fail_if_etcd_runs(self.master)
-        self._ignore_termination_signals()
-        self._write_file_owned_by_etcd(self.master.initial_state_path, "existing")
-        self._write_file_owned_by_etcd(self.master.initial_nodes_path, self.initial_cluster)
+        self.lock.acquire()
+        self._save_old()
+        _check_stopped(self.master)
+        self._ignore_signals()
+        self._write(self.master.initial_state_path, "existing")
+        self._write(self.master.initial_nodes_path, self.initial_cluster)
         # The new content of `initial-state` is written to a temporary file before the new data directory is moved into
         # place. After that, the file is only renamed, which succeeds even on a full disk.
-        _files.write_temp_file_for(self.master.initial_state_path, b"new", mode=_FILE_MODE, owner=self.owner)
+        _files.stage_file(self.master.initial_state_path, b"new", mode=_FILE_MODE, owner=self.owner)
 
     def on_after_move(self) -> None:
         """Change the content of `initial-state` to `new`, like the old DC/OS tool."""
-        _files.rename_temp_file_to(self.master.initial_state_path)
+        _files.commit_file(self.master.initial_state_path)
         self._is_new_dir_in_place = True
 
-    def _write_file_owned_by_etcd(self, path: Path, content: str) -> None:
+    def _write(self, path: Path, content: str) -> None:
         _core.replace_file(str(path), content.encode(), mode=_FILE_MODE, owner=self.owner)
 
-    def _remember_old_start_files(self) -> None:
+    def _save_old(self) -> None:
         """Keep the old content of `initial-nodes` and `initial-state` in memory, if the state directory is locked.
 
         Without this lock, another restore could change the files. If the content was already saved, nothing happens.
         """
-        if not self._saved_files and self.lock.has_locked_state_dir:
+        if not self._saved_files and self.lock.holds_state_dir:
             paths = (self.master.initial_nodes_path, self.master.initial_state_path)
-            self._saved_files = tuple(map(_files.FileStateBeforeRestore.read_from_disk, paths))
+            self._saved_files = tuple(map(_files.SavedFile.read, paths))
 
-    def _write_back_initial_cluster_files(self) -> None:
+    def _roll_back(self) -> None:
         # If no file was saved, none was changed.
         for saved in self._saved_files:
-            _files.delete_temp_file_for(saved.path)
+            _files.discard_staged(saved.path)
         for saved in self._saved_files:
-            if _files.FileStateBeforeRestore.read_from_disk(saved.path) != saved:
-                saved.restore_original_file()
+            if _files.SavedFile.read(saved.path) != saved:
+                saved.restore()
 
-    def _ignore_termination_signals(self) -> None:
+    def _ignore_signals(self) -> None:
         """Ignore SIGINT, SIGTERM and SIGHUP until the restore ends. Python allows this only in the main thread."""
         if threading.current_thread() is threading.main_thread():
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 self._handlers[number] = signal.signal(number, _ignore_signal)
 
-    def _restore_signal_handlers(self) -> None:
+    def _restore_signals(self) -> None:
         for number, handler in self._handlers.items():
             # `None` means that the previous signal handler was installed by C code. Python can't install such a handler
             # again, so the default handler is used.

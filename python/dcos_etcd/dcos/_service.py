@@ -18,9 +18,9 @@ _RUNNING = frozenset({"active", "activating", "deactivating", "reloading", "refr
 _STOPPED = frozenset({"inactive", "failed"})
 
 
-def read_systemd_unit_state(master: LocalMaster) -> str | None:
+def unit_state(master: LocalMaster) -> str | None:
     """Return the state of etcd's systemd unit, such as `active` or `failed`, or `None` if systemd does not answer."""
-    systemctl = _find_systemctl_below(master.root)
+    systemctl = _find_systemctl(master.root)
     if systemctl is None:
         return None
     try:
@@ -38,15 +38,15 @@ def read_systemd_unit_state(master: LocalMaster) -> str | None:
     return state if state in _RUNNING | _STOPPED else None
 
 
-def _find_systemctl_below(root: Path) -> str | None:
+def _find_systemctl(root: Path) -> str | None:
     # `systemctl` is not searched in PATH, because PATH may contain a directory that other users can write to.
     return next((str(root / path) for path in ("usr/bin/systemctl", "bin/systemctl") if (root / path).exists()), None)
 
 
-def find_signs_of_running_etcd(master: LocalMaster) -> list[str]:
+def signs_of_etcd(master: LocalMaster) -> list[str]:
     """Return one text for each sign that etcd runs: an active unit, or a process that listens on its ports."""
     found: list[str] = []
-    state = read_systemd_unit_state(master)
+    state = unit_state(master)
     if state in _RUNNING:
         found.append(f"the unit {UNIT} is {state}")
     addresses = [(host, port) for host in ("127.0.0.1", master.address) for port in (CLIENT_PORT, PEER_PORT)]

@@ -13,29 +13,29 @@ Model = TypeVar("Model")
 def build_model(model: type[Model], core_data: object) -> Model:
     """Build a model from a dictionary with the names of its fields, or a named tuple from its values."""
     expected_type: Any = model
-    built: Model = _get_converter_to_type(expected_type)(core_data)
+    built: Model = _converter(expected_type)(core_data)
     return built
 
 
 @cache
-def _get_converter_to_type(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401 - any type of a field
+def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401 - any type of a field
     """Return the function that converts data of the core to a value of the given type."""
     arguments = get_args(expected_type)
     if type(None) in arguments:
-        convert = _get_converter_to_type(arguments[0])
+        convert = _converter(arguments[0])
         return lambda value: None if value is None else convert(value)
     if get_origin(expected_type) is tuple:
-        convert = _get_converter_to_type(arguments[0])
+        convert = _converter(arguments[0])
         return lambda values: tuple(map(convert, values))
     if is_dataclass(expected_type):
         model: Any = expected_type
-        fields = {name: _get_converter_to_type(kind) for name, kind in get_type_hints(expected_type).items()}
+        fields = {name: _converter(kind) for name, kind in get_type_hints(expected_type).items()}
         return lambda data: model(**{name: convert(data[name]) for name, convert in fields.items() if name in data})
     if hasattr(expected_type, "_fields"):
         return lambda values: expected_type(*values)
     if expected_type is datetime:
-        return _parse_utc_time
-    return _build_path_or_url_path if expected_type is Path else lambda value: value
+        return _parse_time
+    return _to_path if expected_type is Path else lambda value: value
 
 
 class UrlPath(PosixPath):
@@ -46,11 +46,11 @@ class UrlPath(PosixPath):
         return super().__str__().replace(":/", "://", 1)
 
 
-def _build_path_or_url_path(path_or_url: str | Path) -> Path:
+def _to_path(path_or_url: str | Path) -> Path:
     return UrlPath(path_or_url) if "://" in str(path_or_url) else Path(path_or_url)
 
 
-def _parse_utc_time(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
     """Parse an RFC 3339 time and convert it to UTC."""
     # Before Python 3.11, `datetime.fromisoformat` rejects a time that ends with `Z`.
     return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from dcos_etcd._output.printable import PrintableReport
 
-    class IPythonPrettyPrinter(Protocol):
+    class PrettyPrinter(Protocol):
         """The pretty printer of IPython."""
 
         def text(self, text: str) -> None:
@@ -23,22 +23,22 @@ class ReportDisplay:
 
     __slots__ = ()
 
-    def _build_printable_report(self) -> PrintableReport:
+    def _printable(self) -> PrintableReport:
         from dcos_etcd import display  # noqa: PLC0415 - see the module's description
 
-        return display.build_printable_report(self)
+        return display.to_printable(self)
 
     def __str__(self) -> str:
         """Return the report as text with tables, for `print`."""
         from dcos_etcd._output import text  # noqa: PLC0415
 
-        return text.format_blocks_as_text(self._build_printable_report().get_blocks_including_warnings())
+        return text.format_blocks(self._printable().all_blocks())
 
     def _repr_html_(self) -> str:
         from dcos_etcd._output import html  # noqa: PLC0415
 
-        return html.format_html_fragment(self._build_printable_report())
+        return html.html_fragment(self._printable())
 
-    def _repr_pretty_(self, printer: IPythonPrettyPrinter, cycle: bool) -> None:  # noqa: FBT001 - IPython's signature
+    def _repr_pretty_(self, printer: PrettyPrinter, cycle: bool) -> None:  # noqa: FBT001 - IPython's signature
         del cycle  # a report never contains itself
         printer.text(str(self))

@@ -127,7 +127,7 @@ class SharedClusters:
     _directory: Path
     _running: dict[tuple[object, ...], Cluster] = field(default_factory=dict[tuple[object, ...], Cluster])
 
-    def get_reset_cluster(
+    def acquire(
         self, snapshot: StrPath | Keys, binaries: EtcdBinaries, members: int = 1, extra_args: Iterable[str] = ()
     ) -> Cluster:
         """Return a running cluster with these settings, reset to the keys of the snapshot.
@@ -136,7 +136,7 @@ class SharedClusters:
         """
         kind = (binaries, members, tuple(extra_args))
         cluster = self._running.get(kind)
-        if cluster and cluster._describe_change_that_prevents_reset():
+        if cluster and cluster._reset_obstacle():
             self._running.pop(kind).close()
             cluster = None
         if cluster is None:

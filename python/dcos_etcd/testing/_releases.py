@@ -71,7 +71,7 @@ class Releases:
         """
         if not self.versions:
             return list({choice.name: choice for choice in map(self._find_release, wanted_versions)}.values())
-        found = [choice for version in self.versions for choice in self._find_releases_for_option(version)]
+        found = [choice for version in self.versions for choice in self._for_option(version)]
         selected = {choice.name: choice for choice in found}.values()
         if missing := [choice for choice in selected if choice.binaries is None]:
             return missing[:1]
@@ -85,7 +85,7 @@ class Releases:
         reason = f"needs etcd {names}, but --etcd-version selects {', '.join(choice.name for choice in selected)}"
         return list(fitting.values()) or [ReleaseChoice(names, reason=reason, skipped=True)]
 
-    def _find_releases_for_option(self, option_value: str) -> list[ReleaseChoice]:
+    def _for_option(self, option_value: str) -> list[ReleaseChoice]:
         if option_value not in (ALL, LINES):
             return [self._find_release(option_value, skip_if_missing=False)]
         releases = self.available()

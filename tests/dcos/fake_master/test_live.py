@@ -151,11 +151,11 @@ def test_finds_masters_of_another_cluster(master: tuple[FakeMaster, Cluster]) ->
     machine, _ = master
     local_master = _local_master.read_local_master(machine.root)
     diagnosis = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS).diagnosis
-    one, two, three = (_diagnostic.ClusterIdAndSource(cluster, "") for cluster in ("aa", "bb", "aa"))
+    one, two, three = (_diagnostic.KnownCluster(cluster, "") for cluster in ("aa", "bb", "aa"))
 
-    def find(*clusters: _diagnostic.ClusterIdAndSource) -> list[Finding]:
+    def find(*clusters: _diagnostic.KnownCluster) -> list[Finding]:
         clusters_by_host = dict(zip(MASTERS, clusters, strict=False))
-        return _diagnostic._find_masters_outside_main_cluster(local_master, diagnosis, clusters_by_host)
+        return _diagnostic._find_outsiders(local_master, diagnosis, clusters_by_host)
 
     [finding] = find(one, two, three)
     assert (finding.id, finding.severity) == ("master-not-restored", "critical")

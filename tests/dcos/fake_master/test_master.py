@@ -18,13 +18,13 @@ def test_reads_address_variant_and_certificates(tmp_path: Path) -> None:
     master = _local_master.read_local_master(FakeMaster(tmp_path, "10.93.0.7", "enterprise").root)
 
     assert (master.address, master.enterprise) == ("10.93.0.7", True)
-    assert master.build_client_url("10.93.0.7") == "https://10.93.0.7:2379"
+    assert master.client_url("10.93.0.7") == "https://10.93.0.7:2379"
     assert master.tls == dcos_etcd.Tls(
         cacert=tmp_path / "run/dcos/pki/CA/ca-bundle.crt",
         cert=tmp_path / "run/dcos/pki/tls/certs/etcd-client-root.crt",
         key=tmp_path / "run/dcos/pki/tls/private/etcd-client-root.key",
     )
-    assert _local_master.find_etcd_user_and_group_ids(master) == OWNER
+    assert _local_master.etcd_owner(master) == OWNER
 
 
 def test_default_paths_match_dcos(tmp_path: Path) -> None:
@@ -33,7 +33,7 @@ def test_default_paths_match_dcos(tmp_path: Path) -> None:
     )
 
     assert open_one.tls is None
-    assert open_one.build_client_url(_local_master.LEADER) == "http://master.dcos.thisdcos.directory:2379"
+    assert open_one.client_url(_local_master.LEADER) == "http://master.dcos.thisdcos.directory:2379"
     assert [str(path) for path in (open_one.data_dir, open_one.initial_nodes_path, open_one.initial_state_path)] == [
         "/var/lib/dcos/etcd/default.etcd",
         "/var/lib/dcos/etcd/initial-nodes",

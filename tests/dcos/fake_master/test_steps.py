@@ -48,7 +48,7 @@ def test_undoes_all_steps_after_an_error(
         return call
 
     monkeypatch.setattr(_core, "replace_file", fail_at_step(_core.replace_file))
-    monkeypatch.setattr(_files, "rename_temp_file_to", fail_at_step(_files.rename_temp_file_to))
+    monkeypatch.setattr(_files, "commit_file", fail_at_step(_files.commit_file))
 
     with pytest.raises(type(failure)):
         restore_on_master(machine, archive)

@@ -29,7 +29,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from dcos.machines.machine import CLONE_NEWNET
-from dcos_etcd._servers.binaries import get_environment_without_etcd_variables
+from dcos_etcd._servers.binaries import clean_environ
 from dcos_etcd._servers.processes import spawn_process
 from support.gateway import open_connection
 
@@ -196,7 +196,7 @@ class Switch:
     """A network switch: a machine that contains only a bridge."""
 
     def __init__(self, directory: Path) -> None:
-        self.machine = Machine("switch", directory, environment=get_environment_without_etcd_variables())
+        self.machine = Machine("switch", directory, environment=clean_environ())
         try:
             _ip(self.machine, "link add bridge0 type bridge forward_delay 0", "link set bridge0 up")
         except BaseException:
