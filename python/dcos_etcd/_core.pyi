@@ -38,6 +38,7 @@ __all__ = [
     "kind_of_extension",
     "list_repository",
     "make_snapshot",
+    "next_log_record",
     "now_stamp",
     "open_snapshot",
     "plan_drill",
@@ -53,6 +54,7 @@ __all__ = [
     "request_member_list",
     "resolve_path",
     "restore_snapshot",
+    "set_log_level",
     "snapshot_status",
     "verify_snapshot",
 ]
