@@ -44,7 +44,7 @@ _UNCHECKED_DESCRIPTIONS = {
     "drill-age": "the age of the last test restore (no --max-drill-age)",
     "backup-data": "the data in the newest backup ('drill' tests it)",
     "change-data": "the data in the recorded changes ('drill --at random' tests it)",
-    "change-files": "old or encrypted change files (no --read-all or --identity)",
+    "change-files": "old or encrypted change files (needs --read-all, and --identity with all keys)",
     "recording": "whether changes are still recorded (there is no recording status)",
 }
 

@@ -71,6 +71,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
     let (newest, drills) = (timeline.newest_good(), timeline.drills());
     let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
     let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
+    alarms.extend(timeline.lost_backup().map(|message| Alarm { id: "backup-incomplete", message }));
     alarms.extend(age_alarm(timeline, newest, max_ages.data));
     alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline.now(), last_drill, max_age)));
     alarms.extend(change_alarms(timeline, repository));
@@ -197,6 +198,7 @@ fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
         );
         alarms.push(Alarm { id: "changes-not-recorded", message });
     }
+    alarms.extend(timeline.lost_end().map(|message| Alarm { id: "changes-missing", message }));
     if let Some(time) = timeline.future_end() {
         let message = format!(
             "changes were recorded at {}, which is in the future, so --at can choose wrong data: correct the clock of \

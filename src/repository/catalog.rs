@@ -143,9 +143,9 @@ impl Catalog {
     }
 }
 
-/// Returns the revision in the file name of a backup.
-pub(super) fn revision_in_name(file_name: &str) -> Option<i64> {
-    Some(parse_backup_name(file_name.split_once('.')?.0)?.1)
+/// Returns the time and the revision in the file name of a backup.
+pub(super) fn parse_file_name(file_name: &str) -> Option<(u64, i64)> {
+    parse_backup_name(file_name.split_once('.')?.0)
 }
 
 #[cfg(test)]

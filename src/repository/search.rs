@@ -3,6 +3,7 @@
 //! Some damage shows only when a file is used. Then the caller passes the error to [`Search::reject`], and asks for the
 //! next source. It has the same data from other files, or the search ends with an error that says what can be restored.
 
+use super::catalog::parse_file_name;
 use super::survey::{Budget, Survey};
 use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
 use super::{Repository, Source};
@@ -95,7 +96,7 @@ impl<'a> Search<'a> {
         let Some((revision, found)) = self.selection.revision.zip(Repository::containing(self.location)) else {
             return Ok(None);
         };
-        if super::catalog::revision_in_name(&found.1).is_none_or(|named| named >= revision) {
+        if parse_file_name(&found.1).is_none_or(|(_, named)| named >= revision) {
             return Ok(None);
         }
         let reader = SnapshotReader::open_snapshot(self.location, self.identities, self.progress)?;
@@ -196,7 +197,16 @@ impl<'a> Search<'a> {
     /// [`Self::look_for_newer_changes`]. `verb` begins advice, as in `restore every member with`.
     #[must_use]
     pub fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
-        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
+        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
+            let found = Repository::containing(self.location).filter(|_| self.selection.is_latest());
+            return Vec::from_iter(found.map(|(repository, _)| {
+                format!(
+                    "no recorded changes are added to a single backup, so the data ends at revision {revision}. For the \
+                     newest data, pass {} instead",
+                    repository.location()
+                )
+            }));
+        };
         let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
         let mut warnings = match looked {
             Err(error) => vec![format!("the recorded changes after this backup can't be listed: {error}")],

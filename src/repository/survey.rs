@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use super::catalog::manifest_name;
+use super::catalog::{manifest_name, parse_file_name};
 use super::changes::ChangeFileName;
 use super::drill::DrillFiles;
 use super::tail::Tail;
@@ -82,11 +82,17 @@ impl<'a> Survey<'a> {
         progress: &'a dyn Progress,
     ) -> Result<Self> {
         let catalog = repository.catalog()?;
+        let mut timeline = Timeline::new(repository.location.clone(), catalog.backups, now);
+        if let Some((orphan, (created_at, _))) =
+            catalog.orphans.last().and_then(|file| Some((file, parse_file_name(&file.name)?)))
+        {
+            timeline.add_orphan(&orphan.name, created_at);
+        }
         Ok(Self {
             repository: repository.clone(),
             identities,
             progress,
-            timeline: Timeline::new(repository.location.clone(), catalog.backups, now),
+            timeline,
             orphans: catalog.orphans,
             drills: DrillFiles::default(),
             has_changes: false,

@@ -1,5 +1,7 @@
 """Tests that the same restore command gives the same cluster id on a member that is restored after the others run."""
 
+import re
+
 import pytest
 
 import dcos_etcd
@@ -49,10 +51,21 @@ def test_a_moving_moment_gets_a_warning_with_a_fixed_one(flags, scratch):
     def restore(*arguments):
         done = call_main("restore", repository.path, "--data-dir", scratch / "new", *arguments)
         assert done.returncode == 0, done.stderr
-        return done.stderr.partition("restore the other members with ")[2].partition("\n")[0]
+        return done.stderr.partition("choose the data with ")[2].partition("\n")[0]
 
     fixed = restore(*flags, *several)
 
     assert "--at 20" in fixed
     assert restore(*fixed.split(), *several) == ""
     assert restore(*flags, "--dry-run") == ""
+
+
+def test_the_next_step_names_the_history(scratch):
+    repository = dcos_etcd.Repository(scratch / "backups")
+    with Cluster(1, extra_args=QUICK_START) as cluster, repository.record_in_background(**cluster.access):
+        cluster.put("key", "value")
+    several = ["--name=a", "--initial-cluster=a=http://127.0.0.1:2380,b=http://127.0.0.1:2"]
+
+    done = call_main("restore", repository.path, "--revision=latest", "--data-dir", scratch / "new", *several)
+
+    assert re.search(r"next: restore b from \S+ --at 20\S+Z --revision 2,", done.stdout), done

@@ -167,7 +167,7 @@ def test_check_finds_that_the_newest_change_file_was_deleted(tmp_path: Path) -> 
     add_fake_changes(tmp_path, timedelta(minutes=30), "r11-r15")
     add_current_recording_status(tmp_path)
 
-    assert list_alarms(tmp_path) == ["changes-not-recorded"]
+    assert list_alarms(tmp_path) == ["changes-not-recorded", "changes-missing"]
 
 
 def test_check_finds_missing_backups_although_changes_are_recorded(tmp_path: Path) -> None:

@@ -42,7 +42,8 @@ def describe_error(error: Exception) -> tuple[str, str | None] | None:
     if isinstance(error, UsageError):
         return str(error), error.hint
     if isinstance(error, EtcdError):
-        return error.message, error._shell_hint
+        # An error about a revision of a repository has its own advice.
+        return error.message, None if error._reason else error._shell_hint
     if isinstance(error, OSError) and error.strerror:
         notes = "".join(f" ({note})" for note in get_notes(error))
         prefix = "" if error.filename is None else f"{os.fsdecode(error.filename)}: "

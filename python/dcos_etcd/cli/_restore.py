@@ -164,9 +164,10 @@ def _next_step(report: RestoreReport, flags: argparse.Namespace) -> str:
 def _data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[str]:
     """Return the path and the flags with which another member gets the same data, even if the repository grows."""
     revision = report.rewritten.revision if report.rewritten else report.revision
+    at = flags.at if isinstance(flags.at, datetime) else report.history_at
     values: dict[str, object] = {
         # After a restore of the cluster, a repository can have one revision twice. The time selects the history.
-        "--at": to_json_value(flags.at) if report.has_recorded_changes and isinstance(flags.at, datetime) else None,
+        "--at": to_json_value(at) if report.has_recorded_changes else None,
         "--revision": revision if report.has_recorded_changes or revision != report.revision else None,
         "--prefix": flags.prefixes,
         "--exclude-prefix": flags.exclude_prefixes,

@@ -1,6 +1,7 @@
 """The result of `restore`, and the inspection of a data directory without a running server."""
 
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 
 from dcos_etcd.exceptions import DataDefect
@@ -56,6 +57,8 @@ class RestoreReport(ReportDisplay):
         changes: Only the steps that change the content of the snapshot.
         warnings: The warnings. Read them before you start the member.
         has_recorded_changes: True if recorded changes were added to a backup.
+        history_at: The value of `at` that gives the other members the same data together with `revision`, even after
+            the cluster has used this revision again. `None` without recorded changes, and for a single member.
     """
 
     path: Path
@@ -78,6 +81,7 @@ class RestoreReport(ReportDisplay):
     changes: tuple[str, ...]
     warnings: tuple[str, ...]
     has_recorded_changes: bool = False
+    history_at: datetime | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

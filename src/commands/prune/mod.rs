@@ -119,7 +119,8 @@ fn check_newest(survey: &mut Survey<'_>, options: &PruneOptions, progress: &dyn 
         let file = SnapshotFile::open(&survey.timeline().stored(backup).location, &options.identities);
         match file.and_then(|file| check_archive(&file, progress)).inspect_err(log_rejection) {
             Err(error) if error.is_damage() => damaged.push((backup, error)),
-            // Without the private key, the size in the manifest is all that can be checked.
+            Err(error @ Error::NoKey { .. }) if !options.identities.is_empty() => return Err(error),
+            // Without a private key, the size in the manifest is all that can be checked.
             Ok(()) | Err(Error::NoKey { .. }) => {
                 let warnings = damaged.iter().map(|(_, error)| format!("{error}; an older backup is kept")).collect();
                 survey.timeline_mut().learn(damaged.into_iter().map(|(backup, error)| Fact::Flaw(backup, error)));

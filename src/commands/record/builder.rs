@@ -199,6 +199,7 @@ impl FileBuilder {
             self.go_back(before);
             return Err(if answers.compaction.is_some() { Discarded::Compacted } else { Discarded::Unchecked });
         }
+        header.min_raft_index = position.min_raft_index();
         header.compactions.extend(Some(position.compaction).filter(|compaction| compaction.revision > 0));
         if position.set_compaction(answers.compaction.unwrap_or_default()) {
             header.compactions.push(position.compaction);

@@ -66,6 +66,8 @@ pub(super) struct Position {
     pub(super) compaction: RecordedCompaction,
     /// State of authentication in the last backup that was taken or requested.
     pub(super) auth: Option<AuthStatus>,
+    /// A raft index that the cluster has had, and its revision at that time. The index is 0 if it is unknown.
+    raft_mark: (u64, i64),
     /// CRC-32C of the changes of each of the last revisions.
     recent_hashes: BTreeMap<i64, u32>,
 }
@@ -118,6 +120,7 @@ impl Position {
             last_file_id: name.id,
             recorded_until: status.map_or(0, |status| status.saved_until.saturating_mul(1000)).max(received_until),
             compaction: file.header.compactions.last().copied().unwrap_or_default(),
+            raft_mark: (file.header.min_raft_index, name.last_revision),
             ..Self::default()
         }
     }
@@ -152,6 +155,25 @@ impl Position {
             return None;
         };
         Some(Gap::new(reason, message))
+    }
+
+    /// Returns a raft index that the cluster has certainly reached. Each revision needs an entry in the raft log.
+    pub(super) fn min_raft_index(&self) -> u64 {
+        let (index, revision) = self.raft_mark;
+        if index == 0 { 0 } else { index.max(u64::try_from(self.last_revision - revision).unwrap_or_default()) }
+    }
+
+    /// Stores the raft index of the cluster at a revision.
+    pub(super) fn mark_raft_index(&mut self, index: u64, revision: i64) {
+        self.raft_mark = (index.max(self.min_raft_index()), revision);
+    }
+
+    /// Returns a gap if the cluster has begun a new raft log. Nothing else shows a restore of the last recorded revision
+    /// with the old token, although it can drop keys and leases. An index of 0 is unknown.
+    pub(super) fn find_new_log(&self, raft_index: u64) -> Option<Gap> {
+        let expected = self.min_raft_index();
+        let message = format!("the cluster was restored: its raft index has gone back from {expected} to {raft_index}");
+        (1..expected).contains(&raft_index).then(|| Gap::new(GapReason::ClusterRestored, message))
     }
 
     /// Returns why the watch must be ended, or `None` if it works. `newest` is the newest revision of the cluster, and

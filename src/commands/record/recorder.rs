@@ -236,11 +236,15 @@ impl Recorder {
             let members = if is_same_cluster { None } else { Some(connection.local_member_list().await?) };
             self.backups.admit(&cluster_id, members).await?;
         }
+        let status = connection.status().await.ok();
+        let raft_index = status.as_ref().map_or(0, |status| status.raft_index);
         let position = &self.builder.position;
         // The known compaction is ignored after a restore, because the cluster can't be read at its revision.
-        let is_known = is_same_cluster && newest >= position.highest_revision() && self.gap.is_none();
+        let new_log = position.find_new_log(raft_index);
+        let is_known =
+            is_same_cluster && newest >= position.highest_revision() && self.gap.is_none() && new_log.is_none();
         let compaction = connection.last_compaction(if is_known { position.compaction.revision } else { 0 }).await?;
-        if let Some(gap) = self.gap.clone().or_else(|| position.find_gap(&cluster_id, newest, compaction)) {
+        if let Some(gap) = self.gap.clone().or_else(|| position.find_gap(&cluster_id, newest, compaction)).or(new_log) {
             let last_revision = (newest - gap.overlap).max(compaction).max(1);
             self.begin_recording(Position::start(cluster_id, last_revision, newest, compaction, gap.reason), &gap);
         } else {
@@ -255,9 +259,9 @@ impl Recorder {
                 self.hashes.require_hash();
             }
         }
-        let (status, auth) = tokio::join!(connection.status(), read_auth(&connection));
-        self.note_auth(auth);
-        let version = status.ok().and_then(|status| EtcdVersion::parse(&status.version));
+        self.builder.position.mark_raft_index(raft_index, newest);
+        self.note_auth(read_auth(&connection).await);
+        let version = status.and_then(|status| EtcdVersion::parse(&status.version));
         let can_lack_deletions = version.is_none_or(EtcdVersion::loses_deletions);
         let watch = connection.watch_all(self.builder.start_watch(newest, read_at, can_lack_deletions)).await?;
         Ok((connection, watch))

@@ -21,6 +21,9 @@ use crate::storage::disk::{is_in_temp_dir, remove_leftovers};
 /// Begins all advice about other data.
 const VERB: &str = "restore every member with";
 
+/// Begins the advice about a fixed moment.
+const REPEAT: &str = "for the other members, keep all other flags and choose the data with";
+
 /// Restores a snapshot file, or the data of a repository, as one member of a new cluster.
 ///
 /// To restore a cluster, call `restore` once for each member, with the same options apart from the member's name and
@@ -39,6 +42,7 @@ pub fn restore(
     loop {
         search.plan()?;
         let mut warnings = review(&mut search, selection, options)?;
+        let history_at = history_time(&mut search, options)?;
         // The repository is read before the restore, so that a slow store can't delay the report of a finished one.
         let looked = search.look_for_newer_changes();
         let restored = search.open().and_then(|source| {
@@ -48,11 +52,17 @@ pub fn restore(
             Ok(mut report) => {
                 warnings.extend(search.warnings(&looked, report.revision, VERB));
                 report.warnings.extend(warnings.into_iter().chain(unlisted));
-                return Ok(report);
+                return Ok(RestoreReport { history_at, ..report });
             }
             Err(error) => search.reject(error)?,
         }
     }
+}
+
+/// Returns the time that chooses the history of the planned revision, for the other members.
+fn history_time(search: &mut Search<'_>, options: &RestoreOptions) -> Result<Option<String>> {
+    let Some((survey, plan)) = search.planned().filter(|_| has_several_members(options)) else { return Ok(None) };
+    Ok(survey.ask(|timeline| timeline.history_time(plan))?.map(format_rfc3339))
 }
 
 fn check_destination(location: &Location, options: &RestoreOptions) -> Result<RestoreDestination> {
@@ -132,8 +142,8 @@ fn review(search: &mut Search<'_>, selection: Selection, options: &RestoreOption
     });
     if has_several_members(options) && (selection.is_latest() || (options.is_age && selection.revision.is_none())) {
         let fixed = match selection.time() {
-            Some(at) => format!("restore the other members with --at {}", format_rfc3339(at)),
-            None => survey.ask(|timeline| timeline.advise_fixed(plan, "restore the other members with"))?,
+            Some(at) => format!("{REPEAT} --at {}", format_rfc3339(at)),
+            None => survey.ask(|timeline| timeline.advise_fixed(plan, REPEAT))?,
         };
         warnings.push(format!(
             "this command can choose other data when it runs again, and members with different data form no cluster: \

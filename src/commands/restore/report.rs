@@ -86,6 +86,8 @@ pub struct RestoreReport {
     pub warnings: Vec<String>,
     /// True if recorded changes were added to a backup. Then `path` is the repository.
     pub has_recorded_changes: bool,
+    /// The time that chooses the same history for the other members, together with the revision.
+    pub history_at: Option<String>,
 }
 
 /// Describes the database that a restore has rebuilt, for example because of `--prefix`.
@@ -156,6 +158,7 @@ pub(super) fn build_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOut
         changes: describe_origin(inputs.source).into_iter().chain(describe_changes(plan, rewritten)).collect(),
         warnings,
         has_recorded_changes: plan.built.is_some(),
+        history_at: None,
     }
 }
 

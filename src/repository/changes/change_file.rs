@@ -59,6 +59,9 @@ pub struct ChangeFileHeader {
     /// the newest ones.
     #[serde(default)]
     pub has_all_compactions: bool,
+    /// A raft index that the cluster had reached at the last revision, or 0 if it is unknown.
+    #[serde(default)]
+    pub min_raft_index: u64,
     /// In a merged file: the new items of `leases` that each small file has added, with the first revision of that file.
     /// A client can use the id of a lease again with another time to live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -126,6 +129,7 @@ impl ChangeFileHeader {
         self.auth.extend(&next.auth);
         self.auth.dedup_by_key(|(_, status)| *status);
         self.has_all_compactions = next.has_all_compactions;
+        self.min_raft_index = next.min_raft_index;
         self.compactions.extend(&next.compactions);
         self.compactions.dedup();
         self.hashes.extend_from_slice(&next.hashes);

@@ -91,6 +91,13 @@ impl Timeline {
         address.advice_with(verb)
     }
 
+    /// Returns the value of `--at` that gives the changes of a plan together with its revision, if there is one.
+    #[must_use]
+    pub fn history_time(&self, plan: &Plan) -> Option<u64> {
+        let revision = plan.revision.filter(|_| plan.changes.is_some() && !self.names_repository)?;
+        matches!(self.address(self.way_of(plan), revision), Address::Flags(_)).then(|| self.fixed_time(plan))
+    }
+
     /// Returns the time that chooses the history of a plan, together with its revision.
     pub(super) fn fixed_time(&self, plan: &Plan) -> u64 {
         self.time_of(self.way_of(plan), plan.revision.unwrap_or_default())

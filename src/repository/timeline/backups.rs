@@ -194,6 +194,21 @@ impl Timeline {
         is_good
     }
 
+    /// Notes a manifest without an archive.
+    pub fn add_orphan(&mut self, name: &str, created_at: u64) {
+        // An older one is left from an interrupted deletion.
+        if self.backups.last().is_none_or(|newest| newest.stored.created_at < created_at) {
+            self.lost_backup = Some(name.to_owned());
+        }
+    }
+
+    /// Returns a message if the newest backup has only its manifest.
+    #[must_use]
+    pub fn lost_backup(&self) -> Option<String> {
+        let name = self.lost_backup.as_ref()?;
+        Some(format!("the archive of the newest backup is missing: copy it again, or delete its manifest {name}"))
+    }
+
     /// Returns the newest good backup.
     #[must_use]
     pub fn newest_good(&self) -> Option<usize> {

@@ -114,6 +114,9 @@ impl Timeline {
                 format_rfc3339(last.last_arrival)
             ));
         }
+        if at.is_none() {
+            warnings.extend(self.lost_end().into_iter().chain(self.lost_backup()));
+        }
         warnings
     }
 }

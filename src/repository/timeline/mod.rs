@@ -59,6 +59,8 @@ pub struct Timeline {
     now: u64,
     /// Oldest first. A position in this list identifies a backup.
     backups: Vec<Backup>,
+    /// File name of a manifest without an archive that is newer than all backups.
+    lost_backup: Option<String>,
     files: BTreeMap<ChangeFileName, ChangeEntry>,
     /// The files without a flaw.
     chains: ChangeFileList,
@@ -189,6 +191,7 @@ impl Timeline {
             repository,
             now,
             backups: backups.into_iter().map(unread).collect(),
+            lost_backup: None,
             files: BTreeMap::new(),
             chains: ChangeFileList::default(),
             recordings: Vec::new(),

@@ -4,8 +4,10 @@ use serde::Serialize;
 
 use super::bases::Fit;
 use super::recording::{Cause, Recording};
-use super::{Timeline, differ};
+use super::{Timeline, differ, known_cluster};
+use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
+use crate::base::hex::hex_id;
 use crate::repository::catalog::serialize_rfc3339;
 use crate::repository::changes::{ChangeFileName, GapReason};
 
@@ -173,16 +175,47 @@ impl Timeline {
     #[must_use]
     pub fn saved_until(&self) -> Option<u64> {
         let status = self.status?;
-        // Older recordings and backups are ignored, because they can have higher revisions from before a restore.
+        if self.has_reached(status.last_revision) {
+            return Some(status.saved_until);
+        }
+        Some(self.newest_data().map(|(_, time)| time).max().unwrap_or_default().min(status.saved_until))
+    }
+
+    /// Returns a message if the status of the recorder shows that the newest change files are missing.
+    #[must_use]
+    pub fn lost_end(&self) -> Option<String> {
+        let status = self.status.filter(|status| !self.has_reached(status.last_revision))?;
+        let (last, cluster) = (status.last_revision, hex_id(status.cluster_id));
+        let has_file = self
+            .recordings
+            .iter()
+            .any(|one| one.file_with(last).is_some() && !differ(self.cluster(one), known_cluster(&cluster)));
+        let is_damaged = self.flawed_files().any(|(file, _)| file.contains(last));
+        // A later backup has the lost changes, or is of a restored cluster.
+        let has_backup =
+            self.backups.iter().any(|one| one.stored.created_at > status.saved_until || one.stored.revision == last);
+        (!has_file && !is_damaged && !has_backup).then(|| {
+            format!(
+                "the recorder has saved the changes up to revision {last} ({}), but the newest change files are missing: \
+                 copy them again, or run 'dcos-etcdctl backup REPO/'",
+                format_rfc3339(status.saved_until)
+            )
+        })
+    }
+
+    /// Returns whether the newest recording, or a backup since its start, has reached a revision.
+    fn has_reached(&self, revision: i64) -> bool {
+        self.newest_data().any(|(reached, _)| reached >= revision)
+    }
+
+    /// Returns the revisions and times of the end of the newest recording, and of the backups since its start. Older ones
+    /// can have higher revisions from before a restore.
+    fn newest_data(&self) -> impl Iterator<Item = (i64, u64)> {
         let newest = self.recordings.last();
         let start = newest.map_or(0, |recording| recording.first_own.first_arrival);
         let backups = self.backups.iter().map(|backup| (backup.stored.revision, backup.stored.created_at));
         let end = newest.map(|recording| (recording.last.last_revision, recording.last.last_arrival));
-        let saved = backups.filter(|(_, time)| *time >= start).chain(end);
-        if saved.clone().any(|(revision, _)| revision >= status.last_revision) {
-            return Some(status.saved_until);
-        }
-        Some(saved.map(|(_, time)| time).max().unwrap_or_default().min(status.saved_until))
+        backups.filter(move |(_, time)| *time >= start).chain(end)
     }
 
     /// Returns the time until which a good backup and the changes after it have all data.
