@@ -15,6 +15,7 @@ import dcos_etcd
 from dcos_etcd import dcos, testing
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._help import COMMANDS
+from support.diagnosing import list_core_finding_ids
 from support.documents import (
     CODE,
     PAGES,
@@ -118,10 +119,7 @@ def search_sources(pattern: str, *paths: Path) -> set[str]:
 
 
 def test_every_finding_is_listed() -> None:
-    rules = [path for path in ROOT.glob("src/commands/diagnose/rules/*.rs") if path.name != "tests.rs"]
-    if not rules:
-        pytest.skip("the Rust sources are missing")
-    ids = search_sources(r'(?:_finding\(|=> \(\n)\s*"([a-z-]+)",', *rules)
+    ids = list_core_finding_ids()
     ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos.__file__).parent.glob("*.py"))
 
     assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids)

@@ -112,4 +112,4 @@ def inspect_data_dir(data_dir: Path) -> DataDirInspection:
 def list_core_finding_ids() -> set[str]:
     """Finds the ids in the Rust sources, so that a new finding also needs a scenario."""
     sources = "".join(path.read_text() for path in (ROOT / "src/commands/diagnose/rules").glob("*.rs"))
-    return set(re.findall(r'(?:create_\w+_finding|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))
+    return set(re.findall(r'(?:\.for_cluster|\.for_endpoint|=>) ?\([^"(]*?"([a-z]+(?:-[a-z]+)+)"', sources))
