@@ -132,7 +132,8 @@ def _backup_list(backups: models.BackupList) -> PrintableReport:
     blocks: list[ReportBlock] = [table for table in tables if table.rows]
     if backups.unchecked_files:
         files = format_count(backups.unchecked_files, "old or encrypted change file")
-        blocks.append(FieldList([("not checked", f"{files} (pass --read-all, and --identity for encrypted ones)")]))
+        advice = "pass --read-all, and --identity for encrypted ones"
+        blocks.append(FieldList([("not checked", f"{files}, so there may be more gaps ({advice})")]))
     damage = (file.message + ("; other files have its changes" if file.has_copy else "") for file in backups.damaged)
     return PrintableReport("Backups", tuple(blocks), tuple(damage))
 

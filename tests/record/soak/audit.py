@@ -65,7 +65,8 @@ class Audit:
             self.faults.append(fault)
 
     def list_ranges(self) -> list[Range]:
-        listed = call_main("list", self.repository, "-w", "json")
+        # The recorders write more files in a minute than `list` reads by default.
+        listed = call_main("list", self.repository, "--read-all", "-w", "json")
         assert listed.returncode == 0, listed.stderr
         ranges = []
         for one in json.loads(listed.stdout)["restorable"]:
