@@ -498,6 +498,20 @@ fn refuses_a_time_after_a_backup_in_a_gap() {
 }
 
 #[test]
+fn uses_the_recorder_that_caught_up_first() {
+    let (dir, id, changes) = make_recording_up_to_revision_30();
+    for seconds in [20, 30] {
+        let mut file = make_change_file(31, &changes);
+        file.header.late.push(LateRevisions { first: 31, last: 60, written_after: (START + 10) * 1000 });
+        add_change_file(dir.path(), START + seconds, id, file);
+    }
+
+    assert_eq!(restore_time(dir.path(), 25).0, 60);
+    let error = restore(dir.path(), Some(15), None).unwrap_err().to_string();
+    assert!(error.contains("pass --revision 30 for"), "{error}");
+}
+
+#[test]
 fn warns_about_a_time_before_a_restore_of_the_cluster() {
     // The restored cluster has lower revisions, the next revision, or higher ones.
     for (first_revision, last_revision) in [(10, 25), (31, 40), (50, 60)] {

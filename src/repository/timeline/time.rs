@@ -65,7 +65,14 @@ impl Timeline {
             return Ok(plan);
         }
         let last = proven.clone().next().or_else(|| {
-            let open = |reading: &Reading<'_>| reading.doubt.is_some() && reading.recording.last.last_arrival >= at;
+            // A doubt is settled if another recorder had received the same changes before the time.
+            let is_settled = |doubt: Doubt| {
+                let mut others = readings.iter().filter(|other| other.doubt.is_none() && other.revision == doubt.after);
+                doubt.cause == Cause::ReceivedLate && others.any(|other| self.since(other) >= doubt.from)
+            };
+            let open = |reading: &Reading<'_>| {
+                reading.doubt.is_some_and(|doubt| !is_settled(doubt)) && reading.recording.last.last_arrival >= at
+            };
             readings.iter().max_by_key(|reading| (open(reading), self.since(reading)))
         });
         match last {
