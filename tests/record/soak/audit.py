@@ -23,8 +23,8 @@ MAX_AGE = 3.5
 MAX_LEAD = 1.0
 """Seconds by which it may be too new. The time of a backup is rounded down."""
 
-MAX_UNOBSERVED = 3
-"""Number of revisions that expiring leases may add between the last observation and the end of a cluster."""
+EXPIRING_KEYS = 9
+"""Number of keys with a short lease. Each can add a revision after the last observation of a cluster."""
 
 
 @dataclass(frozen=True)
@@ -113,7 +113,7 @@ class Audit:
                 histories = [it for it in self.histories if it.fingerprints.get(revision) == found]
                 if len(histories) == 1 and revision in histories[0].hashes:
                     self._compare_hash(snapshot, *histories[0].hashes[revision])
-                is_unobserved = any(0 < revision - it.revision <= MAX_UNOBSERVED for it in self.histories)
+                is_unobserved = any(0 < revision - it.revision <= EXPIRING_KEYS for it in self.histories)
                 self.expect(histories or is_unobserved, f"no cluster had the data of {selection} (revision {revision})")
                 return Answer(revision, histories, tuple(snapshot.warnings))
         except dcos_etcd.EtcdError as error:

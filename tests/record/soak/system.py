@@ -11,7 +11,7 @@ from collections import Counter
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, NotReadyError
-from record.soak.audit import Audit
+from record.soak.audit import EXPIRING_KEYS, Audit
 from record.soak.history import History
 from support.gateway import Gateway, GatewayError, connect, hash_kv, open_connection
 from support.recording import Recorder, set_directory_available, write_randomly
@@ -184,7 +184,7 @@ class FaultySystem:
         """Writes and deletes random keys, also large ones and some that soon expire."""
         if self.dice.random() < 0.03:
             self.gateway.put(b"/large", LARGE_VALUE)
-            self.gateway.put(b"/expires/%d" % self.dice.randrange(9), b"", self.gateway.grant_lease(2))
+            self.gateway.put(b"/expires/%d" % self.dice.randrange(EXPIRING_KEYS), b"", self.gateway.grant_lease(2))
         write_randomly(self.gateway, self.dice, self.dice.choice((1, 10, 50)))
         self.history.observe(self.gateway)
 
