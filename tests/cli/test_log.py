@@ -8,9 +8,9 @@ import subprocess
 import sys
 
 import pytest
-from pyrage import x25519
 
 from dcos_etcd.testing import make_snapshot
+from support.age import KEYS
 from support.command_line import call_main, cluster_flags, environment
 from support.http_server import FixedAnswerServer
 from support.terminal import run_python
@@ -74,12 +74,10 @@ def test_debug_shows_the_work_but_no_keys_values_or_secrets(etcd_cluster, object
     cluster = etcd_cluster(members=1, tls=True, auth=("root", f"{MARK}-password"))
     cluster.start()
     cluster.put(f"/{MARK}-key", f"{MARK}-value")
-    identity, repository = x25519.Identity.generate(), f"{object_store.url}/log-{scratch.name}/"
-    (scratch / "key.txt").touch(0o600)
-    (scratch / "key.txt").write_text(f"{identity}\n")
+    repository = f"{object_store.url}/log-{scratch.name}/"
     access = ["--endpoints=https://127.0.0.1:1", *cluster_flags(cluster.access)]
-    keys = [f"--identity={scratch / 'key.txt'}"]
-    recipient = f"--recipient={identity.to_public()}"
+    keys = [f"--identity={KEYS[0].write(scratch / 'key.txt')}"]
+    recipient = f"--recipient={KEYS[0].public}"
     variables = {"AWS_SECRET_ACCESS_KEY": f"{MARK}-aws", "AWS_SESSION_TOKEN": f"{MARK}-session"}
 
     command = [sys.executable, "-m", "dcos_etcd", "--debug", "record", repository, recipient]
