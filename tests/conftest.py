@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 import signal
+from collections import Counter
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -50,6 +51,15 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     stores = os.environ.get("DCOS_ETCD_TEST_STORES", "").split()
     if stores and metafunc.definition.get_closest_marker("any_store"):
         metafunc.parametrize("object_store_server", stores, indirect=True)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Lists each reason for skipped tests once."""
+    reasons = Counter(report.longrepr[2] for report in terminalreporter.stats.get("skipped", []))
+    if reasons:
+        terminalreporter.section("skipped tests")
+    for reason, count in reasons.most_common():
+        terminalreporter.line(f"{count:5} {reason.removeprefix('Skipped: ')}")
 
 
 @pytest.hookimpl(optionalhook=True)

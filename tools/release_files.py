@@ -5,7 +5,8 @@ Usage: release_files.py PROGRAM ETCD_DIR DIRECTORY
 
 PROGRAM is the `dcos-etcdctl` of the release, and ETCD_DIR contains `etcd` and `etcdctl`. DIRECTORY is created. It gets
 a file of each kind that the release can write, and `keys.json` with the keys that etcd has served.
-The key of the encrypted files comes from the program `age-keygen`.
+The key of the encrypted files comes from the program `age-keygen`. `tests/recover/release_journals.py` adds the
+journals of recoveries, which need simulated machines.
 """
 
 import base64

@@ -20,13 +20,14 @@ from dcos_etcd._calls.arguments import (
     DIAL_TIMEOUT,
     ClusterAccess,
     core_path,
+    encode_keys,
     encode_prefixes,
     list_identities,
 )
 from dcos_etcd._calls.moments import check_revisions
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._output.commands import format_identities, format_path
-from dcos_etcd._output.formats import format_size
+from dcos_etcd._output.formats import escape_bytes, format_size
 from dcos_etcd._output.printable import FieldList, PrintableReport
 from dcos_etcd.display import unanswered_warning
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -80,7 +81,7 @@ def put_back(
         deleted: Undo a deletion that `log` has found: one revision, a pair, or text such as `"38-45"`. Only the keys
             that these revisions have deleted are created, with the values from before the first one. Keys that exist
             again or had a lease are left out.
-        delete_extra: Delete keys with this prefix that are not in the snapshot.
+        delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
         force: Also make changes that would harm a Kubernetes cluster. Each refusal becomes a warning.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
             can read the values, and lets encrypted objects be checked.
@@ -99,11 +100,12 @@ def put_back(
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
     deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
     source, moment = core_snapshot(snapshot, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
-        prefixes=encode_prefixes(prefix),
+        prefixes=prefixes,
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -147,11 +149,12 @@ def plan_put_back(
     `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.
     """
     deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
     source, moment = core_snapshot(snapshot, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
-        prefixes=encode_prefixes(prefix),
+        prefixes=prefixes,
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -170,6 +173,19 @@ def _format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFil
     word = "PATH" if isinstance(path, SnapshotAtRevision) else format_path(core_path(path))
     key_files = [] if isinstance(identity, _core.Identities) else list_identities(identity)
     return " ".join([word, *format_identities(key_files)])
+
+
+def _choose_prefixes(prefix: Key | Iterable[Key], *, delete_extra: bool) -> list[bytes]:
+    """Return the prefixes. One inside another may be meant to replace it, so nothing is deleted on a guess."""
+    given = encode_keys("prefix", prefix)
+    prefixes = encode_prefixes(given)
+    if delete_extra and (inner := min(set(given) - set(prefixes), default=None)):
+        outer = next(one for one in prefixes if inner.startswith(one))
+        raise InvalidArgumentError(
+            f'the prefix "{escape_bytes(inner)}" is inside the prefix "{escape_bytes(outer)}". Prefixes add up, so '
+            "--delete-extra would delete keys in all of the wider one; give only the prefix that you mean"
+        )
+    return prefixes
 
 
 def _choose_revisions(

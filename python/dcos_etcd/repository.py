@@ -106,6 +106,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
     max_drill_age: Duration | None = None,
     identity: IdentityFiles = None,
     read_all: bool = False,
+    accept_reset: str | None = None,
 ) -> StartableTask[RepositoryCheck]:
     """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
 
@@ -117,6 +118,8 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
         identity: As in `list`.
         read_all: As in `list`.
+        accept_reset: The name that the alarm `cluster-reset` gives. This reset is stored as intended, so that its
+            alarm ends, and `prune` can delete the backups before it.
     """
     data_age, drill_age = (
         None if age is None else int(to_seconds(name, age))
@@ -128,6 +131,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all=read_all,
         max_age=data_age,
         max_drill_age=drill_age,
+        accepted_reset=accept_reset,
     )
     return model_task(RepositoryCheck, core_task)
 
@@ -151,6 +155,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
     exception: another program may still copy an incomplete archive, so it is not deleted if a rule would keep the
     complete archive. If the repository can't be listed completely, nothing is deleted.
+
+    If the cluster has lost its data, the last backup before that is kept until `check` has accepted the reset.
 
     The files of other tools are never deleted, and no rule counts them.
 
@@ -232,8 +238,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
 
     Raises:
         UnsavedChangesError: The call was stopped, but it is not certain that all changes are saved and have a backup.
-            For example, the cluster does not answer, or the repository can't be written. The exception that has
-            stopped the call is the `__cause__`.
+            For example, the cluster may run but does not answer, or the repository can't be written. The exception
+            that has stopped the call is the `__cause__`.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.record_changes(
@@ -291,7 +297,8 @@ in the block. Inside the block, they can do this for changes that are already sa
 
 `on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
 stops, and the end of the block raises the exception. It raises `UnsavedChangesError` if the last changes can't be
-saved. So the cluster must still run at the end of the block.
+saved. If the cluster was stopped or killed in the block, the changes that were received until then are saved, and
+the log has a warning: a write just before its end can be missing.
 
 Ten minutes after the block, `check` reports that changes are no longer recorded. To prevent this, delete the file
 `changes/recording-status.json` in the repository.

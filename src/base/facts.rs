@@ -137,10 +137,15 @@ pub struct HashKv {
     pub compact_revision: i64,
 }
 
-/// Returns whether two cluster ids in hex are both known, and differ. An id is 0 if the server did not return it.
+/// Returns a cluster id in hex, unless the server did not name its cluster.
+pub(crate) fn known_cluster(id: &str) -> Option<&str> {
+    Some(id).filter(|id| !matches!(*id, "" | "0"))
+}
+
+/// Returns whether two cluster ids in hex are both known, and differ.
 #[must_use]
 pub fn clusters_differ(a: &str, b: &str) -> bool {
-    a != b && [a, b].iter().all(|id| !matches!(*id, "" | "0"))
+    a != b && known_cluster(a).and(known_cluster(b)).is_some()
 }
 
 /// The state of authentication in a cluster.

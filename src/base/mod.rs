@@ -1,5 +1,7 @@
-//! Errors, progress reports, threads, text files, PEM, YAML, and the formats of times, sizes and ids.
+//! Errors, progress reports, threads, text files, PEM, YAML, limits for decoding, and the formats of times, sizes and
+//! ids.
 
+pub(crate) mod budget;
 pub mod clock;
 pub mod error;
 pub mod facts;

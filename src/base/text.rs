@@ -1,4 +1,4 @@
-//! Decodes the small text files that people save: keys, certificates and settings.
+//! Decodes the small text files that people save, such as keys and settings, and quotes text for their shells.
 
 /// Returns the text of a file in UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or else in Latin-1.
 ///
@@ -24,6 +24,15 @@ pub fn decode(bytes: &[u8]) -> String {
         }
     }
     text
+}
+
+/// Quotes a text, unless a shell reads it as one word anyway.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    if text.chars().all(|one| one.is_ascii_alphanumeric() || "/._-+:@=,".contains(one)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Decodes UTF-8, and takes each byte that is not valid in it as Latin-1.

@@ -6,6 +6,7 @@
 use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
 
+use super::budget::MAX_MAPS;
 use super::error::{Error, Result};
 
 /// Maximum size of a text in bytes. etcd stores no object above 1.5 MiB by default.
@@ -26,7 +27,13 @@ pub fn parse(text: &str) -> Result<Vec<Value>> {
         return Err(Error::invalid_argument(format!("larger than {} MiB", MAX_LEN >> 20)));
     }
     let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_depth: MAX_DEPTH, max_aliases: MAX_ALIASES, enforce_alias_anchor_ratio: false },
+        budget: serde_saphyr::budget! {
+            // The parser does not count maps separately.
+            max_nodes: MAX_MAPS,
+            max_depth: MAX_DEPTH,
+            max_aliases: MAX_ALIASES,
+            enforce_alias_anchor_ratio: false,
+        },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_REPEATED },
         duplicate_keys: DuplicateKeyPolicy::LastWins,
         legacy_octal_numbers: true,

@@ -3,10 +3,16 @@
 use std::path::Path;
 
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use webpki::KeyUsage;
 
 use crate::base::{pem, trust};
 use crate::storage::disk::read_key_file;
+
+pub(super) const PEER_ADVICE: trust::Advice = trust::Advice {
+    ca_file: "the CA file of the members",
+    option: "etcd's peer-trusted-ca-file",
+    other_name: "issue one for this peer URL",
+    last_resort: "add --skip-peer-check if etcd accepts it",
+};
 
 /// Returns whether a server's certificate is valid for a host name or an IP address.
 pub fn has_name(certificate: &Path, host: &str) -> bool {
@@ -18,15 +24,30 @@ pub fn has_name(certificate: &Path, host: &str) -> bool {
 /// Returns whether the file `authority` contains a certificate or its CA, for the use by a client or by a server.
 /// `None` means the CAs of the system.
 pub fn is_signed_by(certificate: &Path, authority: Option<&Path>, as_client: bool) -> bool {
-    let chain = read_chain(certificate);
-    let Some((first, rest)) = chain.split_first() else { return false };
-    let purpose = if as_client { KeyUsage::client_auth() } else { KeyUsage::server_auth() };
-    let roots = authority.map_or_else(|| rustls_native_certs::load_native_certs().certs, read_chain);
-    trust::verify(first, rest, &roots, purpose, UnixTime::now()).is_ok()
+    check_chain(&read_chain(certificate), authority, as_client).is_ok()
 }
 
-fn read_chain(path: &Path) -> Vec<CertificateDer<'static>> {
+/// Returns the certificates of a file in DER. A key in the same file is left out.
+pub fn read_chain(path: &Path) -> Vec<CertificateDer<'static>> {
     // Opening a named pipe would block.
     let file = if path.is_file() { read_key_file(path).unwrap_or_default() } else { Vec::new() };
     pem::certificates(&file).unwrap_or_default().into_iter().map(CertificateDer::from).collect()
+}
+
+/// Checks the chain of another member: that of its server at `host`, or without a host that of its client.
+///
+/// # Errors
+/// The reason why a member with the CAs in `authority` refuses the chain, with advice.
+pub fn check_peer(chain: &[CertificateDer<'_>], authority: Option<&Path>, host: Option<&str>) -> Result<(), String> {
+    check_chain(chain, authority, host.is_none())?;
+    let name = host.and_then(|host| ServerName::try_from(host).ok());
+    let checked = chain.first().zip(name).map(|(first, name)| trust::check_name(first, &name));
+    checked.unwrap_or(Ok(())).map_err(|cause| trust::explain(&cause, &PEER_ADVICE))
+}
+
+fn check_chain(chain: &[CertificateDer<'_>], authority: Option<&Path>, as_client: bool) -> Result<(), String> {
+    let (first, rest) = chain.split_first().ok_or("the certificate can't be read")?;
+    let purpose = if as_client { trust::Purpose::Client } else { trust::Purpose::Server };
+    let roots = authority.map_or_else(trust::system_roots, read_chain);
+    trust::verify(first, rest, &roots, purpose, UnixTime::now()).map_err(|cause| trust::explain(&cause, &PEER_ADVICE))
 }

@@ -159,7 +159,7 @@ pub struct Connection {
     ///
     /// Answers of other clusters are rejected, because a load balancer can forward each request to a different cluster.
     pub(super) expected_cluster_id: Option<u64>,
-    login_failure: Option<String>,
+    login_failure: Option<RequestFailure>,
 }
 
 impl Connection {
@@ -178,8 +178,8 @@ impl Connection {
     ///
     /// Learners and clusters without a leader can't check passwords. They still answer requests that need no auth
     /// token.
-    pub fn login_failure(&self) -> Option<&str> {
-        self.login_failure.as_deref()
+    pub fn login_failure(&self) -> Option<&RequestFailure> {
+        self.login_failure.as_ref()
     }
 
     /// Returns the state of the connection, which helps to explain errors.
@@ -229,7 +229,7 @@ impl Connection {
         } else {
             "checking a password needs a leader"
         };
-        self.login_failure = Some(format!("{failure} ({reason})"));
+        self.login_failure = Some(RequestFailure::new(failure.kind, format!("{failure} ({reason})")));
         Ok(())
     }
 }

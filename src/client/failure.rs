@@ -27,6 +27,8 @@ const UNKNOWN_OUTCOME_ERRORS: [&str; 6] = [
     "context canceled",
     "transport is closing",
 ];
+/// Texts of etcd errors which mean that the server is too slow or stuck.
+const OVERDUE_ERRORS: [&str; 3] = ["request timed out", "context deadline exceeded", "too many requests"];
 /// Texts of etcd errors which mean that the auth token is older than the last change of users or roles. The request was
 /// not executed. The texts are in `isOpPermitted` in etcd's `server/auth/store.go`. `togRPCError` changes them
 /// slightly.
@@ -37,6 +39,8 @@ const MESSAGE_TOO_LARGE: &str = "message length too large";
 
 /// Part of etcd's error message for a request without a user, if authentication is enabled.
 const NO_USER: &str = "user name is empty";
+
+const NO_SOCKET: &str = "there is no such unix socket";
 
 /// Advice for a server that speaks HTTP, but is not etcd's service for clients.
 const PEER_PORT: &str = "this looks like a peer port, or a port for metrics: use one of etcd's --listen-client-urls";
@@ -101,6 +105,11 @@ impl RequestFailure {
         Self::new(FailureKind::TimedOut, format!("no answer to {request_name} within {} s", timeout.as_secs_f64()))
     }
 
+    /// Creates the failure for an answer whose parts together are larger than the client accepts.
+    pub(super) fn oversized() -> Self {
+        Self::new(FailureKind::ServerError, MESSAGE_TOO_LARGE)
+    }
+
     /// Creates the failure for a connection that could not be opened.
     pub(super) fn from_transport(error: &tonic::transport::Error, connection_state: ConnectionState) -> Self {
         Self::from_cause(error, connection_state)
@@ -133,6 +142,23 @@ impl RequestFailure {
     /// Returns whether the server sent no answer at all: it was unreachable, or the request timed out.
     pub fn is_unanswered(&self) -> bool {
         matches!(self.kind, FailureKind::Unreachable | FailureKind::TimedOut)
+    }
+
+    /// Returns whether the request was not done in time. etcd has a time limit of its own, and refuses new requests if
+    /// too many wait to be applied.
+    pub fn is_overdue(&self) -> bool {
+        self.kind == FailureKind::TimedOut || self.mentions(&OVERDUE_ERRORS)
+    }
+
+    /// Returns whether the machine has answered that no server listens at the endpoint.
+    pub fn is_server_absent(&self) -> bool {
+        self.kind == FailureKind::Unreachable && self.mentions(&["Connection refused", NO_SOCKET])
+    }
+
+    /// Returns the advice of the message, if one side has refused the certificate of the other.
+    pub fn tls_remedy(&self) -> Option<String> {
+        let is_refusal = self.kind == FailureKind::Denied && self.mentions(&["certificate"]);
+        self.message.split_once("; ").filter(|_| is_refusal).map(|(_, advice)| advice.to_owned())
     }
 
     /// Returns whether the request may succeed if the client sends it again.
@@ -289,11 +315,7 @@ fn connection_failure(message: &str, connection_state: ConnectionState) -> Reque
         };
         (FailureKind::Unreachable, message, advice)
     } else if is_socket && contains_any(&["No such file"]) {
-        (
-            FailureKind::Unreachable,
-            "there is no such unix socket",
-            "give its absolute path, as in unix:///run/etcd.sock",
-        )
+        (FailureKind::Unreachable, NO_SOCKET, "give its absolute path, as in unix:///run/etcd.sock")
     } else {
         return RequestFailure::new(FailureKind::Unreachable, message);
     };

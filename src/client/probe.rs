@@ -76,7 +76,7 @@ impl MemberProbe {
             self.is_learner = status.is_learner;
         }
         if let Some(reason) = connection.login_failure() {
-            self.error = Some(reason.to_owned());
+            self.error = Some(reason.to_string());
             return;
         }
         match &status {

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -36,14 +37,7 @@ pub(super) struct TlsClient {
 impl TlsClient {
     /// Reads and checks the TLS files. Without a CA file, the client trusts the root certificates of the system.
     pub(super) fn load(options: &TlsOptions) -> Result<Self> {
-        let roots = options.cacert.as_deref().map(read_ca).transpose()?;
-        let builder = trust::config(roots, options.insecure_skip_tls_verify)?;
-        let mut config = match (&options.cert, &options.key) {
-            (Some(cert), Some(key)) => {
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(read_identity(cert, key)?)))
-            }
-            _ => builder.with_no_client_auth(),
-        };
+        let mut config = load_config(options)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         let server_name = options.server_name.as_ref().map(|name| {
             ServerName::try_from(name.clone())
@@ -65,6 +59,18 @@ impl TlsClient {
                 .map_or(error, |reason| io::Error::other(RequestFailure::new(FailureKind::Denied, &reason)))
         })
     }
+}
+
+/// Returns the settings of a client with the certificates and the key in these files.
+pub(super) fn load_config(options: &TlsOptions) -> Result<ClientConfig> {
+    let roots = options.cacert.as_deref().map(read_ca).transpose()?;
+    let builder = trust::config(roots, options.insecure_skip_tls_verify)?;
+    Ok(match (&options.cert, &options.key) {
+        (Some(cert), Some(key)) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(read_identity(cert, key)?)))
+        }
+        _ => builder.with_no_client_auth(),
+    })
 }
 
 fn read_ca(path: &Path) -> Result<Vec<CertificateDer<'static>>> {

@@ -12,7 +12,8 @@ use super::failure::{FailureKind, RequestFailure, RequestResult, server_failure}
 use super::requests::SMALLEST_KEY;
 use crate::snapshot::schema::KeyValue;
 
-/// Maximum size of a message of a watch in bytes. etcd sends all changes of up to 1000 revisions in one message.
+/// Maximum size of a message of a watch, and of one revision, in bytes. Unless the watch asks for fragments, etcd sends
+/// all changes of up to 1000 revisions in one message.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// Time for which a watch lets messages collect in the socket. Reading many messages at once needs much less CPU time
@@ -45,7 +46,7 @@ pub struct ReceivedRevision {
 /// A message of a [`KeySpaceWatch`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchMessage {
-    /// New changes. Each revision is complete.
+    /// New changes. Each revision is complete, so there may be none.
     Revisions(Vec<ReceivedRevision>),
     /// The watch has ended, because the next revision was compacted.
     Compacted {
@@ -60,6 +61,7 @@ pub struct KeySpaceWatch {
     stream: WatchStream,
     /// True if a message was received since the last [`BATCH_PAUSE`].
     needs_pause: bool,
+    assembler: Assembler,
 }
 
 impl KeySpaceWatch {
@@ -105,14 +107,35 @@ impl KeySpaceWatch {
                 return Err(RequestFailure::new(FailureKind::ServerError, message));
             }
             if !answer.events.is_empty() {
-                return Ok(WatchMessage::Revisions(group_events(answer.events)));
+                return self.assembler.add(answer.events, answer.fragment).map(WatchMessage::Revisions);
             }
         }
     }
 }
 
-fn group_events(events: Vec<PbEvent>) -> Vec<ReceivedRevision> {
-    let mut revisions: Vec<ReceivedRevision> = Vec::new();
+/// Joins the revisions that etcd has split between two fragments.
+#[derive(Default)]
+struct Assembler {
+    /// The last revision of the last fragment.
+    unfinished: Option<ReceivedRevision>,
+}
+
+impl Assembler {
+    /// Returns the revisions that are complete with these events. `is_fragment` is true if more events follow.
+    fn add(&mut self, events: Vec<PbEvent>, is_fragment: bool) -> RequestResult<Vec<ReceivedRevision>> {
+        let mut revisions = Vec::from_iter(self.unfinished.take());
+        let is_continued = !revisions.is_empty();
+        append_events(&mut revisions, events);
+        let len = |one: &ReceivedRevision| one.changes.iter().map(|change| change.stored_value.len()).sum::<usize>();
+        if is_continued && revisions.first().is_some_and(|first| len(first) > MAX_MESSAGE_BYTES) {
+            return Err(RequestFailure::oversized());
+        }
+        self.unfinished = revisions.pop_if(|_| is_fragment);
+        Ok(revisions)
+    }
+}
+
+fn append_events(revisions: &mut Vec<ReceivedRevision>, events: Vec<PbEvent>) {
     for event in events {
         let is_deletion = event.r#type == DELETION;
         let kv = event.kv.unwrap_or_default();
@@ -137,19 +160,19 @@ fn group_events(events: Vec<PbEvent>) -> Vec<ReceivedRevision> {
             _ => revisions.push(ReceivedRevision { revision: kv.mod_revision, changes: vec![change] }),
         }
     }
-    revisions
 }
 
 impl Connection {
     /// Starts to watch all keys. The first changes are those of `first_revision`, which may be in the future.
     ///
-    /// The watch does not ask etcd to split large revisions into several messages, because etcd needs minutes to split
+    /// With `in_fragments`, etcd splits large messages. Use it only after an oversized one: etcd needs minutes to split
     /// a revision that deletes 50,000 keys (`sendFragments` in etcd's `watch.go`).
-    pub async fn watch_all(&self, first_revision: i64) -> RequestResult<KeySpaceWatch> {
+    pub async fn watch_all(&self, first_revision: i64, in_fragments: bool) -> RequestResult<KeySpaceWatch> {
         let options = WatchOptions::new().with_range(SMALLEST_KEY).with_start_revision(first_revision);
+        let options = if in_fragments { options.with_fragment() } else { options };
         let mut client = self.client.watch_client().max_decoding_message_size(MAX_MESSAGE_BYTES);
         let stream = self.send_request("Watch", client.watch(SMALLEST_KEY, Some(options))).await?;
-        Ok(KeySpaceWatch { connection: self.clone(), stream, needs_pause: false })
+        Ok(KeySpaceWatch { connection: self.clone(), stream, needs_pause: false, assembler: Assembler::default() })
     }
 
     /// Returns the revision of the last compaction on this member. `known_compaction` is an earlier result, or 0. It is

@@ -4,12 +4,13 @@ use serde::Serialize;
 
 use super::list::{ListOptions, survey};
 use crate::base::clock::{format_age, format_rfc3339};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
+use crate::repository::marks::MarkKind;
 use crate::repository::timeline::{BackupProblem, Rivals, Timeline};
-use crate::repository::{DrillResult, Repository, StoredBackup};
+use crate::repository::{DrillResult, Repository, StoredBackup, Survey};
 
 /// Seconds after which a change must be recorded. It is long, because the clocks of the machines can differ.
 const MAX_RECORDING_DELAY: u64 = 10 * 60;
@@ -70,6 +71,37 @@ pub fn check(
     survey(repository, options, now, progress)?.ask(|timeline| judge(timeline, max_ages, repository))
 }
 
+/// Accepts the reset before the backup `name`. This ends its alarm and its warnings, and lets `prune` delete the backups
+/// before it.
+///
+/// # Errors
+/// [`Error::InvalidArgument`] if no reset is right before this backup.
+pub fn accept_reset(
+    repository: &Repository,
+    name: &str,
+    options: &ListOptions,
+    now: u64,
+    progress: &dyn Progress,
+) -> Result<()> {
+    let mut survey = Survey::new(repository, &options.identities, now, progress)?;
+    let resets = survey.ask(Timeline::resets)?;
+    let timeline = survey.timeline();
+    let names: Vec<_> = resets.iter().map(|reset| timeline.stored(reset.after).name.as_str()).collect();
+    let reason = if timeline.is_foreign() {
+        "nothing is written next to the backups of another tool. Move the backups before the reset to another directory"
+            .to_owned()
+    } else if timeline.is_accepted(name) {
+        return Ok(());
+    } else if names.contains(&name) {
+        return repository.add_mark(name, MarkKind::Accepted);
+    } else if names.is_empty() {
+        format!("{} has no reset. Omit the flag", repository.location())
+    } else {
+        format!("this is not the first backup after a reset. Pass {}", names.join(" or "))
+    };
+    Err(Error::invalid_argument(format!("--accept-reset {name}: {reason}")))
+}
+
 fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Check {
     let (newest, drills) = (timeline.newest_good(), timeline.drills());
     let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
@@ -78,6 +110,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
     alarms.extend(age_alarm(timeline, newest, max_ages.data));
     alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline, last_drill, max_age)));
     alarms.extend(change_alarms(timeline, repository));
+    alarms.extend(timeline.reset_alarm().map(|message| Alarm { id: "cluster-reset", message }));
     alarms.extend(timeline.rivals().map(cluster_alarm));
     let rivals = newest.and_then(|newest| timeline.warn_about_rivals(newest));
     alarms.extend(rivals.map(|message| Alarm { id: "second-cluster", message }));

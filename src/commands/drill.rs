@@ -4,7 +4,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
 use crate::base::progress::Progress;
-use crate::repository::timeline::{BackupProblem, Range, Timeline};
+use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline};
 use crate::repository::{Repository, Selection, StoredBackup, Survey, means_data_dir};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -99,7 +99,10 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         // The drill fails if a file is missing, and does not test older data instead.
         let newest = timeline.newest_recorded().filter(|(revision, _)| *revision >= file.last_revision);
         let (revision, at) = newest.unwrap_or((file.last_revision, None));
-        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, ..moment });
+        // The restore looks only at the files up to `at`.
+        let warnings =
+            Vec::from_iter(timeline.reset_alarm().filter(|_| at.is_some_and(|at| timeline.is_before_reset(at))));
+        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment });
     }
     if selection.is_latest()
         && let Some((revision, at)) = timeline.newest_recorded()
@@ -110,7 +113,8 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         return Ok(DrillPlan { at: Some(at), likely_revision: timeline.guess_revision(at), ..moment });
     }
     if timeline.is_foreign() {
-        let plan = timeline.review_foreign(timeline.plan_backup(at)?, at)?;
+        let mut plan = timeline.review_foreign(timeline.plan_backup(at)?, at)?;
+        plan.warnings.extend(timeline.warn_about_reset(&plan, "pass"));
         let stored = timeline.stored(plan.backup);
         let backup = Some(stored.name.clone());
         return Ok(DrillPlan { backup, warnings: plan.warnings, ..DrillPlan::of(&stored.location) });
@@ -127,7 +131,9 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         let source = std::io::Error::other(format!("it was not tested, and no result was stored: {error}"));
         return Err(Error::io("testing", &stored.location.to_path())(source));
     }
-    Ok(DrillPlan { backup: Some(stored.name.clone()), ..DrillPlan::of(&stored.location) })
+    let plan = Plan { backup, revision: None, changes: None, warnings: Vec::new() };
+    let warnings = Vec::from_iter(timeline.warn_about_reset(&plan, "pass"));
+    Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 
 /// Returns the revision at a random position in all ranges, and the end of its range.

@@ -77,6 +77,6 @@ fn describe(timeline: &Timeline) -> Listing {
         unchecked_files: timeline.unchecked_files(),
         changes_saved_until: timeline.saved_until(),
         others: Vec::new(),
-        warnings: timeline.remarks().iter().cloned().chain(rivals).chain(hint).collect(),
+        warnings: timeline.remarks().iter().cloned().chain(rivals).chain(timeline.reset_alarm()).chain(hint).collect(),
     }
 }

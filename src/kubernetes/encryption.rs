@@ -38,7 +38,7 @@ pub struct Encrypted<'a> {
     pub provider: &'a str,
     /// The version of the provider, such as `v1`.
     pub version: &'a str,
-    /// The name of the key, or of the KMS provider, up to its first colon.
+    /// The name of the key, or of the KMS provider. See `find_name` for names with a colon.
     pub name: &'a str,
     /// All that follows the version: the whole name, a colon and the content.
     pub rest: &'a [u8],
@@ -54,7 +54,7 @@ impl<'a> Encrypted<'a> {
         let Some(header) = value.strip_prefix(PREFIX) else { return Ok(None) };
         let parsed = split(header).and_then(|(provider, rest)| {
             let (version, rest) = split(rest)?;
-            Some(Self { provider, version, name: split(rest)?.0, rest })
+            Some(Self { provider, version, name: find_name(provider, version, rest).unwrap_or(split(rest)?.0), rest })
         });
         parsed.map(Some).ok_or_else(|| Failure::Damaged("the header of its encryption is invalid".to_owned()))
     }
@@ -88,6 +88,21 @@ impl<'a> Encrypted<'a> {
         }
         Err(if is_named { Failure::WrongKey { provider, name } } else { Failure::NoKey { provider, name } })
     }
+}
+
+/// Returns the name at the start of `rest`, if the form of the content shows which colon ends it. The content of the
+/// other providers begins with random bytes and has any length, so their names are cut at the first colon.
+fn find_name<'a>(provider: &str, version: &str, rest: &'a [u8]) -> Option<&'a str> {
+    let text = rest.iter().take(MAX_NAME + 1).take_while(|byte| !byte.is_ascii_control());
+    let mut colons = text.enumerate().filter(|(_, byte)| **byte == b':').map(|(position, _)| position);
+    let end = match (provider, version) {
+        // The IV and the data are whole blocks.
+        ("aescbc", _) => colons.find(|end| (rest.len() - end - 1).is_multiple_of(16)),
+        // The content begins with the high byte of a small length, which is no text.
+        ("kms", "v1") => colons.last(),
+        _ => None,
+    };
+    str::from_utf8(rest.get(..end?)?).ok()
 }
 
 /// All keys of a configuration. They are tried for every resource, because the rules may have changed since the backup.

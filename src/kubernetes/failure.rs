@@ -1,5 +1,7 @@
 //! Why a value can't be decoded.
 
+use crate::base::budget::OverBudget;
+
 /// Why a value can't be decoded. The message follows the name of the object, and contains none of its content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
@@ -51,6 +53,12 @@ pub enum Failure {
     /// The value is malformed, or exceeds a limit.
     #[error("can't be decoded: {0}")]
     Damaged(String),
+}
+
+impl From<OverBudget> for Failure {
+    fn from(excess: OverBudget) -> Self {
+        Self::Damaged(excess.to_string())
+    }
 }
 
 impl Failure {

@@ -30,6 +30,7 @@ pub use self::key::ObjectKey;
 pub use self::log::{ObjectNamer, Subject, Teardown};
 pub use self::print::Style;
 pub use self::resources::{Resource, resources};
+use crate::base::budget::Budget;
 
 /// Maximum size of a stored object in bytes. etcd accepts 1.5 MiB by default, and advises at most 10 MiB.
 pub const MAX_LEN: usize = 16 << 20;
@@ -129,11 +130,11 @@ impl Decoder {
         if value.len() > MAX_LEN {
             return Err(Failure::Damaged(format!("it is larger than {} MiB", MAX_LEN >> 20)));
         }
-        let (mut fields, unknown) = match Encrypted::parse(value)? {
+        let (mut fields, unknown, mut budget) = match Encrypted::parse(value)? {
             None => parse(value)?,
             Some(encrypted) => encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)?,
         };
-        versions::convert(&mut fields)?;
+        versions::convert(&mut fields, &mut budget)?;
         if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
             metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
         }
@@ -141,30 +142,32 @@ impl Decoder {
     }
 }
 
-/// The fields of an object, and what is unknown.
-type Parsed = (Map<String, Value>, BTreeSet<String>);
+/// The fields of an object, what is unknown, and the count of its elements.
+type Parsed = (Map<String, Value>, BTreeSet<String>, Budget);
 
 /// Parses a value that is not encrypted.
 fn parse(value: &[u8], managed_fields: bool) -> Result<Parsed, Failure> {
+    let mut budget = Budget::default();
     let document = match Form::of(value) {
         Some(Form::Protobuf) => return protobuf::parse(value, managed_fields),
-        Some(Form::Json | Form::Cbor) => parse_document(value)?,
+        Some(Form::Json | Form::Cbor) => parse_document(value, &mut budget)?,
         Some(Form::Encrypted) | None => return Err(Failure::NotKubernetes),
     };
     let Value::Object(fields) = document else { return Err(Failure::NotKubernetes) };
     let has = |name, test: fn(&Value) -> bool| fields.get(name).is_some_and(test);
     if has("apiVersion", Value::is_string) && has("kind", Value::is_string) && has("metadata", Value::is_object) {
-        Ok((fields, BTreeSet::new()))
+        Ok((fields, BTreeSet::new(), budget))
     } else {
         Err(Failure::NotKubernetes)
     }
 }
 
 /// Parses CBOR or JSON.
-fn parse_document(bytes: &[u8]) -> Result<Value, Failure> {
+fn parse_document(bytes: &[u8], budget: &mut Budget) -> Result<Value, Failure> {
     if bytes.starts_with(cbor::PREFIX) {
-        return cbor::parse(bytes);
+        return cbor::parse(bytes, budget);
     }
+    budget.add_json(bytes)?;
     // Go replaces invalid UTF-8 in the same way.
     serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(|error| {
         let cause = error.to_string();

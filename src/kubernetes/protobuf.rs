@@ -8,12 +8,10 @@ use serde_json::{Map, Value};
 
 use super::table::{Field, Message, Shape, TABLE, Type};
 use super::{Failure, MAX_DEPTH, Parsed, parse_document};
+use crate::base::budget::Budget;
 use crate::snapshot::schema::proto::{FieldValue, parse_fields};
 
 pub(super) const PREFIX: &[u8] = b"k8s\0";
-
-/// Maximum number of messages in one object. An empty one has 2 bytes, and can need 300 times as much memory.
-const MAX_MESSAGES: usize = 200_000;
 
 /// Maximum number of unknown fields that are named for one object.
 const MAX_UNKNOWN: usize = 20;
@@ -40,14 +38,14 @@ pub(super) fn parse(value: &[u8], managed_fields: bool) -> Result<Parsed, Failur
     }
     fields.insert("apiVersion".to_owned(), api_version.into());
     fields.insert("kind".to_owned(), kind.into());
-    Ok((fields, reader.unknown))
+    Ok((fields, reader.unknown, reader.budget))
 }
 
 /// Converts the messages of one object.
 #[derive(Default)]
 struct Reader {
     unknown: BTreeSet<String>,
-    messages: usize,
+    budget: Budget,
     depth: usize,
     /// False if `metadata.managedFields` is skipped.
     managed_fields: bool,
@@ -55,10 +53,7 @@ struct Reader {
 
 impl Reader {
     fn add_fields(&mut self, message: &Message, stored: &[u8], json: &mut Map<String, Value>) -> Result<(), Failure> {
-        self.messages += 1;
-        if self.messages > MAX_MESSAGES {
-            return Err(Failure::Damaged(format!("it has more than {MAX_MESSAGES} parts")));
-        }
+        self.budget.add_map()?;
         for parsed in parse_fields(stored) {
             let (number, wire) = parsed.map_err(invalid)?;
             let position = message.fields.binary_search_by_key(&number, |field| field.number);
@@ -120,6 +115,7 @@ impl Reader {
     }
 
     fn convert(&mut self, value_type: Type, wire: Wire<'_>) -> Result<Value, Failure> {
+        self.budget.add(1)?;
         Ok(match value_type {
             Type::Bool => (integer(wire)? != 0).into(),
             Type::Int32 => i32::try_from(integer(wire)?).map_err(invalid)?.into(),
@@ -127,6 +123,7 @@ impl Reader {
             Type::String => text(wire)?.into(),
             Type::Bytes => BASE64_STANDARD.encode(bytes(wire)?).into(),
             Type::Strings => {
+                self.budget.add(parse_fields(bytes(wire)?).count())?;
                 parse_fields(bytes(wire)?).map(|item| text(Some(item.map_err(invalid)?.1))).collect::<Result<_, _>>()?
             }
             Type::Time => time(bytes(wire)?, SecondsFormat::Secs)?,
@@ -141,7 +138,7 @@ impl Reader {
             },
             Type::Raw => match first_fields(bytes(wire)?)? {
                 [None | Some(FieldValue::Bytes([]))] => Value::Null,
-                [document] => parse_document(bytes(document)?)?,
+                [document] => parse_document(bytes(document)?, &mut self.budget)?,
             },
             Type::Message(_) => {
                 let mut json = Map::new();

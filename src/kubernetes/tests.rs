@@ -91,8 +91,46 @@ fn refuses_objects_over_the_limits() {
     assert!(damage(&envelope("scheduling.k8s.io/v1beta1", "Workload", &groups(9000))).contains("127 levels"));
     let embedded = part(2, part(1, "[".repeat(100_000)));
     assert!(damage(&envelope("apps/v1", "ControllerRevision", &[embedded])).contains("more than 127 levels"));
-    assert!(damage(&envelope("v1", "Pod", &[part(2, part(2, "").repeat(200_000))])).contains("200000 parts"));
+    assert!(damage(&envelope("v1", "Pod", &[part(2, part(2, "").repeat(200_000))])).contains("200000 maps"));
     assert!(damage(&vec![b'{'; MAX_LEN + 1]).contains("16 MiB"));
+}
+
+#[test]
+fn limits_the_elements_of_every_form() {
+    let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
+    let in_json = |list: &str| format!(r#"{{"apiVersion":"a/v1","kind":"A","metadata":{{}},"a":{list}}}"#).into_bytes();
+    let in_cbor = |item: u8, count| [cbor::PREFIX, b"\x9f", &vec![item; count], b"\xff"].concat();
+    let embedded = part(2, part(1, list("{}", 110_000)));
+    let copied = format!(
+        r#"{{"apiVersion":"apiextensions.k8s.io/v1beta1","kind":"CustomResourceDefinition","metadata":{{}},
+        "spec":{{"versions":{},"validation":{}}}}}"#,
+        list("{}", 64),
+        list("{}", 4000)
+    );
+    let revision = |parts: &[Vec<u8>]| envelope("apps/v1", "ControllerRevision", parts);
+
+    assert!(decode(&in_json(&list("{}", 199_998))).is_ok());
+    assert!(decode(&revision(std::slice::from_ref(&embedded))).is_ok());
+    for value in [in_json(&list("{}", 199_999)), in_cbor(0xa0, 200_001), revision(&[embedded.repeat(2)]), copied.into()]
+    {
+        assert_eq!(damage(&value), "it has more than 200000 maps");
+    }
+    let finalizers = envelope("v1", "Pod", &[part(1, part(14, "").repeat(1_000_001))]);
+    for value in [in_json(&list("0", 1_000_000)), in_cbor(0, 1_000_000), finalizers] {
+        assert_eq!(damage(&value), "it has more than 1000000 elements");
+    }
+}
+
+#[test]
+fn reads_a_definition_of_twice_the_size_that_etcd_accepts() {
+    let properties: Map<_, _> = (0..120_000).map(|number| (format!("f{number}"), json!({"type": "string"}))).collect();
+    let spec = json!({"versions": [{"schema": {"openAPIV3Schema": {"properties": properties}}}]});
+    let stored = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {}, "spec": spec,
+    });
+
+    assert!(stored.to_string().len() > 3 << 20);
+    assert_eq!(decode(stored.to_string().as_bytes()).unwrap().value["spec"], spec);
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{Failure, MAX_LEN};
+use crate::base::budget::Budget;
 
 /// Stored versions whose objects differ from `v1` only in `apiVersion`, with their kinds.
 const SAME_AS_V1: &[(&str, &[&str])] = &[
@@ -26,7 +27,7 @@ const SAME_AS_V1: &[(&str, &[&str])] = &[
     ("storage.k8s.io/v1beta1", &["CSIDriver", "CSINode", "CSIStorageCapacity", "VolumeAttributesClass"]),
 ];
 
-pub(super) fn convert(object: &mut Map<String, Value>) -> Result<(), Failure> {
+pub(super) fn convert(object: &mut Map<String, Value>, budget: &mut Budget) -> Result<(), Failure> {
     let text = |name| object.get(name).and_then(Value::as_str).unwrap_or_default();
     let (stored, kind) = (text("apiVersion"), text("kind"));
     let stable = format!("{}/v1", stored.split('/').next().unwrap_or_default());
@@ -37,7 +38,7 @@ pub(super) fn convert(object: &mut Map<String, Value>) -> Result<(), Failure> {
         }
         ("apiextensions.k8s.io/v1beta1", "CustomResourceDefinition") => {
             if let Some(Value::Object(spec)) = object.get_mut("spec") {
-                convert_definition(spec)?;
+                convert_definition(spec, budget)?;
             }
         }
         _ if SAME_AS_V1.iter().any(|(version, kinds)| *version == stored && kinds.contains(&kind)) => {}
@@ -65,15 +66,18 @@ const SHARED_FIELDS: [(&str, &str); 4] = [
 /// Maximum number of versions of a definition. Each gets a copy of the schema.
 const MAX_VERSIONS: usize = 64;
 
-fn convert_definition(spec: &mut Map<String, Value>) -> Result<(), Failure> {
+fn convert_definition(spec: &mut Map<String, Value>, budget: &mut Budget) -> Result<(), Failure> {
     let versions = items(spec.get_mut("versions")).count();
     if versions > MAX_VERSIONS {
         return Err(Failure::Damaged(format!("it defines more than {MAX_VERSIONS} versions")));
     }
-    // A parsed schema can need 100 times its size in memory, and so would each copy.
-    let shared = SHARED_FIELDS.iter().filter_map(|(name, _)| spec.get(*name));
-    if versions > 1 && shared.map(|field| field.to_string().len()).sum::<usize>() * versions > MAX_LEN {
-        return Err(Failure::Damaged(format!("the schemas of its versions have more than {} MiB", MAX_LEN >> 20)));
+    if versions > 1 {
+        let shared: String =
+            SHARED_FIELDS.iter().filter_map(|(name, _)| spec.get(*name)).map(Value::to_string).collect();
+        if shared.len() * versions > MAX_LEN {
+            return Err(Failure::Damaged(format!("the schemas of its versions have more than {} MiB", MAX_LEN >> 20)));
+        }
+        (1..versions).try_for_each(|_| budget.add_json(shared.as_bytes()))?;
     }
     spec.remove("version");
     if spec.get("preserveUnknownFields") == Some(&Value::Bool(false)) {

@@ -8,11 +8,14 @@ use super::copy::copy_quiet;
 use super::replay::{Refusal, Replay};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::text::shell_word;
 use crate::snapshot::file::{MemberFiles, SnapshotFile};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::disk::{flock_holder, open_trusted};
 use crate::storage::encryption::Identities;
+
+const LIMIT: &str = "A write that the disk has dropped is noticed only if the WAL or a later revision shows it";
 
 /// Opens a snapshot for a command: [`SnapshotFile::open`], [`SnapshotFile::unpack`] and [`catch_up`].
 pub fn open_snapshot(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<SnapshotFile> {
@@ -23,7 +26,8 @@ pub fn open_snapshot(location: &Location, identities: &Identities, progress: &dy
 /// returns the database as it is. A warning says which it is. All other files are returned unchanged.
 ///
 /// # Errors
-/// [`Error::MemberData`] if etcd keeps writing to the database; [`Error::Io`]; [`Error::Interrupted`].
+/// [`Error::MemberData`] if the database has lost writes, or if etcd keeps writing to it; [`Error::Io`];
+/// [`Error::Interrupted`].
 pub fn catch_up(file: SnapshotFile, progress: &dyn Progress) -> Result<SnapshotFile> {
     let Some(member) = file.member_files() else { return Ok(file) };
     let subject = match member {
@@ -35,25 +39,20 @@ pub fn catch_up(file: SnapshotFile, progress: &dyn Progress) -> Result<SnapshotF
     };
     let subject = format!("{} is not a snapshot but {subject}", file.path().display());
     match add_wal(&file, member, progress) {
-        Ok((copy, 0)) => {
-            Ok(copy.with_wal_warning(format!("{subject}. No write of its WAL was missing in its database")))
-        }
-        Ok((copy, writes)) => {
-            Ok(copy.with_wal_warning(format!("{subject}. The writes that are only in its WAL ({writes}) are included")))
-        }
+        Ok((copy, outcome)) => Ok(copy.with_wal_warning(format!("{subject}. {outcome}. {LIMIT}"))),
         Err(refusal) => {
-            let warning = format!("{subject}. {}", explain(refusal)?);
+            let warning = format!("{subject}. {}", explain(refusal, &file)?);
             Ok(file.with_wal_warning(warning))
         }
     }
 }
 
-/// Returns the database with the WAL, and the number of writes that the WAL has added.
+/// Returns the database with the WAL, and a text that says what the WAL has added.
 fn add_wal(
     file: &SnapshotFile,
     member: &MemberFiles,
     progress: &dyn Progress,
-) -> std::result::Result<(SnapshotFile, u64), Refusal> {
+) -> std::result::Result<(SnapshotFile, String), Refusal> {
     let path = file.path();
     // The database comes first, because the WAL of a running member must not be older.
     let database = match member {
@@ -76,13 +75,21 @@ fn add_wal(
         } else {
             file.with_database(database.database().source().file(), origin)
         };
-        Ok(Ok((copy?, replay.writes)))
+        Ok(Ok((copy?, describe(&replay))))
     };
     with_temp_file(path, replay)?
 }
 
-/// Says which writes are missing, and how to get them. Returns an error if the files are not the cause.
-fn explain(refusal: Refusal) -> Result<String> {
+fn describe(replay: &Replay<'_>) -> String {
+    match (replay.writes, replay.is_whole) {
+        (0, true) => "No write of its WAL was missing in its database".to_owned(),
+        (writes, true) => format!("The writes that are only in its WAL ({writes}) are included"),
+        (writes, false) => format!("The writes that are only in its WAL are included up to the damage ({writes})"),
+    }
+}
+
+/// Says which writes are missing, and how to get them. Returns an error if the WAL is not the cause.
+fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
     const BY_ETCD: &str = "To keep the committed ones, start etcd with --force-new-cluster on a copy of the data \
                            directory, and take a backup of it";
     const MAYBE: &str = "Writes that are only in its WAL may be missing, because";
@@ -94,11 +101,24 @@ fn explain(refusal: Refusal) -> Result<String> {
             format!("{MAYBE} they are only added to a database that passes 'dcos-etcdctl verify'")
         }
         Refusal::Failed(error) => return Err(error),
+        loss @ Refusal::Loss(_) => {
+            let path = file.path().to_owned();
+            let rest = match file.member_files() {
+                Some(MemberFiles::Dir(dir)) => format!("pass {}", shell_word(&dir.join("snap/db").to_string_lossy())),
+                _ => "unpack the archive, and pass its file member/snap/db".to_owned(),
+            };
+            let message = format!(
+                "{}: {loss}. Keys may be missing or out of date, also if etcd starts with it. Use another member that \
+                 has its data, or a backup. To go on with the keys that are left, {rest}",
+                path.display()
+            );
+            return Err(Error::MemberData { path, message });
+        }
         Refusal::Damage(cause) => format!("{MAYBE} the WAL can't be added: {cause}"),
         Refusal::NewerDatabase(file) => format!(
             "Its database is out of date: the leader has sent a newer one, which etcd has not installed. To read that \
-             one, pass '{}'",
-            file.display()
+             one, pass {}",
+            shell_word(&file.to_string_lossy())
         ),
         other @ (Refusal::TooLarge | Refusal::Entry { .. }) => {
             format!("Its WAL has newer writes, which are missing, because they can't be added: {other}. {BY_ETCD}")

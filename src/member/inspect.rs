@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
 use super::verify::try_open;
+use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
@@ -84,6 +85,12 @@ pub struct MemberInspection {
     pub revision_with_wal: Option<i64>,
     /// Raft index of the last write of a client in the WAL.
     pub last_write_index: Option<u64>,
+    /// Term of this write.
+    pub last_write_term: Option<u64>,
+    /// Raft index at which the log ends: that of its last entry, or of a later snapshot.
+    pub end_index: Option<u64>,
+    /// Term at this index. Raft compares two logs by this term, and then by the index.
+    pub end_term: Option<u64>,
     /// Number of live keys in the database. Deleted keys are not counted.
     pub total_key: Option<u64>,
     /// Size of the database file in bytes.
@@ -195,6 +202,9 @@ impl MemberInspection {
         self.commit = wal.hard_state.map(|state| state.commit);
         self.last_index = (wal.entries > 0).then_some(wal.last_index);
         self.last_write_index = wal.last_write_index();
+        self.last_write_term = self.last_write_index.and_then(|index| wal.term_at(index));
+        self.end_term = wal.term_at(wal.end_index);
+        self.end_index = self.end_term.map(|_| wal.end_index);
         let later_writes = wal.writes_after(self.applied_index.unwrap_or_default());
         self.revision_with_wal = self.revision_with_wal.map(|revision| revision.saturating_add_unsigned(later_writes));
         self.defects.append(&mut wal.defects);
@@ -274,7 +284,7 @@ struct ChangedMember {
 /// name of the member, because the members in a `.snap` file are read without names.
 fn apply_conf_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
     let id = change.node_id;
-    let context = serde_json::from_slice::<ChangedMember>(&change.context).ok();
+    let context = Budget::default().parse_json::<ChangedMember>(&change.context).ok();
     let known = members.get_mut(&id);
     match (change.change_type, context, known) {
         (ConfChange::REMOVE_NODE, _, _) if is_newer_than_snap_file => drop(members.remove(&id)),

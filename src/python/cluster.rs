@@ -119,6 +119,16 @@ pub(super) fn request_status(access: PyAccess) -> Result<PyStartableTask> {
     Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }
 
+/// Creates a task that asks a member at a peer URL, with the certificates and the time limit of `access`.
+#[pyfunction]
+#[pyo3(signature = (url, *, access))]
+pub(super) fn request_peer(url: String, access: PyAccess) -> Result<PyStartableTask> {
+    let access = access.into_access()?;
+    let tls = access.tls.unwrap_or_default();
+    let work = move |_| async move { crate::client::probe_peer(&url, &tls, access.command_timeout).await };
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
+}
+
 /// Creates a task that reports a success or a failure. Its result is the reason why the service can't be reached, or
 /// `None`.
 #[pyfunction]

@@ -36,3 +36,21 @@ pub(super) fn certificate_has_name(py: Python<'_>, path: PathBuf, host: &Bound<'
 pub(super) fn is_signed_by(py: Python<'_>, path: PathBuf, authority: Option<PathBuf>, as_client: bool) -> bool {
     py.detach(|| certificate::is_signed_by(&path, authority.as_deref(), as_client))
 }
+
+/// Returns the certificates of a file in DER.
+#[pyfunction]
+pub(super) fn read_certificates(py: Python<'_>, path: PathBuf) -> Vec<Vec<u8>> {
+    py.detach(|| certificate::read_chain(&path).iter().map(|one| one.to_vec()).collect())
+}
+
+/// Returns why a member refuses the chain of a server at `host`, or without a host that of a client.
+#[pyfunction]
+pub(super) fn check_peer_certificate(
+    py: Python<'_>,
+    chain: Vec<Vec<u8>>,
+    authority: Option<PathBuf>,
+    host: Option<String>,
+) -> Option<String> {
+    let chain: Vec<_> = chain.into_iter().map(Into::into).collect();
+    py.detach(|| certificate::check_peer(&chain, authority.as_deref(), host.as_deref()).err())
+}

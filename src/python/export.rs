@@ -39,7 +39,8 @@ pub(super) fn export_snapshot(
 ) -> PyResult<PyStartableTask> {
     let SourceFromPython { at, skip_hash_check, identities } = options.extract()?;
     let rewrite = options.extract::<ChangesFromPython>()?.into();
-    let options = ExportOptions { at, skip_hash_check, identities: identities.0, rewrite };
+    let user = options.get_item("user")?.extract()?;
+    let options = ExportOptions { at, skip_hash_check, identities: identities.0, rewrite, user };
     let work = move |reporter: &TaskReporter| {
         restore::export_snapshot(&path.locate(&options.identities, reporter)?, &target, &options, reporter)
     };
@@ -47,6 +48,14 @@ pub(super) fn export_snapshot(
 }
 
 #[pyfunction]
-pub(super) fn export_member(data_dir: PathBuf, target: PathBuf, options: ChangesFromPython) -> PyStartableTask {
-    PyStartableTask::blocking(move |reporter| restore::export_member(&data_dir, &target, &options.into(), reporter))
+pub(super) fn export_member(
+    data_dir: PathBuf,
+    target: PathBuf,
+    options: &Bound<'_, PyAny>,
+) -> PyResult<PyStartableTask> {
+    let rewrite = options.extract::<ChangesFromPython>()?.into();
+    let user: Option<(String, String)> = options.get_item("user")?.extract()?;
+    let work =
+        move |reporter: &TaskReporter| restore::export_member(&data_dir, &target, &rewrite, user.as_ref(), reporter);
+    Ok(PyStartableTask::blocking(work))
 }

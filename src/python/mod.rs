@@ -44,12 +44,15 @@ mod _core {
     #[pymodule_export]
     use super::cluster::{
         back_up_cluster, diagnose_cluster, record_changes, report_result, request_hash_kv, request_member_list,
-        request_status,
+        request_peer, request_status,
     };
     #[pymodule_export]
     use super::compare::compare_key_spaces;
     #[pymodule_export]
-    use super::discovery::{certificate_has_name, decode_text, find_lock_pid, is_signed_by, parse_yaml};
+    use super::discovery::{
+        certificate_has_name, check_peer_certificate, decode_text, find_lock_pid, is_signed_by, parse_yaml,
+        read_certificates,
+    };
     #[pymodule_export]
     use super::export::{export_member, export_snapshot};
     #[pymodule_export]
@@ -76,7 +79,7 @@ mod _core {
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
-    use super::rules::{format_age, format_size, kind_of_extension, now_stamp, read_recipients};
+    use super::rules::{check_json_size, format_age, format_size, kind_of_extension, now_stamp, read_recipients};
     #[pymodule_export]
     use super::snapshot::{
         PyKeyCursor, PySnapshotReader, make_snapshot, open_snapshot, snapshot_status, verify_snapshot,

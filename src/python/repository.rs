@@ -8,7 +8,7 @@ use super::access::PyIdentities;
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
-use crate::commands::check::{MaxAges, check};
+use crate::commands::check::{MaxAges, accept_reset, check};
 use crate::commands::drill;
 use crate::commands::list::{ListOptions, list};
 use crate::commands::prune::{KeepRules, PruneOptions, prune};
@@ -29,17 +29,24 @@ pub(super) fn list_repository(path: PathBuf, identities: PyIdentities, read_all:
 
 /// Creates a task that checks a repository. The ages are in seconds.
 #[pyfunction]
-#[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age))]
+#[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age, accepted_reset))]
 pub(super) fn check_repository(
     path: PathBuf,
     identities: PyIdentities,
     read_all: bool,
     max_age: Option<u64>,
     max_drill_age: Option<u64>,
+    accepted_reset: Option<String>,
 ) -> PyStartableTask {
     let options = ListOptions { identities: identities.0, read_all };
     let max_ages = MaxAges { data: max_age, drill: max_drill_age };
-    PyStartableTask::blocking(move |progress| check(&open(&path)?, &options, max_ages, now_seconds(), progress))
+    PyStartableTask::blocking(move |progress| {
+        let repository = open(&path)?;
+        if let Some(name) = &accepted_reset {
+            accept_reset(&repository, name, &options, now_seconds(), progress)?;
+        }
+        check(&repository, &options, max_ages, now_seconds(), progress)
+    })
 }
 
 /// Rules of `prune`, from a Python dictionary.

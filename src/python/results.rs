@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::base::clock::format_rfc3339;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList};
-use crate::client::{ClusterMetadata, MemberProbe};
+use crate::client::{ClusterMetadata, MemberProbe, PeerProbe};
 use crate::commands::backup::BackupReport;
 use crate::commands::check::Check;
 use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
@@ -145,7 +145,7 @@ into_python!(PruneReport, |py, report| {
 
 // Members, alarms, leases, users and roles.
 
-into_python!(Alarm, Diagnosis, HashKv, Member, MemberList, MemberProbe);
+into_python!(Alarm, Diagnosis, HashKv, Member, MemberList, MemberProbe, PeerProbe);
 into_python!(LeaseWithKeys, |py, found| {
     dict!(py, id: found.lease.id, ttl: found.lease.ttl, remaining_ttl: found.lease.remaining_ttl, keys: found.keys)
 });

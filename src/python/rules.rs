@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
+use crate::base::budget::Budget;
 use crate::base::clock::{format_stamp, now_seconds};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::snapshot::file::SnapshotFileFormat;
 use crate::storage::encryption::Recipients;
 
@@ -33,8 +34,14 @@ pub(super) fn kind_of_extension(extension: PathBuf) -> Option<&'static str> {
     Some(SnapshotFileFormat::from_extension(extension.to_str()?)?.extension())
 }
 
-/// Reads the public keys in a file or pipe.
+/// Refuses a JSON text that has too many elements to be decoded.
 #[pyfunction]
-pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<Vec<String>> {
+pub(super) fn check_json_size(text: &str) -> Result<()> {
+    Budget::default().add_json(text.as_bytes()).map_err(|excess| Error::invalid_argument(excess.to_string()))
+}
+
+/// Reads the public keys in a file or pipe. Returns them, and a warning for each skipped one.
+#[pyfunction]
+pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<(Vec<String>, Vec<String>)> {
     py.detach(|| Recipients::read_file(&path))
 }

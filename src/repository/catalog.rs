@@ -1,10 +1,12 @@
 //! Names of the files in a repository, and the list of its backups.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde::{Serialize, Serializer};
 
 use super::foreign::{TimeSource, Tool};
+use super::marks::Mark;
 use super::timeline::BackupProblem;
 use crate::base::clock::{format_rfc3339, format_stamp, parse_stamp};
 use crate::base::hex::random_hex;
@@ -93,6 +95,13 @@ fn strip_random(name: &str) -> Option<&str> {
     (random.len() == RANDOM_LEN && random.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(start)
 }
 
+/// Returns the name of the backup that has this archive.
+#[must_use]
+pub fn backup_name(archive_path: &Path) -> String {
+    let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
+    file_name.split_once('.').map_or(&*file_name, |(name, _)| name).to_owned()
+}
+
 /// Returns the file name of the manifest of a backup.
 pub(super) fn manifest_name(backup_name: &str) -> String {
     format!("{backup_name}.{MANIFEST_EXTENSION}")
@@ -112,6 +121,7 @@ pub(super) struct Catalog {
     /// Manifests without an archive, from interrupted deletions. Archives without a manifest are not listed, because
     /// they can be good backups: an archive appears only when it is complete.
     pub(super) orphans: Vec<ListedFile>,
+    pub(super) marks: Vec<Mark>,
     /// The files with other names.
     pub(super) strays: Vec<ListedFile>,
 }
@@ -144,7 +154,8 @@ impl Catalog {
             }
         }
         let strays = files.iter().filter(|file| parse_file_name(&file.name).is_none()).cloned().collect();
-        let mut catalog = Catalog { strays, ..Catalog::default() };
+        let marks = files.iter().filter_map(|file| Mark::parse(&file.name)).collect();
+        let mut catalog = Catalog { marks, strays, ..Catalog::default() };
         for ((created_at, revision, name), FilesOfOneBackup { manifest, archive, is_encrypted }) in files_by_backup {
             if let (Some(_), Some(archive)) = (manifest, archive) {
                 let (name, location) = (name.to_owned(), locate(&archive.name));

@@ -49,14 +49,25 @@ impl ClusterIdentity {
         let names: Vec<_> = self.members.iter().map(|member| member.name.as_str()).collect();
         format!("{} (members {})", self.cluster_id, names.join(", "))
     }
+}
 
-    /// Returns whether the two clusters share a member name or a peer URL. Also returns true if the members of one
-    /// cluster are unknown.
-    fn may_overlap(&self, other: &Self) -> bool {
-        self.members.is_empty()
-            || other.members.is_empty()
-            || self.members.iter().any(|a| other.members.iter().any(|b| is_same_member(a, b)))
-    }
+/// What a repository says about a new backup.
+#[derive(Debug, Default)]
+pub struct Admission {
+    /// The repository has a backup that is newer than the clock of this machine, or the cluster may have been restored.
+    pub warnings: Vec<String>,
+    /// Revision of the newest backup, or 0.
+    pub last_revision: i64,
+    /// True if that backup is known to have another cluster id.
+    pub has_new_id: bool,
+    /// True if a backup has a lower revision than the one before it.
+    pub has_fall: bool,
+}
+
+/// Returns whether two clusters share a member name or a peer URL. Also returns true if the members of one cluster are
+/// unknown.
+pub(super) fn may_overlap(first: &[Member], second: &[Member]) -> bool {
+    first.is_empty() || second.is_empty() || first.iter().any(|a| second.iter().any(|b| is_same_member(a, b)))
 }
 
 /// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
@@ -89,25 +100,24 @@ fn skipped_warning(error: &Error) -> String {
 }
 
 impl Repository {
-    /// Checks whether a backup of the cluster `new` may be added. Returns warnings: the repository may contain a backup
-    /// that is newer than the clock of this machine, or the cluster may have been restored.
+    /// Checks whether a backup of the cluster `new` may be added.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If
     /// the stored backups can't be read, there is only a warning, because this check must not prevent a backup.
-    pub fn check_new_backup(&self, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Vec<String>> {
+    pub fn check_new_backup(&self, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Admission> {
         let backups = match self.catalog().map(|catalog| catalog.backups) {
             Ok(backups) => backups,
-            Err(_) if allow_other_cluster => return Ok(Vec::new()),
+            Err(_) if allow_other_cluster => return Ok(Admission::default()),
             // The directory of a new repository does not exist yet.
             Err(Error::Io { source, .. })
                 if source.kind() == io::ErrorKind::NotFound && source.raw_os_error().is_some() =>
             {
-                return Ok(Vec::new());
+                return Ok(Admission::default());
             }
-            Err(error) => return Ok(vec![skipped_warning(&error)]),
+            Err(error) => return Ok(Admission { warnings: vec![skipped_warning(&error)], ..Admission::default() }),
         };
-        let Some(newest) = backups.last() else { return Ok(Vec::new()) };
+        let Some(newest) = backups.last() else { return Ok(Admission::default()) };
         let clock_warning = is_future(newest.created_at, now_seconds()).then(|| {
             format!(
                 "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
@@ -116,7 +126,13 @@ impl Repository {
             )
         });
         let cluster_warning = if allow_other_cluster { None } else { self.check_same_cluster(new, &backups)? };
-        Ok(clock_warning.into_iter().chain(cluster_warning).collect())
+        let last = backups.iter().rfind(|backup| !is_future(backup.created_at, now_seconds()));
+        Ok(Admission {
+            has_new_id: cluster_warning.is_some(),
+            warnings: clock_warning.into_iter().chain(cluster_warning).collect(),
+            last_revision: last.map_or(0, |last| last.revision),
+            has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
+        })
     }
 
     /// Returns `None` if `prune` has just deleted the backup.
@@ -149,7 +165,7 @@ impl Repository {
         }
         let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };
         let (old_id, new_id) = (&newest.cluster_id, &new.cluster_id);
-        if newest.may_overlap(new) && !clusters_alternate(new, &stored) {
+        if may_overlap(&newest.members, &new.members) && !clusters_alternate(new, &stored) {
             return Ok(Some(format!(
                 "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal \
                  after a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' \
@@ -200,8 +216,8 @@ mod tests {
             add_backup(&snapshots, &format!("20201217T{hour:02}0000Z"), cluster);
         }
         let repository = Repository::open(&Location::local(dir.path()));
-        assert!(repository.check_new_backup(new, true).unwrap().is_empty());
-        repository.check_new_backup(new, false).map_err(|error| error.to_string())
+        assert!(repository.check_new_backup(new, true).unwrap().warnings.is_empty());
+        repository.check_new_backup(new, false).map(|admission| admission.warnings).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -255,7 +271,7 @@ mod tests {
         add_backup(&snapshots, "99990101T000000Z", &old);
         add_backup(&snapshots, "20201217T000000Z", &new);
 
-        let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&new, false).unwrap();
+        let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&new, false).unwrap().warnings;
 
         assert_eq!(warnings.len(), 1, "{warnings:?}");
     }
@@ -266,7 +282,7 @@ mod tests {
         let (path, new) = (dir.path().join("repository"), cluster("a1", &[]));
         let snapshots = path.join("snapshots");
         let count_warnings = || {
-            let warnings = Repository::open(&Location::local(&path)).check_new_backup(&new, false).unwrap();
+            let warnings = Repository::open(&Location::local(&path)).check_new_backup(&new, false).unwrap().warnings;
             assert!(warnings.iter().all(|warning| warning.starts_with("can't check whether")), "{warnings:?}");
             warnings.len()
         };

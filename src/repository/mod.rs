@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.tar.zst` | an archive, as `backup FILE` writes it |
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.json` | its manifest, which is written last |
+//! | `snapshots/20261217T060000Z-r12345-4f2a9c.reset`, `.accepted` | see [`marks`] |
 //! | `changes/...` | all changes of the cluster, see [`changes`] |
 //! | `drills/20261217T070000Z-83d10e.json` | the result of a test restore |
 //!
@@ -24,6 +25,7 @@ pub mod changes;
 mod cluster_check;
 mod drill;
 pub mod foreign;
+pub mod marks;
 mod named;
 mod rejection;
 mod search;
@@ -39,10 +41,10 @@ use std::{fs, io};
 
 use serde::Serialize;
 
-pub use self::catalog::StoredBackup;
 use self::catalog::{Catalog, manifest_name, new_backup_name};
+pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
-pub use self::cluster_check::ClusterIdentity;
+pub use self::cluster_check::{Admission, ClusterIdentity};
 pub use self::drill::DrillResult;
 pub use self::named::resolve_name;
 pub(crate) use self::rejection::log_rejection;
@@ -166,11 +168,9 @@ impl Repository {
     /// # Errors
     /// [`Error::Io`], also if the store returns another manifest than was sent. Then the manifest is deleted.
     pub fn add_manifest(&self, archive_path: &Path, archive_size: u64, manifest: &Manifest) -> Result<()> {
-        let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
-        let backup_name = file_name.split_once('.').map_or(&*file_name, |(name, _)| name);
         let text = serde_json::to_vec_pretty(&ManifestFile { archive_size, manifest })
             .map_err(|error| Error::io("describing", archive_path)(error.into()))?;
-        let name = manifest_name(backup_name);
+        let name = manifest_name(&backup_name(archive_path));
         self.snapshots.create(&name, &text)?;
         // A manifest that can't be read is accepted, because the store has confirmed the write.
         let differs = |stored: Vec<u8>| stored != text && self.snapshots.confirm_len(&name, stored.len()).is_ok();

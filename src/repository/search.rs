@@ -254,16 +254,21 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Reads what [`Self::warnings`] needs to name the changes that the last plan leaves out.
-    pub fn look_for_newer_changes(&mut self) -> Result<()> {
+    /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: later changes, or the data
+    /// before a reset.
+    pub fn look_for_other_data(&mut self) -> Result<()> {
         let at = self.selection.time();
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
-        if !Self::can_lack_changes(self.selection, plan) {
-            return Ok(());
-        }
         let revision = plan.revision.unwrap_or(survey.timeline().stored(plan.backup).revision);
-        survey.add_changes()?;
-        survey.ask(|timeline| timeline.warn_about_newer_changes(revision, at, "")).map(drop)
+        let changes = if Self::can_lack_changes(self.selection, plan) {
+            survey
+                .add_changes()
+                .and_then(|()| survey.ask(|timeline| timeline.warn_about_newer_changes(revision, at, "")))
+        } else {
+            Ok(Vec::new())
+        };
+        // The backups can show a reset even if the changes can't be listed.
+        changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
     }
 
     fn can_lack_changes(selection: Selection, plan: &Plan) -> bool {
@@ -271,12 +276,13 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
-    /// [`Self::look_for_newer_changes`]. `verb` begins advice, as in `restore every member with`.
+    /// [`Self::look_for_other_data`]. `verb` begins advice, as in `restore every member with`.
     #[must_use]
     pub fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
-            if let Some(warning) = self.warn_about_incrs(revision) {
-                return vec![warning];
+            let warnings = self.warn_about_full(revision);
+            if !warnings.is_empty() {
+                return warnings;
             }
             let found = Repository::containing(self.location).filter(|_| self.selection.is_latest());
             return Vec::from_iter(found.map(|(repository, _)| {
@@ -297,23 +303,15 @@ impl<'a> Search<'a> {
             }
             Ok(()) => Vec::new(),
         };
+        warnings.extend(timeline.warn_about_reset(plan, verb));
         warnings.extend(plan.warnings.iter().cloned());
         warnings.extend(timeline.warn_about_avoided_files(plan));
         warnings
     }
 
-    /// Returns a warning if the user has named a `Full` file of Gardener, and there are `Incr` files after `revision`.
-    fn warn_about_incrs(&self, revision: i64) -> Option<String> {
-        let (full, dir) = gardener::Name::locate(self.location).filter(|_| self.selection.revision.is_none())?;
-        // The user may have the right to read only this file.
-        let found = foreign::find(&dir, None, self.identities, now_seconds()).ok()?;
-        let incrs = found.deltas.iter().filter_map(|file| gardener::Name::parse(&file.name));
-        let later = incrs.filter(|incr| incr.written_at >= full.written_at);
-        let last = later.map(|incr| incr.last_revision).max().filter(|last| *last > revision)?;
-        Some(format!(
-            "the Incr-* files next to this file have later changes, up to revision {last}, and are left out. For \
-             the newest data, pass {dir} instead"
-        ))
+    fn warn_about_full(&self, revision: i64) -> Vec<String> {
+        let end = self.selection.revision.is_none().then_some(revision);
+        foreign::warn_about_full(self.location, end, self.identities)
     }
 }
 
@@ -356,7 +354,7 @@ pub fn open_reader(
         match opened {
             Ok((reader, revision)) => {
                 reader.resolve_revision(revision)?;
-                let looked = search.look_for_newer_changes();
+                let looked = search.look_for_other_data();
                 let warnings = search.warnings(&looked, reader.current_revision(), "pass");
                 return Ok((reader.with_warnings(warnings), revision));
             }
@@ -377,8 +375,10 @@ pub fn newest_archive(
     search.choose()?;
     let Some((survey, plan)) = search.planned() else {
         let named = gardener::Name::locate(location).map(|(name, _)| name.last_revision);
-        return Ok((location.clone(), Vec::from_iter(named.and_then(|named| search.warn_about_incrs(named))), None));
+        return Ok((location.clone(), named.map(|named| search.warn_about_full(named)).unwrap_or_default(), None));
     };
+    let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;
+    plan.warnings.extend(reset);
     let timeline = survey.timeline();
     let last_incr = timeline.last_incr().map(|file| file.last_revision);
     Ok((timeline.stored(plan.backup).location.clone(), plan.warnings.clone(), last_incr))

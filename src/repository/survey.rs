@@ -120,6 +120,7 @@ impl<'a> Survey<'a> {
     ) -> Result<Self> {
         let catalog = repository.catalog()?;
         let mut timeline = Timeline::new(repository.location.clone(), catalog.backups, now);
+        timeline.add_marks(catalog.marks);
         if let Some((orphan, (created_at, _))) =
             catalog.orphans.last().and_then(|file| Some((file, parse_file_name(&file.name)?)))
         {
@@ -217,7 +218,7 @@ impl<'a> Survey<'a> {
         if !self.timeline.is_foreign() {
             return Ok(());
         }
-        for backup in self.timeline.positions().rev().take(if is_all { usize::MAX } else { MAX_CHECKED }) {
+        for backup in self.timeline.newest_first(None).into_iter().take(if is_all { usize::MAX } else { MAX_CHECKED }) {
             let stored = self.timeline.stored(backup);
             let is_whole = budget.spend(stored.size);
             let (fact, is_bad) = match foreign::check(&stored.location, is_whole, self.identities, self.progress) {

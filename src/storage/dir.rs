@@ -9,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::de::DeserializeOwned;
 
 use super::location::{Location, Place};
+use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
 use crate::storage::disk::{NewFile, PinnedDir, create_all, open_trusted, read_at_most, replace_file, sync_dir};
 
@@ -125,7 +126,7 @@ impl Dir {
     /// Reads and parses a JSON file. Returns `None` if it does not exist, and the inner error if it is damaged.
     pub fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<serde_json::Result<T>>> {
         let Some(text) = self.try_read(name)? else { return Ok(None) };
-        let parsed = serde_json::from_slice(&text);
+        let parsed = Budget::for_file().parse_json(&text);
         if parsed.is_err() {
             self.confirm_len(name, text.len())?;
         }
@@ -142,6 +143,21 @@ impl Dir {
             }
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).check_readable(),
+        }
+    }
+
+    /// Returns the value of a label for each file, in their order. A label is custom metadata in Google Cloud Storage,
+    /// and a blob tag in Azure. There, each file needs a request. Other files have no labels.
+    #[cfg_attr(not(feature = "client"), expect(unused_variables))]
+    pub fn read_labels<'a>(
+        &'a self,
+        names: &'a [&str],
+        key: &'static str,
+    ) -> Box<dyn Iterator<Item = Result<Option<String>>> + 'a> {
+        match self.0.place() {
+            #[cfg(feature = "client")]
+            Place::Remote(dir) if dir.has_labels() => Box::new(dir.read_labels(names, key)),
+            _ => Box::new(names.iter().map(|_| Ok(None))),
         }
     }
 

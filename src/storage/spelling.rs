@@ -81,7 +81,7 @@ fn find_mistake(text: &str) -> Option<String> {
             "the URL begins with {}: remove quotes and other characters before s3://, gs:// or az://",
             quote(scheme)
         )
-    } else if is_host(first, rest.is_some()) {
+    } else if is_host(first, rest.is_some()) && !is_local_directory(first) {
         format!(
             "{text} looks like a path on another machine, which is not supported: mount the directory, or use an \
              object store such as s3://BUCKET/NAME. {LITERAL}"
@@ -105,6 +105,12 @@ fn is_host(first: &str, has_slash: bool) -> bool {
     first.contains(":~")
         || first.rsplit_once(':').is_some_and(has_user)
         || (has_slash && (first.ends_with(':') || first.split_once(':').is_some_and(has_bucket)))
+}
+
+/// Returns whether `NAME:DIR` is a directory here. `HOST:` and `USER@HOST:DIR` never count, because a directory of such a
+/// name is the result of an earlier mistake.
+fn is_local_directory(first: &str) -> bool {
+    !first.ends_with(':') && !first.contains('@') && !first.contains(":~") && Path::new(first).is_dir()
 }
 
 fn starts_like_name(text: &str) -> bool {

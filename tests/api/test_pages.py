@@ -95,12 +95,20 @@ def test_pages_run_and_load_nothing(report: Any) -> None:
 def test_the_styles_of_a_notebook_fragment_affect_only_the_fragment(report: Any) -> None:
     html = report._repr_html_()
 
-    assert html.startswith('<section class="dcos-etcd"')
+    assert html.startswith('<section class="dcos-etcd ')
     rules = html[html.index("<style>") + 7 : html.index("</style>")]
     selectors = [rule.split("{")[0].strip(" }\n") for rule in rules.split("}") if "{" in rule]
     assert [selector for selector in selectors if not selector.startswith(".dcos-etcd")] == []
     assert "url(" not in html
     assert "@import" not in html
+
+
+@each_report
+def test_mathjax_skips_all_text_of_a_notebook_fragment(report: Any) -> None:
+    whole = re.fullmatch(r'<section class="([^"]*)">((?!</section>).)*</section>', report._repr_html_(), re.DOTALL)
+
+    assert whole
+    assert {"tex2jax_ignore", "mathjax_ignore"} <= set(whole[1].split())
 
 
 def test_pages_contain_no_control_characters() -> None:

@@ -73,6 +73,17 @@ def test_accepts_unusual_local_names(cluster, cwd, name):
     assert dcos_etcd.verify(cwd / name).status.revision == 2
 
 
+def test_accepts_a_colon_in_a_directory_that_exists(cluster, cwd):
+    for name in ("prod:etcd", "host:"):
+        (cwd / name).mkdir()
+
+    dcos_etcd.backup("prod:etcd/", **cluster.access)
+
+    assert dcos_etcd.verify(cwd / "prod:etcd").status.revision == 2
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="another machine"):
+        dcos_etcd.backup("host:/etcd/", **cluster.access)
+
+
 def test_expands_the_home_directory(cluster, cwd):
     home = cwd.with_name("home")
 

@@ -109,6 +109,24 @@ def test_names_unsupported_ssh_keys(snapshot, tmp_path):
         assert (failed.returncode, private.read_text().split("\n")[1] in failed.stderr) == (2, False)
 
 
+@pytest.mark.parametrize("kind", ["ssh-keygen -t ecdsa", "ssh-keygen -t rsa -b 1024"])
+def test_skips_unsupported_ssh_keys_in_a_file_with_others(cluster, tmp_path, kind):
+    (tmp_path / "usable").mkdir()
+    private, usable = generate(tmp_path / "usable", "ssh-keygen -t ed25519")
+    _, listed = generate(tmp_path, kind)
+    listed.write_text(listed.read_text() + usable.read_text())
+    flags = ("--recipients-file", listed, *cluster_flags(cluster.access))
+
+    saved = call_main("backup", tmp_path / "a.db.age", *flags)
+
+    assert saved.returncode == 0, saved.stderr
+    assert re.search("warning: .* unusable key in line 1: .* is skipped", saved.stderr)
+    assert call_main("verify", tmp_path / "a.db.age", "--identity", private).returncode == 0
+    listed.write_text(f"{listed.read_text()}{usable.read_text()[:60]}\n")
+    mistyped = call_main("backup", tmp_path / "b.db.age", *flags)
+    assert (mistyped.returncode, "unusable key in line 3" in mistyped.stderr) == (2, True)
+
+
 def test_names_passphrases(snapshot, tmp_path):
     """The program reads a passphrase only from a terminal, so this file has only the header of one."""
     path = tmp_path / "a.age"

@@ -76,7 +76,6 @@ def test_an_empty_password_flag_is_ignored() -> None:
 def test_rejects_unsupported_variables() -> None:
     for variable, value in (
         ("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "perhaps"),
-        ("ETCDCTL_AUTH_JWT_TOKEN", "secret"),
         ("ETCDCTL_DISCOVERY_SRV", "example.org"),
         ("ETCDCTL_DISCOVERY_SRV_NAME", "etcd"),
         ("ETCDCTL_API", "2"),
@@ -84,6 +83,14 @@ def test_rejects_unsupported_variables() -> None:
     ):
         with pytest.raises(UsageError, match=variable):
             parse_cluster_flags([], **{variable: value})
+
+
+def test_ignores_a_token_with_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    assert parse_cluster_flags([], ETCDCTL_AUTH_JWT_TOKEN="secret") == parse_cluster_flags([])
+
+    [warning] = capsys.readouterr().err.splitlines()
+    assert "warning: ETCDCTL_AUTH_JWT_TOKEN is ignored" in warning
+    assert "secret" not in warning
 
 
 def test_accepts_unsupported_variables_with_default_value() -> None:

@@ -55,7 +55,9 @@ def test_diff_and_put_back(snapshot):
         ).stdout.splitlines()
         assert [json.loads(line)["key"].encode() for line in lines[:-1]] == [one.key for one in found.keys]
 
-        result = call_main("put-back", snapshot, *FLAGS, "--delete-extra", "--yes", *cluster_flags(cluster.access))
+        put_back = ("put-back", snapshot, "--delete-extra", "--yes", *cluster_flags(cluster.access))
+        assert '"/a/1" is inside the prefix "/a/"' in call_main(*put_back, *FLAGS).stderr
+        result = call_main(*put_back, *(flag for flag in FLAGS if flag != "--prefix=/a/1"))
 
         assert result.returncode == 0, result.stderr
         values = {key: entry.value for key, entry in gateway.read_keys().items()}

@@ -233,7 +233,10 @@ def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Pat
         with pytest.raises(PutBackStoppedError, match="run the command again") as stopped:
             dcos_etcd.put_back(archive, prefix="/a/", **small.access)
         assert isinstance(stopped.value.__cause__, RequestRefusedError)
-        assert "space exceeded" in str(stopped.value)
+        assert "space exceeded: the database has reached its --quota-backend-bytes" in str(stopped.value)
+        diagnosis = call_main("diagnostic", *cluster_flags(small.access))
+        assert "'dcos-etcdctl diagnostic'" in str(stopped.value)
+        assert "alarm disarm" in diagnosis.stdout
         assert stopped.value.planned_changes == 12
         there = small.etcdctl("get", "--prefix", "--keys-only", "/a/").split()
         # etcd executes the write that exceeds the quota, but reports an error. Later writes only fail.

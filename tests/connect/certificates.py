@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 _CURVES = {"P-256": ec.SECP256R1, "P-384": ec.SECP384R1, "P-521": ec.SECP521R1}
+_VERSION_3 = bytes.fromhex("a003020102")
 
 
 @dataclass
@@ -40,9 +41,13 @@ def _make_key(kind: str) -> Any:
     return ed25519.Ed25519PrivateKey.generate() if kind == "Ed25519" else _rsa_key(int(kind.removeprefix("RSA-")))
 
 
+def critical(extension: x509.ExtensionType) -> x509.Extension:
+    return x509.Extension(extension.oid, True, extension)
+
+
 def issue(
     issuer: Issued | None = None,
-    *extensions: x509.ExtensionType,
+    *extensions: x509.ExtensionType | x509.Extension,
     name: str = "etcd",
     key: str = "P-256",
     hosts: tuple[str, ...] = ("127.0.0.1",),
@@ -64,26 +69,33 @@ def issue(
     if ca is not None:
         builder = builder.add_extension(x509.BasicConstraints(ca, None), critical=True)
     for extension in extensions:
-        builder = builder.add_extension(extension, critical=False)
+        is_critical = isinstance(extension, x509.Extension)
+        builder = builder.add_extension(extension.value if is_critical else extension, is_critical)
     algorithm = None if isinstance(signer, ed25519.Ed25519PrivateKey) else digest()
     scheme = padding.PSS(padding.MGF1(digest()), digest.digest_size) if pss else None
     return Issued(builder.sign(signer, algorithm, rsa_padding=scheme), private)
 
 
-def authority(issuer: Issued | None = None, *extensions: x509.ExtensionType, **options: Any) -> Issued:
+def authority(issuer: Issued | None = None, *extensions: x509.ExtensionType | x509.Extension, **options: Any) -> Issued:
     return issue(issuer, *extensions, **{"name": "ca", "hosts": (), "ca": True, **options})
 
 
-def version_1(issuer: Issued | None, name: str) -> Issued:
-    """Return a certificate of X.509 version 1, which neither cryptography nor a new OpenSSL writes."""
+def _wrap(tag: int, content: bytes) -> bytes:
+    size = len(content).to_bytes((len(content).bit_length() + 7) // 8, "big")
+    return bytes([tag] if len(content) < 128 else [tag, 128 + len(size)]) + size + content
 
-    def wrap(tag: int, content: bytes) -> bytes:
-        size = len(content).to_bytes((len(content).bit_length() + 7) // 8, "big")
-        return bytes([tag] if len(content) < 128 else [tag, 128 + len(size)]) + size + content
 
-    made = issue(issuer, name=name, hosts=())
-    signed = wrap(0x30, made.certificate.tbs_certificate_bytes.partition(bytes.fromhex("a003020102"))[2])
+def rewrite(made: Issued, issuer: Issued | None, old: bytes, new: bytes) -> Issued:
+    """Replace bytes in the fields of a certificate, and sign it again with a key of ECDSA."""
+    fields = _VERSION_3 + made.certificate.tbs_certificate_bytes.partition(_VERSION_3)[2]
+    assert old in fields
+    signed = _wrap(0x30, fields.replace(old, new))
     signature = (issuer or made).key.sign(signed, ec.ECDSA(hashes.SHA256()))
     ecdsa_with_sha256 = bytes.fromhex("300a06082a8648ce3d040302")
-    der = wrap(0x30, signed + ecdsa_with_sha256 + wrap(3, b"\0" + signature))
+    der = _wrap(0x30, signed + ecdsa_with_sha256 + _wrap(3, b"\0" + signature))
     return Issued(x509.load_der_x509_certificate(der), made.key)
+
+
+def version_1(issuer: Issued | None, name: str, **options: Any) -> Issued:
+    """Return a certificate of X.509 version 1, which neither cryptography nor a new OpenSSL writes."""
+    return rewrite(issue(issuer, name=name, hosts=(), **options), issuer, _VERSION_3, b"")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import textwrap
 from dataclasses import dataclass, field
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 
 import pytest
 from cryptography import x509
@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
 
 import dcos_etcd
-from connect.certificates import Issued, authority, issue, version_1
+from connect.certificates import Issued, authority, critical, issue, rewrite, version_1
 from connect.servers import serve
 
 SKIP = "--insecure-skip-tls-verify"
@@ -77,11 +77,156 @@ def client_with_chain():
     return Case(client=[issue(middle), middle])
 
 
+def three(root=(), middle=(), leaf=(), refusal=None, **options):
+    """A root, an intermediate and the server, each with these extensions. The options are those of the root."""
+    top = authority(None, *root, **options)
+    below = authority(top, *middle, name="middle")
+    return Case([issue(below, *leaf), below], [top], refusal=refusal)
+
+
+def raw(oid, value):
+    return x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), bytes.fromhex(value))
+
+
+def policies(*oids):
+    return x509.CertificatePolicies([x509.PolicyInformation(x509.ObjectIdentifier(oid), None) for oid in oids])
+
+
+def named(signer, *names, refusal=None):
+    listed = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1")), *names])
+    return signed(signer, listed, hosts=(), refusal=refusal)
+
+
+def too_deep():
+    first = authority(CA, x509.BasicConstraints(True, 0), name="first", ca=None)
+    second = authority(first, name="second")
+    return Case([issue(second), second, first], refusal="intermediate .* pathlen:0")
+
+
+def two_editions(forged):
+    """The server sends an intermediate that may not sign, and before it one that differs only in this."""
+    real = authority(CA, ONLY_SIGNATURES, name="middle")
+    old, new = ONLY_SIGNATURES.public_bytes(), ONLY_CERTIFICATES.public_bytes()
+    if not forged:
+        return Case([issue(real), real, rewrite(real, CA, old, new)])
+    changed = x509.load_der_x509_certificate(real.certificate.public_bytes(Encoding.DER).replace(old, new))
+    return Case([issue(real), Issued(changed, real.key), real], refusal="lacks keyCertSign")
+
+
+def renewed_self_signed():
+    old = issue(ca=True)
+    serial = old.certificate.serial_number.to_bytes(20, "big")[-8:]
+    return Case([rewrite(old, None, serial, bytes(8))], [old], refusal="same names and key")
+
+
+def older_than_1970():
+    root = authority()
+    start = root.certificate.not_valid_before_utc.strftime("%y%m%d%H%M%SZ").encode()
+    return signed(rewrite(root, None, start, b"500101000000Z"))
+
+
+def bad_string():
+    """The server also sends a certificate that is not needed, whose name is a VisibleString."""
+    root = authority(name="old")
+    return Case([issue(CA), rewrite(root, None, b"\x0c\x03old", b"\x1a\x03old")], refusal="type of string")
+
+
+POLICY, OTHER_POLICY, ANY_POLICY = policies("1.2.3"), policies("1.2.4"), policies("2.5.29.32.0")
+NEEDS_POLICY, NO_ANY_POLICY = x509.PolicyConstraints(0, None), x509.InhibitAnyPolicy(0)
+TO_OTHER_POLICY, TO_ANY_POLICY = (
+    raw("2.5.29.33", "300a300806022a0306022a04"),
+    raw("2.5.29.33", "300c300a06022a030604551d2000"),
+)
+UNKNOWN = critical(raw("1.2.3.4", "0500"))
+ONLY_SIGNATURES, ONLY_CERTIFICATES = raw("2.5.29.15", "03020780"), raw("2.5.29.15", "03020204")
+FOR_SERVERS, FOR_CLIENTS = purposes(Purpose.SERVER_AUTH), purposes(Purpose.CLIENT_AUTH)
+FOR_ALL = purposes(Purpose.ANY_EXTENDED_KEY_USAGE)
+DIRECTORY = x509.DirectoryName(x509.Name.from_rfc4514_string("CN=etcd"))
+ONLY_DIRECTORY = x509.NameConstraints([DIRECTORY], None)
+DIRECTORY_AND_NETWORK = x509.NameConstraints([DIRECTORY, x509.IPAddress(ip_network("10.0.0.0/8"))], None)
+NOT_LOOPBACK = x509.NameConstraints(None, [x509.IPAddress(ip_network("127.0.0.0/8"))])
+MAPPED = ("::ffff:127.0.0.1",)
+CONSTRAINTS = {
+    "root without CA flag, critical policy": lambda: three([critical(POLICY)], ca=False, refusal="lacks CA:TRUE"),
+    "root without basic constraints": lambda: three(ca=None, root=[POLICY], refusal="lacks CA:TRUE"),
+    "expired root, critical policy": lambda: three([critical(POLICY)], days=PAST, refusal="that signed .* expired"),
+    "expired root of version 1": lambda: signed(version_1(None, "ca", days=PAST), refusal="that signed .* expired"),
+    "root from 1950": older_than_1970,
+    "intermediate of version 1": lambda: chained(version_1(CA, "middle"), refusal="intermediate .* lacks CA:TRUE"),
+    "unknown extension, root": lambda: three([UNKNOWN], refusal="that signed .* 1.2.3.4 as critical"),
+    "unknown extension, intermediate": lambda: three(middle=[UNKNOWN], refusal="intermediate .* 1.2.3.4 as critical"),
+    "unknown extension, server": lambda: three(leaf=[UNKNOWN], refusal="server's certificate marks .* 1.2.3.4"),
+    "unknown extension, pinned": lambda: pinned(issue(None, UNKNOWN), "1.2.3.4 as critical"),
+    "unknown extension, not critical": lambda: three(*[[UNKNOWN.value]] * 3),
+    "critical key id": lambda: three([critical(x509.SubjectKeyIdentifier(b"a"))], refusal="2.5.29.14 as critical"),
+    "malformed extension, root": lambda: three(
+        [raw("2.5.29.32", "0500")], refusal="that signed .* 2.5.29.32 is invalid"
+    ),
+    "repeated policy": lambda: three(middle=[policies("1.2.3", "1.2.3")], refusal="2.5.29.32 is invalid"),
+    "malformed name": bad_string,
+    "pathlen 0, root": lambda: three([x509.BasicConstraints(True, 0)], ca=None, refusal="that signed .* pathlen:0"),
+    "pathlen 0, no intermediate": lambda: signed(authority(None, x509.BasicConstraints(True, 0), ca=None)),
+    "pathlen 1, root": lambda: three([x509.BasicConstraints(True, 1)], ca=None),
+    "pathlen 0, intermediate": too_deep,
+    "root for clients": lambda: three([FOR_CLIENTS], refusal="that signed .* lacks serverAuth"),
+    "intermediate for clients": lambda: three([], [FOR_CLIENTS], [FOR_SERVERS], "intermediate .* lacks serverAuth"),
+    "intermediate for any purpose": lambda: three([FOR_SERVERS], [FOR_ALL], [FOR_SERVERS]),
+    "root without keyCertSign": lambda: three([ONLY_SIGNATURES], refusal="that signed .* lacks keyCertSign"),
+    "intermediate without keyCertSign": lambda: three([], [ONLY_SIGNATURES], refusal="intermediate .* keyCertSign"),
+    "only keyCertSign": lambda: three(*[[critical(ONLY_CERTIFICATES)]] * 3),
+    "empty key usage": lambda: three([raw("2.5.29.15", "030100")]),
+    "second edition of an intermediate": lambda: two_editions(forged=False),
+    "forged edition of an intermediate": lambda: two_editions(forged=True),
+    "self-signed, renewed with its key": renewed_self_signed,
+    "critical policy, intermediate": lambda: three(middle=[critical(POLICY)]),
+    "critical inhibitAnyPolicy": lambda: three(middle=[critical(NO_ANY_POLICY)]),
+    "required policy": lambda: three([], [critical(NEEDS_POLICY), POLICY], [POLICY]),
+    "required policy, missing": lambda: three([], [NEEDS_POLICY, POLICY], refusal="no certificate policy"),
+    "required policy, another": lambda: three([], [NEEDS_POLICY, POLICY], [OTHER_POLICY], "no certificate policy"),
+    "required policy, later": lambda: three(middle=[x509.PolicyConstraints(2, None)]),
+    "required policy, by the root": lambda: three([NEEDS_POLICY]),
+    "required policy, by the server": lambda: three(leaf=[NEEDS_POLICY], refusal="no certificate policy"),
+    "required policy, any": lambda: three([], [NEEDS_POLICY, POLICY], [ANY_POLICY]),
+    "required policy, any inhibited": lambda: three([], [NEEDS_POLICY, POLICY, NO_ANY_POLICY], [ANY_POLICY], "policy"),
+    "mapped policy": lambda: three([], [NEEDS_POLICY, POLICY, TO_OTHER_POLICY], [OTHER_POLICY]),
+    "mapped policy, old name": lambda: three([], [NEEDS_POLICY, POLICY, TO_OTHER_POLICY], [POLICY], "policy"),
+    "mapped to any policy": lambda: three([], [POLICY, TO_ANY_POLICY], [POLICY], "policy"),
+    "directory constraint": lambda: three([ONLY_DIRECTORY], [ONLY_DIRECTORY]),
+    "directory constraint, critical": lambda: three([critical(ONLY_DIRECTORY)], refusal="2.5.29.30 as critical"),
+    "directory and another network": lambda: three(middle=[DIRECTORY_AND_NETWORK], refusal="not permitted"),
+    "excluded network": lambda: three([NOT_LOOPBACK], refusal="not permitted"),
+    "URI under constraints": lambda: named(only_for("127.0.0.0/8"), x509.UniformResourceIdentifier("spiffe://a/b")),
+    "URN under constraints": lambda: named(
+        only_for("127.0.0.0/8"), x509.UniformResourceIdentifier("urn:a"), refusal="URI without a DNS name"
+    ),
+    **{
+        f"URI {uri!r}": lambda uri=uri: named(CA, x509.UniformResourceIdentifier(uri))
+        for uri in ("https://u:p@a.example:8/%20?%#b", "https://[::1]:8", "urn:%", "a b/c:d", "//a", "file:///a")
+    },
+    **{
+        f"URI {uri!r}": lambda uri=uri: named(CA, x509.UniformResourceIdentifier(uri), refusal="2.5.29.17 is invalid")
+        for uri in (":a", "1a:b", "a://b:c", "a://b/%z", "a://b#%", "a://b{", "a://u{@b", "a://[::1", "a:\t", "a://%41")
+    },
+    **{
+        f"email {text}": lambda text=text, refusal=refusal: named(
+            only_for("127.0.0.0/8"), x509.RFC822Name._init_without_validation(text), refusal=refusal
+        )
+        for text, refusal in {
+            "a.b+c@example.org": None,
+            '"a b"@example.org': None,
+            "a..b@example.org": "malformed name",
+            "a b@example.org": "malformed name",
+        }.items()
+    },
+    "IPv4 as IPv6": lambda: signed(CA, hosts=MAPPED),
+    "IPv4 as IPv6, other network": lambda: signed(only_for("::/0"), hosts=MAPPED, refusal="not permitted"),
+}
 BY_KEY = {f"key {key}": lambda key=key: Case([issue(CA, key=key)], client=[issue(CLIENT_CA, key=key)]) for key in KEYS}
 HANDSHAKES = {
     **BY_KEY,
     "client of version 1": lambda: Case(client=[version_1(CLIENT_CA, "backup")]),
     "client with a chain": client_with_chain,
+    "critical policy": lambda: signed(CA, critical(POLICY)),
     "client of another CA": lambda: Case(client=[issue(CA)], refusal="--cert, --key"),
     "expired client": lambda: Case(client=[issue(CLIENT_CA, days=PAST)], refusal="--cert, --key"),
     "no client": lambda: Case(client=[], refusal="may require a client certificate"),
@@ -90,6 +235,7 @@ HANDSHAKES = {
 }
 CASES = {
     **HANDSHAKES,
+    **CONSTRAINTS,
     **{
         f"CA {key} {digest.name}": lambda key=key, digest=digest: signed(authority(key=key), digest=digest)
         for key in ("P-256", "P-384", "P-521", "RSA-2048")
@@ -111,7 +257,7 @@ CASES = {
     "intermediate": lambda: chained(authority(CA, name="middle")),
     "trusted intermediate": lambda: chained(authority(CA, name="middle"), trusted=None),
     "missing intermediate": lambda: chained(authority(CA, name="middle"), sent=False, refusal="not signed"),
-    "expired intermediate": lambda: chained(authority(CA, name="middle", days=PAST), refusal="expired"),
+    "expired intermediate": lambda: chained(authority(CA, name="middle", days=PAST), refusal="intermediate .* expired"),
     "intermediate that is no CA": lambda: chained(issue(CA, name="middle", ca=False), refusal="not permitted"),
     "expired": lambda: signed(CA, days=PAST, refusal="expired since"),
     "not valid yet": lambda: signed(CA, days=FUTURE, refusal="not valid before"),
@@ -184,7 +330,7 @@ def compare(server, case):
     assert re.search(case.refusal or "", done.stderr)
     assert ("certificates are not checked" in done.stderr) == (SKIP in flags)
     assert not re.search(r"Other\(|Error\(|alert|[a-z]Certificate|Certificate[A-Z]", done.stderr)
-    if "or this certificate" in done.stderr or "this certificate itself" in done.stderr:
+    if "or this certificate" in done.stderr or "certificate itself" in done.stderr:
         compare(server, pinned(case.server[0]))
 
 
@@ -196,6 +342,20 @@ def test_connects_where_etcdctl_does(server, kind):
 @pytest.mark.parametrize("kind", HANDSHAKES)
 def test_connects_with_tls_1_2_where_etcdctl_does(old_server, kind):
     compare(old_server, HANDSHAKES[kind]())
+
+
+@pytest.mark.parametrize(
+    ("kind", "advice"), [("expired", "renew it"), ("expired CA", "renew it"), ("expired client", "(--cert, --key)")]
+)
+def test_diagnostic_advises_the_cure_for_a_refused_certificate(server, kind, advice):
+    install(server.directory, CASES[kind]())
+    files = server.directory
+    tls = dcos_etcd.Tls(cacert=files / "cacert.pem", cert=files / "cert.pem", key=files / "client.key")
+
+    [finding] = dcos_etcd.diagnose(server.urls, tls=tls, dial_timeout=60, command_timeout=60).findings
+
+    assert advice in finding.advice
+    assert "--user" not in finding.advice
 
 
 def test_a_short_rsa_key_is_named(server):

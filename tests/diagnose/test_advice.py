@@ -18,7 +18,7 @@ import pytest
 
 from dcos_etcd.testing import CommandFailedError
 from support.advice_tester import AdviceTester, put_keys
-from support.diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands, list_core_finding_ids
+from support.diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands, list_core_finding_ids, remove_wal
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import find_etcd
 from support.faulty_servers import InterceptingProxy, put_proxies_between_members
@@ -87,6 +87,16 @@ def restore_after_the_other_member_lost_its_data(tester: AdviceTester) -> None:
         tester.back_up_and_restore(tester.wait_for_advice("quorum-lost", "dcos-etcdctl backup"))
 
         assert connect(cluster).read_revision() == int(revision) + 1_000_000_000
+
+
+@follows_advice_of("requests-time-out")
+def restore_after_the_wal_was_removed(tester: AdviceTester) -> None:
+    cluster = tester.start_single_member(binaries=find_etcd("3.5"))
+    remove_wal(cluster)
+
+    tester.back_up_and_restore(tester.wait_for_advice("requests-time-out", "dcos-etcdctl backup"))
+
+    connect(cluster).put(b"/new", b"")
 
 
 # Access and network

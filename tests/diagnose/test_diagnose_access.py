@@ -12,7 +12,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding
+from support.diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding, remove_wal
 from support.etcd_flags import QUICK_START
 from support.etcd_releases import LINES, each_line, find_etcd
 from support.gateway import wait_until_writes_are_applied
@@ -68,6 +68,23 @@ def test_lost_quorum_is_not_reported_as_access_denied(etcd_cluster: ClusterFacto
         )
 
     diagnose_until(cluster, is_lost_quorum_reported, command_timeout=1)
+
+
+@pytest.mark.damages
+@pytest.mark.parametrize(("release_line", "auth"), [("3.4", None), ("3.5", ROOT)])
+def test_writes_that_time_out_are_not_reported_as_a_missing_role(
+    etcd_cluster: ClusterFactory, release_line: str, auth: tuple[str, str] | None
+) -> None:
+    cluster = etcd_cluster(1, release_line, auth=auth, extra_args=[FAST_PASSWORDS])
+    cluster.start()
+    remove_wal(cluster)
+
+    found = diagnose_until(
+        cluster, lambda found: ("critical", "requests-time-out") in finding_ids(found), command_timeout=1
+    )
+
+    assert "no write is applied" in get_finding(found, "requests-time-out").message
+    assert not any("role root" in finding.advice for finding in found.findings)
 
 
 @each_secured_line

@@ -66,7 +66,7 @@ def test_without_live_values_only_the_configuration_is_a_proof(scene: Scene) -> 
     own = scene.provider("secrets")
     other_secret = {"aescbc": {"keys": [{"name": "key1", "secret": "A" * 43 + "="}]}}
 
-    assert "has no live value" in scene.plan(SECRET).refusals[0].message
+    assert "has no live value" in warnings_of(scene.plan(SECRET))
     for rules in ([("secrets", [other_secret, own])], [("*.", [own])], [("*.*", [own])]):
         assert warnings_of(scene.plan(SECRET, encryption_config=scene.config(*rules))) == ""
     for rules in (
@@ -76,6 +76,41 @@ def test_without_live_values_only_the_configuration_is_a_proof(scene: Scene) -> 
         [("secrets", [IDENTITY]), ("*.*", [own])],
     ):
         assert refused(scene.plan(SECRET, encryption_config=scene.config(*rules))) == {"encryption": [SECRET]}
+
+
+def test_secrets_come_back_after_all_were_deleted_unless_the_cluster_is_another_one(scene: Scene) -> None:
+    scene.delete(SECRETS)
+    assert scene.run(scene.stored.backup, "--prefix", SECRETS, "--yes").returncode == 0
+    assert scene.read(SECRET) == scene.values[SECRET]
+
+    scene.delete(SECRETS)
+    scene.put("/registry/namespaces/kube-system", scene.edit("Namespace", "kube-system", None, metadata={"uid": "2"}))
+    assert "it comes from another cluster" in scene.plan(SECRET).refusals[0].message
+
+
+def test_a_copy_into_an_etcd_without_a_cluster_gets_only_warnings(scene: Scene) -> None:
+    scene.delete("/registry/")
+
+    for prefix in (SECRETS, "/registry/configmaps/", ""):
+        copied = scene.run(scene.stored.backup, "--prefix", prefix, "--yes")
+        assert copied.returncode == 0, copied.stderr
+        assert not prefix or "warning: this etcd has no Kubernetes cluster" in copied.stderr
+    assert {key: scene.read(key) for key in scene.values} == scene.values
+
+    scene.delete("/registry/namespaces/", SECRET)
+    assert refused(scene.plan(SECRET)) == {"no-namespace": [SECRET]}
+
+
+@pytest.mark.parametrize(
+    ("provider", "content"), [(b"aescbc", b"1:" * 8 + bytes(32)), (b"kms", b"\x00\x03a:bdata")], ids=["aescbc", "kms"]
+)
+def test_the_name_of_a_key_can_have_a_colon(scene: Scene, provider: bytes, content: bytes) -> None:
+    scene.delete(SECRETS)
+    scene.put("/registry/secrets/shop/other", b"k8s:enc:%s:v1:a:c:%s" % (provider, content))
+
+    [refusal] = scene.plan(SECRET, old={SECRET: b"k8s:enc:%s:v1:a:b:%s" % (provider, content)}).refusals
+
+    assert 'key "a:b", which no live value uses' in refusal.message
 
 
 def test_the_configuration_shows_that_an_encrypted_object_is_being_deleted(scene: Scene) -> None:

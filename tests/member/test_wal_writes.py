@@ -15,12 +15,13 @@ from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._recovery.export import export_member
 from dcos_etcd.testing import Cluster
 from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import each_line
+from support.etcd_releases import each_line, oldest_and_newest
 from support.file_trees import read_tree
 from support.gateway import (
     Gateway,
     GatewayError,
     connect,
+    delete_op,
     encode_base64,
     hash_members,
     open_connection,
@@ -285,6 +286,19 @@ def test_a_write_that_releases_judge_differently_is_refused(etcd_cluster):
         export(crash(cluster, database))
 
 
+@oldest_and_newest
+def test_a_range_without_keys_is_not_permitted_on_a_guess(etcd_cluster):
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    add_users(cluster)
+    database = copy_database(cluster)
+    with suppress(GatewayError):
+        log_in(cluster, "writer").transact([put_op(b"/d/1", b""), delete_op(b"/d/5", b"/a")])
+
+    with pytest.raises(dcos_etcd.SnapshotError, match="some etcd releases or members accept"):
+        export(crash(cluster, database))
+
+
 @pytest.fixture
 def crashed(etcd_cluster):
     """A member whose WAL has three puts that its database lacks."""
@@ -310,6 +324,17 @@ def test_damage_that_etcd_repairs_is_accepted(crashed):
 
 
 @pytest.mark.damages
+def test_a_damaged_record_costs_the_writes_from_it_on(crashed):
+    segment = WalSegment(crashed.data_dir)
+    segment.zero_sector(segment.find_large_frames()[1])
+
+    result, data = export(crashed)
+
+    assert (list(data.keys), result.wal_writes) == ([b"0"], 1)
+    assert re.search(r"Unreadable entries: at least 1\. Whole writes .*: 1\.", "\n".join(result.warnings))
+
+
+@pytest.mark.damages
 def test_other_damage_is_refused(crashed):
     def check(cause):
         with pytest.raises(dcos_etcd.SnapshotError, match=cause) as raised:
@@ -322,11 +347,10 @@ def test_other_damage_is_refused(crashed):
     received.unlink()
 
     segment = WalSegment(crashed.data_dir)
-    segment.zero_sector(segment.find_large_frames()[0])
-    [advised] = re.findall(r"recover (\S+) --skip-hash-check", check(r"it is damaged .* Use another member"))
-    assert dcos_etcd.verify(advised, skip_hash_check=True).status.total_key == 0
     segment.zero_frames_from(3)
-    check("it ends at entry 0, but the database has entry")
+    message = check("it ends at entry 0, but the database has entry.* Use another member")
+    [advised] = re.findall(r"recover (\S+) --skip-hash-check", message)
+    assert dcos_etcd.verify(advised, skip_hash_check=True).status.total_key == 0
     crashed.wal_dir.rename(crashed.data_dir / "moved")
     check("it is missing")
 

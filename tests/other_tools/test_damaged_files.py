@@ -226,7 +226,8 @@ def test_names_a_changed_entry_of_an_archive(files, path, change):
     assert re.match("new in .* may contain another snapshot", warning)
 
 
-def test_readers_warn_about_a_second_snapshot_after_the_first(files, path):
-    path.write_bytes(files["db"] * 2)
+@pytest.mark.parametrize("last_hash", [b"\x01\xfe" * 16, b"a\xfe" * 16], ids=["binary", "like text"])
+def test_readers_warn_about_a_second_snapshot_after_the_first(files, path, last_hash):
+    path.write_bytes(files["db"] + files["db"][:-64] + bytes(32) + last_hash)
     with dcos_etcd.open(path) as snapshot:
         assert "data was appended" in snapshot.warnings[0]

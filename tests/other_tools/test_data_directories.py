@@ -1,6 +1,7 @@
 """Tests that a data directory, or an archive of one, is read with the writes of its WAL, or says what is missing."""
 
 import re
+import shlex
 import shutil
 import subprocess
 from dataclasses import dataclass
@@ -131,20 +132,20 @@ def test_warns_about_a_missing_wal(form, data_dir):
 
 
 @both_forms
-def test_warns_about_a_damaged_wal(form, data_dir):
+def test_warns_about_damage_before_the_position_of_the_database(form, data_dir):
     [segment] = data_dir.glob("member/wal/*.wal")
     with segment.open("r+b") as file:
         file.seek(file.read(1 << 20).index(b"/old"))
         file.write(b"/odd")
     revision, warnings = read(form(data_dir))
-    assert (revision, "the WAL can't be added: it is damaged" in warnings) == (2, True)
+    assert (revision, "the WAL is damaged" in warnings) == (5, True)
 
 
 @both_forms
 def test_names_a_newer_database_from_the_leader(form, crashed, data_dir):
     (data_dir / "member/snap/0000000000001000.snap.db").write_bytes(crashed.newest_database)
     revision, warnings = read(form(data_dir))
-    [newer] = re.findall(r"out of date.* pass '(\S+)'", warnings)
+    [newer] = shlex.split(re.findall(r"out of date.* pass (\S+)", warnings)[0])
     assert (revision, read(newer)[0]) == (2, 5)
 
 

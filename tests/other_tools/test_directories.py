@@ -410,6 +410,58 @@ def test_the_clock_after_a_year_is_not_read_as_its_day(sample, tmp_path, form):
     assert "chosen by its modification time" in warning
 
 
+@pytest.mark.parametrize(
+    "form",
+    [
+        "etcd-snapshot-instance-{node:%Y%m%d-%H%M}-{unix}",
+        "nightly-instance-{node:%Y%m%d-%H%M}-{unix}",
+        "etcd-{node:%Y%m%d}-{time:%FT%TZ}.db",
+        "etcd-{node:%Y%m%d}-{time:%F}.db",
+        "etcd-{node:%F}-{time:%F}.db",
+        "etcd-{time:%Y%m%dT%H%MZ}-instance-{node:%Y%m%d-%H%M}.db",
+        "etcd-{time:%FT%TZ}-3900000000.db",
+        "{time:%F}/etcd-{node:%Y%m%d}.db",
+        "{time:%FT%TZ}/etcd-instance-{node:%Y%m%d-%H%M}.db",
+    ],
+)
+def test_a_date_in_the_name_of_a_node_is_not_the_time(form, sample, tmp_path):
+    nodes = [datetime(year, 1, 15, 9, 30, tzinfo=timezone.utc) for year in (2025, 2024, 2024)]
+    for node, time, snapshot in zip(nodes, TIMES, sample.snapshots, strict=True):
+        write_files(tmp_path, {form.format(node=node, time=time, unix=f"{time.timestamp():.0f}"): snapshot})
+
+    listed = Repository(tmp_path).list().snapshots
+
+    assert all(abs(backup.created_at - time) < 18 * HOUR for backup, time in zip(listed, TIMES, strict=True))
+    assert get(tmp_path) == ("7", "")
+    assert get(tmp_path, "--at", (TIMES[1] + 6 * HOUR).isoformat())[0] == "5"
+
+
+def test_copies_of_a_folder_keep_the_times_in_their_names(sample, tmp_path):
+    for day, count in (("2026-01-03", 2), ("2026-01-09", 3)):
+        for time, snapshot in zip(TIMES[:count], sample.snapshots, strict=False):
+            write_files(tmp_path / day, cron(time, snapshot))
+
+    assert {backup.created_at for backup in Repository(tmp_path).list().snapshots} == set(TIMES)
+
+
+@pytest.mark.parametrize("form", ["prod-{}-{:%FT%TZ}.snap", "etcd-{}-{:%FT%TZ}.db"])
+def test_a_date_in_the_name_tells_clusters_apart(form, sample, tmp_path):
+    files = {"2024-01-15": sample.snapshots[0], "2025-01-15": sample.stranger}
+    write_files(tmp_path, {form.format(day, TIMES[0]): snapshot for day, snapshot in files.items()})
+
+    assert "more than one cluster" in fail("keys", tmp_path)
+
+
+@pytest.mark.parametrize("path", [".", "etcd", "etcd/member"])
+def test_names_the_missing_database_of_a_data_directory(path, tmp_path):
+    write_files(tmp_path, {"etcd/member/wal/0.wal": b"log", "etcd/member/snap/2-2.snap": b"raft"})
+
+    for command in (["verify"], ["restore", "--skip-hash-check", "--data-dir", tmp_path / "new"]):
+        error = fail(*command, tmp_path / path)
+        assert "etcd/member/snap/db is missing" in error
+        assert "the data directory of another member, or a backup" in error
+
+
 def test_finds_the_backups_of_a_job_that_has_written_only_errors_since(sample, tmp_path):
     good, *_ = fill(tmp_path, cron, sample)
     write_files(tmp_path, {f"etcd-202602{day:02}-0304.db": b"Error: context deadline exceeded" for day in range(1, 6)})

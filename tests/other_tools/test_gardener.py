@@ -16,6 +16,7 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd_flags import QUICK_START
+from support.faulty_servers import FaultyHttpProxy
 from support.gardener import History, time_of
 from support.gateway import connect, delete_op, put_op
 from support.recording import write_randomly
@@ -27,10 +28,16 @@ BIG_LEASE = 2**63 - 25
 
 @dataclass
 class Histories:
-    """A cluster with the revisions up to 40, and one that was restored from its revision 20 and has reached 30."""
+    """A cluster with the revisions up to 40, and one that was restored from its revision 20 and has reached 30.
+
+    `emptied` is the first cluster after a start without its data, up to revision 6. `built` has revision 20 of the
+    first cluster as Gardener's compaction writes it: from a temporary member, without history and leases.
+    """
 
     first: History
     restored: History
+    emptied: History
+    built: History
 
 
 @pytest.fixture(scope="module")
@@ -58,7 +65,20 @@ def histories(tmp_path_factory):
         for number in range(10):
             connect(cluster).put(b"/counter" if number else b"/new", b"restored")
         restored.read_events(21)
-    return Histories(first, restored)
+        cluster.remove_data()
+        cluster.start()
+        emptied = History(cluster, directory / "emptied", delay=1000)
+        for number in range(5):
+            emptied.take_snapshot()
+            connect(cluster).put(b"/empty", b"%d" % number)
+        emptied.read_events(2)
+    cluster = Cluster(1, extra_args=QUICK_START)
+    dcos_etcd.restore(first.snapshots[20], drop_leases=True, **cluster.members[0].restore_arguments)
+    with cluster:
+        cluster.etcdctl("compact", "--physical", "20")
+        built = History(cluster, directory / "built")
+        built.take_snapshot()
+    return Histories(first, restored, emptied, built)
 
 
 @pytest.fixture
@@ -284,6 +304,8 @@ def test_the_changes_before_a_full_can_be_missing(history, tmp_path):
         read(tmp_path, at=time_of(23))
     assert [gap.revisions for gap in dcos_etcd.Repository(tmp_path).list().gaps] == [(21, 26)]
     assert "before a Full file" in call_main("list", tmp_path).stdout
+    hole = re.search(r"21-26 .* no Incr file just before a Full file.* pass (\S+)", call_main("log", tmp_path).stderr)
+    assert dcos_etcd.log(hole[1]).groups[-1].last_revision == 26
     assert list_alarms(tmp_path) == []
 
 
@@ -298,21 +320,122 @@ def test_an_older_full_replaces_a_damaged_one(history, store):
     assert damaged.name in warning
 
 
-def test_a_full_can_be_built_from_older_files(history, tmp_path):
-    """Gardener's compaction writes such a file later, and without the leases of the `Incr` files."""
-    cluster = Cluster(1, extra_args=QUICK_START)
-    dcos_etcd.restore(history.snapshots[20], drop_leases=True, **cluster.members[0].restore_arguments)
-    with cluster:
-        connect(cluster).compact(20)
-        built = History(cluster, tmp_path / "built")
-        built.take_snapshot()
-    built.write_full(tmp_path / "store", 20, written=time_of(35))
-    history.write(tmp_path / "store", (11, 20), (21, 30), (31, 40))
+def list_versions(keys):
+    return {key: (entry.value, entry.mod_revision) for key, entry in keys.items()}
 
-    keys, _ = read(tmp_path / "store")
 
-    assert [entry.mod_revision for entry in keys.values()] == [one.mod_revision for one in history.keys[40].values()]
-    assert list_alarms(tmp_path / "store") == []
+@pytest.mark.parametrize("written", [35, 45, 400])
+@pytest.mark.parametrize(
+    ("files", "revision"),
+    [
+        ([10, (11, 20), (21, 30), (31, 40)], 40),
+        ([(11, 20), (21, 30), (31, 40)], 40),
+        ([(21, 30), (31, 40)], 40),
+        ([10, (11, 20), 26], 26),
+        ([10, 26], 26),
+        ([10, 26, (27, 40)], 40),
+    ],
+)
+def test_a_full_can_be_built_from_older_files(files, revision, written, histories, tmp_path):
+    histories.built.write_full(tmp_path, 20, written=time_of(written))
+    histories.first.write(tmp_path, *files)
+    expected = list_versions(histories.first.keys[revision])
+
+    for moment in ({}, {"revision": "latest"}, {"revision": revision}):
+        keys, warnings = read(tmp_path, **moment)
+        assert (list_versions(keys), warnings) == (expected, ())
+    for at in (time_of(max(written, 41)), time_of(500)):
+        assert list_versions(read(tmp_path, at=at)[0]) == expected
+    assert list_alarms(tmp_path) == []
+
+
+def test_check_and_drill_take_the_highest_full(histories, tmp_path):
+    histories.first.write(tmp_path, 10, 26)
+    histories.built.write_full(tmp_path, 20, written=time_of(45))
+
+    assert dcos_etcd.Repository(tmp_path).drill(members=1).revision == 26
+    assert dcos_etcd.verify(tmp_path).status.revision == 26
+
+    damaged = find(tmp_path, "Full-00000000-00000026-*")
+    damaged.write_bytes(damaged.read_bytes()[:-100])
+    assert list_alarms(tmp_path) == ["backup-not-restorable"]
+    with pytest.raises(dcos_etcd.EtcdError, match=r"pass \S+Full-00000000-00000020-"):
+        dcos_etcd.restore(tmp_path, data_dir=tmp_path / "new")
+
+
+def follow(advice, store):
+    """Returns the keys that the advice in a warning gives."""
+    if flags := re.match(r"pass --revision (\d+) --at (\S+Z)", advice):
+        return read(store, revision=int(flags[1]), at=flags[2])[0]
+    return read(advice.split()[1])[0]
+
+
+@pytest.mark.parametrize(("old", "highest"), [([10, (11, 20), (21, 40)], 40), ([10, 26], 26)])
+@pytest.mark.parametrize(
+    ("new", "newest"), [([1], 1), ([3], 3), ([1, 4], 4), ([1, (2, 6)], 6), ([2, (3, 4), 4, (5, 6)], 6)]
+)
+def test_a_cluster_that_has_lost_its_data_gives_its_highest_revision(old, highest, new, newest, histories, tmp_path):
+    histories.first.write(tmp_path, *old)
+    histories.emptied.write(tmp_path, *new)
+
+    for moment in ({}, {"revision": "latest"}):
+        keys, [warning] = read(tmp_path, **moment)
+        assert keys == histories.first.keys[highest]
+        assert f"gone back from revision {highest} to {new[0]} " in warning
+    assert follow(warning.partition("For the old data, ")[2], tmp_path) == histories.first.keys[highest]
+    assert follow(warning.partition("For the new data, ")[2], tmp_path) == histories.emptied.keys[newest]
+    assert list_alarms(tmp_path) == ["cluster-reset"]
+    assert "gone back" not in str(read(tmp_path, at=time_of(45))[1])
+    assert any("gone back" in warning for warning in read(tmp_path, at=time_of(500))[1])
+
+
+def test_all_commands_report_a_reset_until_it_is_undone(histories, tmp_path):
+    store = tmp_path / "store"
+    histories.first.write(store, 10, (11, 26))
+    histories.emptied.write(store, 1, (2, 6))
+
+    drill = dcos_etcd.Repository(store).drill(members=1)
+    assert (drill.revision, str(drill.warnings).count("gone back")) == (26, 1)
+    for command in (["restore", "--data-dir", tmp_path / "new"], ["verify"], ["status"], ["list"], ["log"]):
+        done = call_main(*command, store)
+        assert (done.returncode, (done.stdout + done.stderr).count("gone back")) == (0, 1), command
+
+    histories.first.write_full(store, 26, written=time_of(200))
+    assert read(store) == (histories.first.keys[26], ())
+    assert list_alarms(store) == []
+
+
+def test_a_full_with_other_changes_is_a_reset(histories, tmp_path):
+    histories.first.write(tmp_path, (2, 40))
+    histories.emptied.write_full(tmp_path, 1, written=time_of(1))
+    histories.emptied.write(tmp_path, 5)
+
+    keys, [warning] = read(tmp_path)
+
+    assert keys == histories.first.keys[40]
+    assert "gone back from revision 40 to 5 " in warning
+    assert list_alarms(tmp_path) == ["cluster-reset"]
+
+
+@pytest.mark.parametrize("object_store_server", ["moto_as_google_storage"], indirect=True)
+@pytest.mark.parametrize(("excluded", "revision"), [("Incr-00000031", 30), ("Full-00000000-00000026", 40)])
+def test_excluded_files_are_left_out(excluded, revision, history, store, object_store, monkeypatch):
+    history.write(store / "v2", 26)
+    for file in store.glob("v2/*"):
+        metadata = {"x-etcd-snapshot-exclude": str(file.name.startswith(excluded)).lower()}
+        object_store.connect().upload_file(str(file), "backups", f"{excluded}/v2/{file.name}", {"Metadata": metadata})
+    url = f"{object_store.url}/{excluded}/"
+
+    with FaultyHttpProxy(object_store.endpoint, lambda _: "google metadata") as proxy:
+        monkeypatch.setenv("GOOGLE_BASE_URL", proxy.url)
+        keys, [warning] = read(url)
+        listed = dcos_etcd.Repository(url).list()
+        named = read(f"{url}v2/{find(store, 'Full-00000000-00000026-*').name}")[1]
+
+    assert keys == history.keys[revision]
+    assert re.match(f"v2/{excluded}.* is left out, because it is excluded", warning)
+    assert not any(excluded in backup.name for backup in listed.snapshots)
+    assert ("this file is excluded" in named[0]) == excluded.startswith("Full")
 
 
 def test_revisions_repeat_after_a_restore(histories, store):
@@ -334,13 +457,14 @@ def test_revisions_repeat_after_a_restore(histories, store):
         read(store)
 
 
-def test_a_restore_without_later_changes_gives_its_full(histories, store):
+def test_a_restore_without_later_changes_is_named(histories, store):
     histories.restored.write_full(store / "v2", 20, written=time_of(45))
 
     for moment in ({}, {"at": time_of(50)}):
         keys, warnings = read(store, **moment)
-        assert keys == histories.restored.keys[20]
-        assert "recorded up to revision 40" in warnings[0]
+        assert keys == histories.first.keys[40]
+        assert follow(warnings[-1].partition("restored in between, ")[2], store) == histories.restored.keys[20]
+    assert list_alarms(store) == []
 
 
 def test_a_newer_file_of_another_history_gets_a_warning(histories, store):

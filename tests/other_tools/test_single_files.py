@@ -232,6 +232,25 @@ def test_the_snapshot_before_the_end_of_a_truncated_tar_can_be_chosen(sample, tm
     assert read_format(choice, sample) == ("tar.gz", "s")
 
 
+def test_names_the_flag_for_a_wrong_hash_only_if_it_helps(sample, tmp_path):
+    changed = write(tmp_path, sample.content.replace(b"value", b"vaLue"))
+    restore = ("restore", changed, "--data-dir", tmp_path / "data")
+
+    assert "'restore --skip-hash-check'" in call_main("verify", changed).stdout
+    assert "'restore --skip-hash-check'" in call_main(*restore).stderr
+    assert call_main(*restore, "--skip-hash-check").returncode == 0
+    without_pages = write(tmp_path, sample.content[:8192].ljust(len(sample.content), b"\1"))
+    assert "--skip-hash-check" not in call_main("verify", without_pages).stdout
+
+
+def test_a_snap_file_of_raft_points_to_the_database(sample, tmp_path):
+    dcos_etcd.restore(sample.path, data_dir=tmp_path / "data")
+    [snap] = (tmp_path / "data/member/snap").glob("*.snap")
+
+    assert "they are in member/snap/db" in call_main("verify", snap).stderr
+    assert call_main("verify", tmp_path / "data", "--skip-hash-check").returncode == 0
+
+
 def test_a_changed_byte_in_a_plain_tar_is_found_by_every_reader(sample, tmp_path):
     path = write(tmp_path, pack_tar({"s": sample.content.replace(b"value", b"vaLue")}))
     for command in ("verify", "status", "keys"):

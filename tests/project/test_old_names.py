@@ -210,3 +210,16 @@ def test_only_the_upgrade_page_shows_old_names():
     texts["completion"] = call_main("completion", "bash").stdout
     pattern = rf"(?<![\w-])({'|'.join(distinct)})\b"
     assert {name: found for name, text in texts.items() if (found := re.findall(pattern, text))} == {}
+
+
+def test_tls_can_be_a_subclass_or_any_object_with_its_attributes():
+    class OwnTls(dcos_etcd.Tls):
+        def __init__(self, files):
+            super().__init__(**files)
+
+    with Cluster(1, tls=True, extra_args=QUICK_START) as cluster:
+        files = {name: getattr(cluster.access["tls"], name) for name in ("cacert", "cert", "key", "server_name")}
+        for tls in (OwnTls(files), SimpleNamespace(**files)):
+            assert len(dcos_etcd.member_list(**cluster.access | {"tls": tls}).members) == 1
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match="dict is not a dcos_etcd"):
+            dcos_etcd.member_list(**cluster.access | {"tls": files})

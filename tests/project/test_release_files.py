@@ -1,6 +1,8 @@
 """Tests that the files which the releases wrote still open, with all keys. `tools/release_files.py` has made them."""
 
+import dataclasses
 import hashlib
+import inspect
 import json
 import shutil
 from pathlib import Path
@@ -8,16 +10,21 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from dcos_etcd._output.formats import to_json_value
+from dcos_etcd._recovery import journal, wire
+from dcos_etcd._recovery.agent import Agent
+from dcos_etcd._recovery.survey import Status, Survey
 from dcos_etcd.testing import Cluster
 from support.etcd_flags import QUICK_START
 from support.gateway import connect
 
 RELEASES = Path(__file__).parent / "releases"
-FORMATS = {"c5b336fce0": 1, "205dcd449a": 2}
+FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2}
 """The archive format of each release."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
 REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
+JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
 
@@ -53,6 +60,7 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
+    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a"}
     assert sum(path.stat().st_size for path in RELEASES.rglob("*") if path.is_file()) <= 100_000 * len(FORMATS)
 
 
@@ -92,3 +100,57 @@ def test_lists_reads_and_restores_a_repository(path, tmp_path):
         with repository.open(revision=revision, identity=identity) as snapshot:
             assert describe(snapshot.values()) == keys
     assert serve(repository.path, revision=max(expected), identity=identity) == (expected[max(expected)], ["alice"])
+
+
+def keep_fields(value, model):
+    """Returns JSON without the fields that `model` lacks, because a later release may add some."""
+    if isinstance(model, dict):
+        return {name: keep_fields(value[name], field) for name, field in model.items()}
+    if isinstance(model, list):
+        return [keep_fields(*pair) for pair in zip(value, model, strict=True)]
+    return value
+
+
+@pytest.mark.parametrize("path", JOURNALS, ids=name_of)
+def test_reads_every_field_of_a_recovery_journal(path, monkeypatch):
+    monkeypatch.setattr(journal, "PATH", path)
+    _, kind, state = path.stem.split("-")
+    stored = json.loads(path.read_text())
+
+    found = journal.read_journal()
+
+    assert (found.setup.kind, found.state, found.is_finished) == (kind, state, state != "switching")
+    assert found.side_dir == Path(stored["setup"]["data_dir"], f"recovery-{stored['recovery']['id']}")
+    assert keep_fields(json.loads(json.dumps(to_json_value(found))), stored) == stored
+
+
+@pytest.mark.parametrize("path", sorted(RELEASES.glob("*/agent.json")), ids=name_of)
+def test_the_agent_accepts_the_calls_of_a_released_coordinator(path):
+    released = json.loads(path.read_text())
+
+    assert released["protocol"] == wire.PROTOCOL
+    for call, arguments in released["calls"].items():
+        inspect.signature(getattr(Agent, f"on_{call}")).bind(None, **dict.fromkeys(arguments))
+
+
+def test_answers_of_a_released_agent_have_all_required_fields():
+    def list_required(model):
+        return {field.name for field in dataclasses.fields(model) if field.default is dataclasses.MISSING}
+
+    assert list_required(Survey) == {
+        *(
+            "setup",
+            "journal",
+            "status",
+            "is_started",
+            "member_id",
+            "cluster_id",
+            "members",
+            "applied_index",
+            "revision",
+        ),
+        *("seen_revision", "free_space", "inode", "side_inode", "side_revision", "has_side_dir", "unstarted"),
+    }
+    assert list_required(Status) == {
+        *("answers", "cluster_id", "member_id", "leader", "revision", "has_quorum", "denied", "error")
+    }

@@ -1,10 +1,12 @@
-"""Tests that a recorder fails if it can't show at its stop that all changes are saved."""
+"""Tests that a recorder fails at its stop if the cluster may have changes that are not saved."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import signal
 import socket
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
@@ -41,21 +43,61 @@ def test_command_fails_after_a_lost_login(scratch: Path) -> None:
     assert "start 'record' again" in hint
 
 
-def test_background_recorder_fails_if_the_cluster_is_down(scratch: Path) -> None:
+@pytest.mark.parametrize(("size", "killed"), [(1, 1), (3, 3), (3, 2)])
+def test_background_recorder_only_warns_if_the_cluster_is_down(
+    scratch: Path, caplog: pytest.LogCaptureFixture, size: int, killed: int
+) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
-    with Cluster(1, extra_args=QUICK_START) as cluster:
+    with Cluster(size, extra_args=QUICK_START) as cluster:
+        access = cluster.access | {"endpoints": cluster.endpoints[:1]}
+        with repository.record_in_background(max_delay=0.01, **access):
+            revision = connect(cluster).put(b"key", b"value")
+            wait_until(lambda: repository.list().spans)
+            for member in cluster.members[:killed]:
+                member.kill()
+            if killed < size:
+                wait_until(lambda: "leader" not in connect(cluster).call("maintenance/status", {}))
 
-        def record_until_cluster_is_down() -> None:
-            with repository.record_in_background(max_delay=0.01, **cluster.access):
+    assert "the cluster is down" in caplog.text
+    assert f"the recording ends at revision {revision}," in caplog.text
+    with repository.open(revision="latest") as snapshot:
+        assert snapshot["key"].value == b"value"
+
+
+def test_background_recorder_fails_if_the_cluster_goes_on_without_its_endpoint(scratch: Path) -> None:
+    repository = dcos_etcd.Repository(scratch / "backups")
+    with Cluster(3) as cluster:
+
+        def record_until_endpoint_is_down() -> None:
+            with repository.record_in_background(
+                max_delay=0.01, **cluster.access | {"endpoints": cluster.endpoints[0]}
+            ):
                 connect(cluster).put(b"key", b"value")
                 wait_until(lambda: repository.list().spans)
                 cluster.members[0].kill()
+                # A write that is passed on to the dead leader times out.
+                cluster.leader()
+                cluster.etcdctl("put", "key", "not saved")
 
         with pytest.raises(UnsavedChangesError, match="the newest revision of the cluster could not be read") as raised:
-            record_until_cluster_is_down()
+            record_until_endpoint_is_down()
 
     with repository.open(revision=raised.value.saved_revision) as snapshot:
         assert snapshot["key"].value == b"value"
+
+
+def test_a_clean_stop_updates_the_status(scratch: Path) -> None:
+    repository = dcos_etcd.Repository(scratch / "backups")
+    status = scratch / "backups/changes/recording-status.json"
+    with Cluster(1, extra_args=QUICK_START) as cluster, repository.record_in_background(**cluster.access):
+        wait_until(status.exists)
+        first = repository.list().changes_saved_until
+        revision = connect(cluster).put(b"key", b"value")
+        wait_until(lambda: datetime.now(timezone.utc) > first + timedelta(seconds=2))
+        before_stop = datetime.now(timezone.utc).replace(microsecond=0)
+
+    assert repository.list().changes_saved_until >= before_stop
+    assert json.loads(status.read_text())["last_revision"] == revision
 
 
 def test_ctrl_c_during_the_first_backup_is_a_failure(scratch: Path, etcd_state: Cluster) -> None:

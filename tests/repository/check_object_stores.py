@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+import dcos_etcd
+from dcos_etcd.testing import make_snapshot
 from support.command_line import run_and_get_error_line
-from support.object_stores import PROGRAMS, ObjectStore
+from support.object_stores import BUCKET, PROGRAMS, ObjectStore
 
 with_signature_checks = pytest.mark.parametrize("object_store_server", ["minio", "azurite"], indirect=True)
 
@@ -28,3 +30,17 @@ def test_explains_a_wrong_clock(object_store: ObjectStore) -> None:
     error = run_and_get_error_line("backup", f"{object_store.url}/x.tar.zst", **wrong_clock)
 
     assert "the clocks of this machine and of the store differ too much" in error
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("object_store_server", ["azurite"], indirect=True)
+def test_leaves_out_what_a_blob_tag_excludes_from_gardener(object_store, tmp_path) -> None:
+    tags = [{}, {"tags": "a=true&x-etcd-snapshot-exclude=false"}, {"tags": "a=b&x-etcd-snapshot-exclude=true"}]
+    for number, headers in enumerate(tags):
+        make_snapshot(tmp_path / f"{number}.db", {"key": str(number)})
+        path, content = f"{BUCKET}/shoot/v2/Full-0-{number + 1}-170000000{number}", tmp_path / f"{number}.db"
+        object_store.put(path, content=content.read_bytes(), **{"blob-type": "BlockBlob"}, **headers)
+
+    with dcos_etcd.open(f"{object_store.url}/shoot/") as snapshot:
+        assert [entry.value for _, entry in snapshot.items()] == [b"1"]
+        assert any("v2/Full-0-3-1700000002 is left out" in warning for warning in snapshot.warnings)

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import base64
 import json
-import logging
 import re
 import shlex
 import ssl
 import sys
 import textwrap
-from urllib.parse import parse_qs
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -22,93 +20,13 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 import dcos_etcd
 from connect.certificates import issue
 from dcos_etcd.testing import Cluster
+from support.cloud_machine import CONFIG, CREDENTIALS, KEY, KEYS, ROLE, ROLE_JSON, ROLE_XML, SECRET, TOKEN_JSON, keys
 from support.command_line import call_main
 from support.etcd_flags import QUICK_START
 from support.faulty_servers import FaultyHttpProxy
 from support.gateway import connect
 from support.http_server import FixedAnswerServer, raw_answer
 from support.waiting import wait_until
-
-SECRET = "s3cret"
-KEY = base64.b64encode(SECRET.encode()).decode()
-KEYS = {"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": SECRET}
-ROLE = {"AccessKeyId": "role", "SecretAccessKey": SECRET, "Expiration": "2100-01-01T00:00:00Z"}
-ROLE_JSON = json.dumps({**ROLE, "Token": f"{SECRET}-session"})
-ROLE_XML = "".join(f"<{name}>{value}</{name}>" for name, value in ROLE.items())
-TOKEN_JSON = json.dumps({"access_token": f"{SECRET}-fetched\n", "expires_in": 3600, "expires_on": "4102444800"})
-CREDENTIALS, CONFIG = ".aws/credentials", ".aws/config"
-
-
-def keys(name):
-    return f"aws_access_key_id = {name}\naws_secret_access_key = {SECRET}#;\n"
-
-
-class Machine:
-    """A home directory, a store, and a service for credentials. `$STORE`, `$SERVICE` and `$HOME` stand for them."""
-
-    def __init__(self, home, store, service, monkeypatch):
-        self.home, self.store, self.service, self._patch = home, store, service, monkeypatch
-        self.set(HOME="$HOME", AWS_ENDPOINT_URL="$STORE", GOOGLE_BASE_URL="$STORE", AZURE_STORAGE_ENDPOINT="$STORE")
-        self.set(AWS_EC2_METADATA_SERVICE_ENDPOINT="$SERVICE", AWS_ENDPOINT_URL_STS="$SERVICE")
-        self.set(AZURE_MSI_ENDPOINT="$SERVICE", AZURE_AUTHORITY_HOST="$SERVICE/")
-        self.set(**dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), service.url.removeprefix("http://")))
-        for name in (
-            "AWS_CONFIG_FILE",
-            "AWS_SHARED_CREDENTIALS_FILE",
-            "AZURE_CONFIG_DIR",
-            "CLOUDSDK_CONFIG",
-            "BOTO_CONFIG",
-        ):
-            monkeypatch.delenv(name)
-        # Without this file, the one in /etc is read.
-        (home / ".boto").touch()
-
-    def _expand(self, text):
-        return (
-            text.replace("$STORE", self.store.url)
-            .replace("$SERVICE", self.service.url)
-            .replace("$HOME", str(self.home))
-        )
-
-    def set(self, **settings):
-        """Sets the names in capitals as variables, and writes the others as files."""
-        for name, value in settings.items():
-            if name.isupper():
-                self._patch.setenv(name, self._expand(value))
-            else:
-                (self.home / name).parent.mkdir(parents=True, exist_ok=True)
-                text = value if isinstance(value, str) else json.dumps(value)
-                (self.home / name).write_text(self._expand(text), encoding="utf-8")
-
-    def authorize(self, scheme, **settings):
-        """Asks for an object, and returns the header that authorizes the request."""
-        self.set(**settings)
-        with pytest.raises(OSError, match="no such object"):
-            dcos_etcd.status(f"{scheme}://bucket/x")
-        return self.store.headers[-1]["Authorization"]
-
-    def key_id(self, **settings):
-        return re.search("Credential=(.*?)/", self.authorize("s3", **settings))[1]
-
-    def error(self, scheme, **settings):
-        self.set(**settings)
-        failed = call_main("status", f"{scheme}://bucket/x")
-        assert failed.returncode != 0
-        assert re.fullmatch(r"dcos-etcdctl: error: .*\n", failed.stderr)
-        assert SECRET not in failed.stderr
-        return failed.stderr
-
-    def form(self, number=0):
-        return {name: value for name, [value] in parse_qs(self.service.requests[number][2]).items()}
-
-
-@pytest.fixture
-def machine(tmp_path, monkeypatch, caplog):
-    caplog.set_level(logging.DEBUG)
-    with FixedAnswerServer() as store, FixedAnswerServer() as service:
-        store.raw = raw_answer(404)
-        yield Machine(tmp_path, store, service, monkeypatch)
-    assert not [record for record in caplog.get_records("call") if SECRET in record.message or KEY in record.message]
 
 
 @pytest.mark.parametrize(
@@ -283,6 +201,10 @@ def azure(**variables):
             "SharedKey devstoreaccount1:",
         ),
         ({".azure/config": f"[storage]\naccount = a\nkey = {KEY}"}, "SharedKey a:"),
+        ({".azure/config": f"[DEFAULT]\nkey = {KEY}\n[storage]\naccount = a"}, "SharedKey a:"),
+        (azure(ENDPOINT="", ACCOUNT_URL="$STORE/a/", KEY=KEY), "SharedKey a:"),
+        (azure(ACCOUNT="a", KEY=KEY, AUTH_MODE="key") | {".azure/config": "[storage]\nauth_mode = login"}, "SharedKey"),
+        (azure(ACCOUNT_NAME="b", ACCOUNT_KEY=KEY, AUTH_MODE="login"), "SharedKey b:"),
     ],
 )
 def test_finds_an_account_as_az_does(machine, settings, expected):
@@ -330,6 +252,17 @@ JSON_FORMAT = {"type": "json", "subject_token_field_name": "id"}
         ({".config/gcloud/application_default_credentials.json": USER}, "refresh_token"),
         (
             {
+                "BOTO_CONFIG": "",
+                "BOTO_PATH": "~/a:~/b:~/c",
+                "a": "[Credentials]\ngs_service_key_file = absent",
+                "b": "[Credentials]\ngs_external_account_authorized_user_file = $HOME/key",
+                "c": "[Boto]",
+                "key": USER,
+            },
+            "refresh_token",
+        ),
+        (
+            {
                 "CLOUDSDK_CONFIG": "$HOME",
                 "active_config": "work",
                 "configurations/config_work": "[core]\naccount = a@example.com",
@@ -374,6 +307,20 @@ def test_impersonates_a_service_account(machine, key):
 
     assert header == "Bearer other"
     assert machine.service.headers[-1]["Authorization"] == f"Bearer {SECRET}-fetched"
+
+
+@pytest.mark.parametrize(
+    ("client", "header"),
+    [({}, None), ({"client_id": "i"}, "Basic aTo="), ({"client_id": "i", "client_secret": "s"}, "Basic aTpz")],
+)
+def test_sends_the_client_of_an_external_account(machine, client, header):
+    machine.service.answer = TOKEN_JSON
+    key = EXTERNAL | client | {"credential_source": {"file": "$HOME/t"}, "workforce_pool_user_project": "p"}
+
+    machine.authorize("gs", key=key, t="token", **{ADC: "~/key"})
+
+    assert machine.service.headers[0]["Authorization"] == header
+    assert ("options" in machine.form()) == (not client)
 
 
 def test_signs_with_the_key_of_a_service_account(machine, monkeypatch):
@@ -428,6 +375,11 @@ def test_takes_a_token_of_google(machine, settings, header):
         ("s3", {**KEYS, "AWS_CHECKSUM_ALGORITHM": "md4"}, "error: AWS_CHECKSUM_ALGORITHM can't be used"),
         ("s3", {**KEYS, "AWS_ENDPOINT_URL_S3": "127.0.0.1:9"}, "AWS_ENDPOINT_URL_S3 is not a URL"),
         ("s3", {**KEYS, "AWS_CA_BUNDLE": "~/absent"}, "absent: .*AWS_CA_BUNDLE"),
+        ("s3", {CONFIG: "[default]\nweb_identity_token_file = token"}, "but role_arn is missing"),
+        ("s3", {"AWS_CONFIG_FILE": "~backup/config"}, "AWS_CONFIG_FILE begins with ~USER"),
+        ("az", azure(ACCOUNT="a", AUTH_MODE="key"), "AUTH_MODE is set, but AZURE_STORAGE_KEY is missing"),
+        ("az", {**APP, ".azure/config": "[storage]\nauth_mode = logon"}, "auth_mode .* must be key or login"),
+        ("az", {**APP, ".azure/config": f"[storage\nkey = {KEY}"}, "config is not a valid INI file"),
         ("az", {}, "set AZURE_STORAGE_ACCOUNT"),
         ("az", azure(ACCOUNT="a", KEY=f"{SECRET}!"), "AZURE_STORAGE_KEY is not the key"),
         ("az", azure(ACCOUNT="a", SAS_TOKEN=SECRET), "AZURE_STORAGE_SAS_TOKEN is not a SAS token"),
@@ -443,6 +395,7 @@ def test_takes_a_token_of_google(machine, settings, header):
         ("gs", {ADC: "~/key", "key": EXTERNAL | {"credential_source": {"environment_id": "aws1"}}}, "not supported"),
         ("gs", {"GOOGLE_SERVICE_ACCOUNT_KEY": SECRET}, "GOOGLE_SERVICE_ACCOUNT_KEY must be"),
         ("gs", {"CLOUDSDK_AUTH_IMPERSONATE_SERVICE_ACCOUNT": "a"}, "IMPERSONATE_SERVICE_ACCOUNT is not supported"),
+        ("gs", {"CLOUDSDK_STORAGE_GS_XML_ACCESS_KEY_ID": "a"}, "ACCESS_KEY_ID is not supported; .*s3://"),
         ("gs", {".boto": "[Credentials]\ngs_access_key_id = a"}, "gs_access_key_id .* not supported; .*s3://"),
     ],
 )

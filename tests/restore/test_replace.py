@@ -174,6 +174,15 @@ def test_checks_free_space_before_writing(archive: Path, tmp_path: Path) -> None
         assert read_tree(small_disk) == before
 
 
+@pytest.mark.parametrize("inodes", range(1, 9))
+def test_leaves_nothing_on_a_disk_without_free_inodes(archive: Path, tmp_path: Path, inodes: int) -> None:
+    with mount_tmpfs(tmp_path / "small", "1g", inodes) as small_disk:
+        with pytest.raises(OSError, match="No space left on device"):
+            dcos_etcd.restore(archive, data_dir=small_disk / "parent" / "data")
+
+        assert list(small_disk.iterdir()) == []
+
+
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Path]:
     """The mount point of a separate file system."""

@@ -80,7 +80,7 @@ def test_counts_writes_that_are_only_in_the_wal(snapshot: Path, etcd_cluster: Cl
     cluster.start()
     assert [connect(cluster).put(b"/c", b"") for _ in range(5)][-1] == 8
     cluster.stop()
-    assert "it has all writes of its WAL" in dcos_etcd.verify(member.db, skip_hash_check=True).warnings[0]
+    assert "its WAL has no later writes" in dcos_etcd.verify(member.db, skip_hash_check=True).warnings[0]
     member.db.write_bytes(old_database)
 
     assert "has revisions up to 8:" in restore_member(snapshot, cluster, 5, dry_run=True).warnings[0]
@@ -101,7 +101,8 @@ def test_names_a_bump_above_the_repository(snapshot: Path, etcd_cluster: Cluster
         report = restore(path, tmp_path / "data", BILLION, dry_run=True)
         assert "has revisions up to 2000000007" in report.warnings[0]
         assert find_advised_bump(report) == 3 * BILLION
-        assert restore(path, tmp_path / "data", 3 * BILLION, dry_run=True).warnings == ()
+        others = restore(path, tmp_path / "data", 3 * BILLION, dry_run=True).warnings
+        assert ["gone back from revision 2000000007 to 3" in text for text in others] == [True] * (path == repository)
 
     two_urls = {"name": "m", "initial_cluster": "m=http://127.0.0.1:1380,m=http://127.0.0.1:2380"}
     assert restore(repository, tmp_path / "data", initial_cluster_token="t", **two_urls).initial_cluster_token == "t"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -13,6 +14,7 @@ from dcos_etcd import Diagnosis, Finding, _core
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.models import DataDirInspection
 from dcos_etcd.testing import Cluster
+from support.gateway import connect
 from support.paths import ROOT
 from support.waiting import TIMEOUT, repeat_until
 
@@ -70,6 +72,16 @@ def diagnose_cluster(cluster: Cluster, **options: Any) -> Diagnosis:
 def diagnose_until(cluster: Cluster, is_expected: Callable[[Diagnosis], object], **options: Any) -> Diagnosis:
     """Repeats the diagnosis until it is as expected. Members need some heartbeats to notice lost and new peers."""
     return repeat_until(lambda: diagnose_cluster(cluster, **{"command_timeout": 5, **options}), is_expected)
+
+
+def remove_wal(cluster: Cluster) -> None:
+    """Restarts the only member without its WAL. etcd 3.4 and 3.5 then skip about 200 requests, and answer reads."""
+    [member], client = cluster.members, connect(cluster)
+    for _ in range(200):
+        client.put(b"/skipped", b"")
+    member.stop()
+    shutil.rmtree(member.data_dir / "member/wal")
+    member.start(wait=False)
 
 
 def list_commands(advice: str) -> list[str]:

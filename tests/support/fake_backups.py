@@ -11,12 +11,12 @@ def format_time(time_or_age: datetime | timedelta) -> str:
     return f"{time:%Y%m%dT%H%M%SZ}"
 
 
-def add_fake_backup(path: Path, age: datetime | timedelta, revision: int = 1) -> str:
+def add_fake_backup(path: Path, age: datetime | timedelta, revision: int = 1, **manifest: object) -> str:
     """Adds a damaged backup with a manifest, and returns its name."""
     name = f"{format_time(age)}-r{revision}-4f2a9c"
     (path / "snapshots").mkdir(exist_ok=True)
     (path / "snapshots" / f"{name}.tar.zst").write_text("damaged")
-    (path / "snapshots" / f"{name}.json").write_text('{"archive_size": 0}')
+    (path / "snapshots" / f"{name}.json").write_text(json.dumps({"archive_size": 0, **manifest}))
     return name
 
 

@@ -256,6 +256,7 @@ class FaultyHttpProxy(ThreadingHTTPServer):
             `damage`: the last byte of the body is changed.
             `cut answer`: the connection is closed after half of the answer's body.
             `shorten answer`: the answer has only half of its body, and announces this length.
+            `google metadata`: the custom metadata of S3 in the answer gets the headers of Google.
             A number: the request is not forwarded, and the answer has this status.
             A number and a code, such as `403 AccessDenied`: the answer also has the body of this error of S3.
     """
@@ -310,6 +311,8 @@ class _ProxyRequestHandler(BaseHTTPRequestHandler):
             received = connection.getresponse()
             content = received.read()
         headers = received.getheaders()
+        if fault == "google metadata":
+            headers = [(name.lower().replace("x-amz-meta-", "x-goog-meta-"), value) for name, value in headers]
         if fault in {"cut answer", "shorten answer"}:
             content = content[: len(content) // 2]
         if fault == "shorten answer" and self.command != "HEAD":

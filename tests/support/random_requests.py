@@ -25,7 +25,7 @@ class RandomRequests:
         self.revision = root.read_revision()
         self.member_id = root.call("maintenance/status")["header"]["member_id"]
         self.alarm = None
-        self.is_plain = False
+        self.is_limited = self.is_plain = False
         self.errors = Counter()
 
     def send(self, count):
@@ -34,7 +34,8 @@ class RandomRequests:
             if self.dice.random() < (0.15 if self.alarm else 0.02):
                 self.toggle_alarm()
             gateway = self.dice.choice([self.root, *(self.limited if self.is_strict or not self.alarm else ())])
-            self.is_plain = gateway is not self.root and not self.is_strict
+            self.is_limited = gateway is not self.root
+            self.is_plain = self.is_limited and not self.is_strict
             [kind] = self.dice.choices(list(kinds), list(kinds.values()))
             try:
                 self.revision = int(gateway.call(*kind())["header"]["revision"])
@@ -61,7 +62,10 @@ class RandomRequests:
     def keys(self, *, may_be_open=True):
         key = self.dice.choice(KEYS)
         ends = [b""] * 5 + [key[:3] + b"9", key[:3] + b"3", self.dice.choice(KEYS)] + [b"\0"] * may_be_open
-        return {"key": encode_base64(key), "range_end": encode_base64(self.dice.choice(ends))}
+        end = self.dice.choice(ends)
+        # Whether a user may use a range without keys depends on the shape of etcd's tree of permissions.
+        is_uncertain = self.is_limited and b"\0" < end <= key
+        return {"key": encode_base64(key), "range_end": encode_base64(b"" if is_uncertain else end)}
 
     def put(self, *, has_options=True):
         body = {"key": encode_base64(self.dice.choice(KEYS)), "prev_kv": has_options and self.chance(0.2)}

@@ -14,18 +14,20 @@ from support.waiting import wait_until
 
 
 @contextmanager
-def mount_tmpfs(directory: Path, size: str) -> Iterator[Path]:
+def mount_tmpfs(directory: Path, size: str, inodes: int | None = None) -> Iterator[Path]:
     """Creates a directory and mounts a tmpfs on it. Skips the test if this is not allowed.
 
     Args:
         directory: The mount point.
         size: The size in the syntax of mount(8), such as `100m`.
+        inodes: The number of files and directories that fit, with the mount point.
     """
     if os.geteuid() != 0:
         pytest.skip("mounting a small tmpfs needs root")
     directory.mkdir()
+    options = f"size={size}" if inodes is None else f"size={size},nr_inodes={inodes}"
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(directory)], capture_output=True, check=False
+        ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(directory)], capture_output=True, check=False
     )
     if mounted.returncode != 0:
         pytest.skip(f"can't mount a tmpfs here: {mounted.stderr.decode().strip()}")

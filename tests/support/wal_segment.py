@@ -9,19 +9,23 @@ WORD = 8
 _LENGTH = (1 << 56) - 1
 
 
+def find_frames(content: bytes) -> list[tuple[int, int]]:
+    """Returns the offset and the length of each frame. The length includes the length word."""
+    frames, end = [], 0
+    while word := int.from_bytes(content[end : end + WORD], "little"):
+        length = WORD + -(-(word & _LENGTH) // WORD) * WORD
+        frames.append((end, length))
+        end += length
+    return frames
+
+
 class WalSegment:
     """The newest segment file of a member's WAL."""
 
     def __init__(self, data_dir: Path) -> None:
         self.path = max((data_dir / "member/wal").glob("*.wal"))
-        self.frames: list[tuple[int, int]] = []
-        """Offset and length of each frame; the length includes the length word."""
-        content = self.path.read_bytes()
-        self.end = 0
-        while word := int.from_bytes(content[self.end : self.end + WORD], "little"):
-            length = WORD + -(-(word & _LENGTH) // WORD) * WORD
-            self.frames.append((self.end, length))
-            self.end += length
+        self.frames = find_frames(self.path.read_bytes())
+        self.end = sum(length for _, length in self.frames)
 
     def find_large_frames(self) -> list[int]:
         """Returns the indexes of the frames that span several disk sectors."""

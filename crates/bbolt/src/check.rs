@@ -439,12 +439,12 @@ impl<'d, R: ReadAt, V: DatabaseVisitor> DatabaseChecker<'d, R, V> {
     fn finish(self, has_freelist: bool) -> PageCounts {
         let LoadedPageChecker { visitor, referenced, freed, .. } = self.checker;
         let pages = self.high_water_mark;
-        if has_freelist {
-            referenced.for_each_gap(&freed, pages, &mut |first, count| {
+        referenced.for_each_gap(&freed, pages, &mut |first, count| {
+            if has_freelist {
                 visitor.visit_defect(unreachable_pages(first, count));
-                visitor.visit_leaked(first..first.saturating_add(count));
-            });
-        }
+            }
+            visitor.visit_leaked(first..first.saturating_add(count));
+        });
         let reachable = referenced.len().min(pages);
         let free = if has_freelist { freed.len() } else { pages - reachable };
         PageCounts { pages_reachable: reachable, pages_free: free, pages }

@@ -24,7 +24,7 @@ pub fn drop_freelist(database_start: &mut [u8], page_size: usize) {
 }
 
 /// Calls `visit` with the keys of the leaf pages that are neither in a tree nor in the stored freelist. Either the
-/// freelist has lost such a page, or a tree has.
+/// freelist has lost such a page, or a tree has. Without a stored freelist, all unused pages are read.
 ///
 /// # Errors
 /// The errors of [`check_file`].

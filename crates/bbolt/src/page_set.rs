@@ -1,6 +1,6 @@
 //! A set of page ids, stored as a bitmap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const WORD_BITS: u64 = 64;
 /// The number of 64-bit words in a chunk of the bitmap. Small chunks save memory if the page ids are far apart, as in a
@@ -52,16 +52,14 @@ impl PageSet {
     /// Calls `visit` with the first page and the number of pages for each range of pages that is neither in `self` nor
     /// in `other`. Only pages below `end_page` are searched.
     pub(crate) fn for_each_gap(&self, other: &Self, end_page: u64, visit: &mut dyn FnMut(u64, u64)) {
+        let chunks: BTreeSet<u64> = self.chunks.keys().chain(other.chunks.keys()).copied().collect();
         let mut start = None;
         let mut page = 0;
         while page < end_page {
             let WordMask { chunk_index, word_index, .. } = word_of(page);
-            if page % CHUNK_BITS == 0
-                && !self.chunks.contains_key(&chunk_index)
-                && !other.chunks.contains_key(&chunk_index)
-            {
+            if !chunks.contains(&chunk_index) {
                 start = start.or(Some(page));
-                page = page.saturating_add(CHUNK_BITS);
+                page = chunks.range(chunk_index..).next().map_or(end_page, |next| next * CHUNK_BITS);
                 continue;
             }
             let taken = self.word(chunk_index, word_index) | other.word(chunk_index, word_index);

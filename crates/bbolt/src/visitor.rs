@@ -28,7 +28,8 @@ pub trait DatabaseVisitor {
     /// must set a limit.
     fn visit_defect(&mut self, defect: Defect);
 
-    /// Called for pages that are neither used nor in the stored freelist, after their defect was reported.
+    /// Called for pages that are neither used nor in the stored freelist, after their defect was reported. Without a
+    /// stored freelist, these are all unused pages, which are no defect.
     fn visit_leaked(&mut self, _page_ids: Range<u64>) {}
 
     /// Returns an empty accumulator, with which a worker thread collects entries of the current bucket. Returns `None`

@@ -6,7 +6,6 @@ import operator
 import os
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TypeAlias, TypeGuard, TypeVar, cast
@@ -55,16 +54,16 @@ class ClusterAccess:
 
 
 def _expand_tls(tls: Tls | None) -> Tls | None:
+    """Return a plain `Tls` with `~` expanded. Released programs may pass any object that has its first attributes."""
     if tls is None:
         return None
-    if not isinstance(tls, Tls):
+    if not all(hasattr(tls, name) for name in ("cacert", "cert", "key", "server_name")):
         raise InvalidArgumentError(f"tls: {type(tls).__name__} is not a dcos_etcd.Tls; write Tls(cacert=...)")
-    if not isinstance(tls.insecure_skip_tls_verify, bool):
-        raise InvalidArgumentError(
-            f"tls: insecure_skip_tls_verify is {tls.insecure_skip_tls_verify!r}; give True or False"
-        )
+    is_insecure = getattr(tls, "insecure_skip_tls_verify", False)
+    if not isinstance(is_insecure, bool):
+        raise InvalidArgumentError(f"tls: insecure_skip_tls_verify is {is_insecure!r}; give True or False")
     cacert, cert, key = (path and os.path.expanduser(path) for path in (tls.cacert, tls.cert, tls.key))  # noqa: PTH111
-    return replace(tls, cacert=cacert, cert=cert, key=key)
+    return Tls(cacert=cacert, cert=cert, key=key, server_name=tls.server_name, insecure_skip_tls_verify=is_insecure)
 
 
 def core_path(path_or_url: StrPath) -> str:

@@ -21,6 +21,15 @@ if TYPE_CHECKING:
 
 ROOT = "dcos_etcd"
 
+# The logger for settings of other tools that are not followed.
+_SETTINGS = f"{ROOT}.storage.settings"
+
+# The level WARNING of `logging`.
+_WARNING = 30
+
+# The functions that get the messages of `_SETTINGS`, with or without `logging`.
+_listeners: list[Callable[[str], None]] = []
+
 # Seconds after which a running task gets a changed level.
 _LEVEL_INTERVAL = 1.0
 
@@ -40,6 +49,8 @@ def _root_logger() -> logging.Logger:
 def _update_level() -> None:
     """Make the core log at the lowest level that one of our loggers accepts."""
     if "logging" not in sys.modules:
+        if _listeners:
+            _core.set_log_level(_WARNING)
         return
     root = _root_logger()
     # The entries without a level are placeholders.
@@ -47,13 +58,19 @@ def _update_level() -> None:
         getattr(one, "level", 0) for name, one in root.manager.loggerDict.copy().items() if name.startswith(f"{ROOT}.")
     ]
     lowest = min([root.getEffectiveLevel(), *filter(None, below)])
-    _core.set_log_level(max(lowest, root.manager.disable + 1))
+    level = max(lowest, root.manager.disable + 1)
+    _core.set_log_level(min(level, _WARNING) if _listeners else level)
 
 
 def forward_records() -> None:
     """Pass all waiting records of the core to their loggers."""
     while entry := _core.next_log_record():
         name, level, created, message, file, line = entry
+        if name == _SETTINGS and _listeners:
+            clear_progress_line()
+            _listeners[-1](message)
+        if "logging" not in sys.modules:
+            continue
         logger = _root_logger().manager.getLogger(name)
         if logger.isEnabledFor(level):
             record = logger.makeRecord(name, level, file, line, message, (), None)
@@ -80,6 +97,19 @@ def forwarding() -> Generator[Callable[[], None]]:
         yield forward
     finally:
         forward_records()
+
+
+@contextmanager
+def reporting_settings(report: Callable[[str], None]) -> Generator[None]:
+    """During a `with` block, call `report` once for each setting of another tool that is not followed."""
+    listener = functools.cache(report)
+    _listeners.append(listener)
+    _update_level()
+    try:
+        yield
+    finally:
+        forward_records()
+        _listeners.remove(listener)
 
 
 def info(topic: str, message: str) -> None:

@@ -24,6 +24,9 @@ _STYLE = """\
 .dcos-etcd .critical{border-color:#f85149}
 """
 
+# MathJax draws the text between two dollar signs as a formula, except in elements with a class of its version 2 or 3.
+_CLASSES = "dcos-etcd tex2jax_ignore mathjax_ignore"
+
 _PAGE_STYLE = ":root{color-scheme:light dark}body{font-family:sans-serif;margin:2em}"
 
 # The maximum number of rows of a table in a notebook. Jupyter stores all shown tables in the notebook file, so long
@@ -38,7 +41,7 @@ def html_fragment(report: PrintableReport, max_rows: int | None = _MAX_NOTEBOOK_
     """Format a report as an HTML fragment for a notebook. Tables have at most `max_rows` rows."""
     blocks = "".join(_format_block(block, max_rows) for block in report.all_blocks())
     title = _escape(report.title)
-    return f'<section class="dcos-etcd"><style>{_STYLE}</style><h3>{title}</h3>{blocks}</section>'
+    return f'<section class="{_CLASSES}"><style>{_STYLE}</style><h3>{title}</h3>{blocks}</section>'
 
 
 def html_page(report: PrintableReport, *, generated_by: str) -> str:

@@ -30,6 +30,9 @@ class Export:
         warnings: Warnings about the choice of the data, and about its content.
         last_write_index: The raft index of the last write in the WAL of an exported member.
         wal_writes: The number of writes that were taken from this WAL.
+        cluster_id: The id of the old cluster, if the source has it.
+        reset_warning: The one of the `warnings` which says that the cluster had lost its data before.
+        login_error: Why the data does not let the given user in as root.
     """
 
     path: str
@@ -43,6 +46,14 @@ class Export:
     warnings: tuple[str, ...]
     last_write_index: int | None = None
     wal_writes: int = 0
+    cluster_id: str | None = None
+    reset_warning: str | None = None
+    login_error: str | None = None
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The ids of the old cluster and of its members."""
+        return (*filter(None, [self.cluster_id]), *(member.id for member in self.members))
 
 
 def export_snapshot(
@@ -53,6 +64,7 @@ def export_snapshot(
     revision: Revision = None,
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
+    user: tuple[str, str] | None = None,
     changes: Mapping[str, Any] | None = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Export]:
@@ -67,6 +79,7 @@ def export_snapshot(
         "revision": moment.revision,
         "skip_hash_check": skip_hash_check,
         "identities": read_identities(identity),
+        "user": user,
     }
 
     def build_export(result: object) -> Export:
@@ -80,11 +93,12 @@ def export_member(
     data_dir: StrPath,
     target: IO[bytes],
     *,
+    user: tuple[str, str] | None = None,
     changes: Mapping[str, Any] | None = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Export]:
     """Export the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
-    options = _encode_changes(changes or {}) | {"revision": None}
+    options = _encode_changes(changes or {}) | {"revision": None, "user": user}
     task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
     return StartableTask(task, lambda result: build_model(Export, result), progress)
 

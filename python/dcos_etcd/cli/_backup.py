@@ -73,11 +73,14 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
 
 def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     """Convert the flags of `add_backup_flags` to keyword arguments."""
-    in_file = [key for path in flags.recipients_file for key in _core.read_recipients(path)]
+    recipients = list(flags.recipients)
+    for keys, warnings in map(_core.read_recipients, flags.recipients_file):
+        recipients += keys
+        print_warnings(warnings)
     return {
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,
-        "recipients": [*flags.recipients, *in_file],
+        "recipients": recipients,
         "allow_other_cluster": flags.allow_other_cluster,
     }
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list
-from dcos_etcd.cli._etcdctl import UNSUPPORTED_VARIABLES
+from dcos_etcd.cli._etcdctl import LOGIN_HINT, UNSUPPORTED_VARIABLES
 from dcos_etcd.cli._flags import parse_bool, parse_duration
 from dcos_etcd.cli._output import UsageError, print_stderr, warn_about_mode
 from dcos_etcd.models import Tls
@@ -53,8 +53,10 @@ def _read_values(flags: argparse.Namespace, environment: Mapping[str, str]) -> d
     """Return the values of the flags, and those of the variables for the cluster flags that are not given."""
     for variable, (harmless, hint) in UNSUPPORTED_VARIABLES.items():
         if (text := environment.get(variable, "")) not in ("", harmless):
-            shown = variable if variable.endswith("_TOKEN") else f"{variable}={text}"
-            raise UsageError(f"{shown} is not supported", f"unset it; {hint}")
+            raise UsageError(f"{variable}={text} is not supported", f"unset it; {hint}")
+    # A cluster that needs the token denies the requests, so it is safe to go on.
+    if environment.get("ETCDCTL_AUTH_JWT_TOKEN"):
+        print_stderr("warning", f"ETCDCTL_AUTH_JWT_TOKEN is ignored; if the cluster has authentication, {LOGIN_HINT}")
     values: dict[str, Any] = {}
     for name in (*_FLAGS_WITH_VARIABLE, *_SWITCHES):
         variable = f"ETCDCTL_{name.upper()}"

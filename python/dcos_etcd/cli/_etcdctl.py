@@ -18,7 +18,6 @@ _COMMANDS_ONLY_IN_ETCDCTL = (
 UNSUPPORTED_VARIABLES = {
     "ETCDCTL_DISCOVERY_SRV": ("", "give the members with --endpoints"),
     "ETCDCTL_DISCOVERY_SRV_NAME": ("", "give the members with --endpoints"),
-    "ETCDCTL_AUTH_JWT_TOKEN": ("", "log in with --user, or with --cert and --key"),
     "ETCDCTL_API": ("3", "only version 3 of the etcd API is supported"),
 }
 """Environment variables of etcdctl that this program does not support. It has no flags for them either.
@@ -27,7 +26,10 @@ Each variable has one accepted value, and a hint for all other values. If the pr
 connect to the wrong servers or skip a check that the user expects.
 """
 
+LOGIN_HINT = "log in with --user, or with --cert and --key"
+
 _FLAG_HINTS = {
+    "--auth-jwt-token": LOGIN_HINT,
     "--hex": "keys and values that are not text are printed as base64; leave the flag out",
     "--timeout": "leave it out; --dial-timeout and --command-timeout limit the requests to a cluster",
     "-d": UNSUPPORTED_VARIABLES["ETCDCTL_DISCOVERY_SRV"][1],

@@ -83,36 +83,66 @@ def parse_revisions(text: str) -> tuple[int, int | None]:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def normalize_bools(arguments: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
-    """Replace `--dry-run=true` by `--dry-run` and remove `--dry-run=false`, because etcdutl accepts both spellings."""
-    boolean_flags = {
-        flag
+class GivenFlags:
+    """The values that one command line has given to its flags. The last value of a flag counts, as in etcdctl.
+
+    Attributes:
+        values: The last value of each flag, by its `dest`.
+        overridden: The name of each flag that had different values, by its `dest`.
+    """
+
+    def __init__(self) -> None:
+        self.values: dict[str, object] = {}
+        self.overridden: dict[str, str] = {}
+
+    def add(self, action: argparse.Action, value: object) -> None:
+        if self.values.get(action.dest, value) != value:
+            self.overridden.setdefault(action.dest, max(action.option_strings, key=len))
+        self.values[action.dest] = value
+
+    def apply(self, flags: argparse.Namespace) -> None:
+        """Turn off each switch whose last value is `false`. `normalize_bools` has hidden this value from argparse."""
+        vars(flags).update({name: False for name in self.overridden if self.values[name] is False})
+
+    @property
+    def warnings(self) -> list[str]:
+        # The values are not printed, because they can be secrets.
+        return [f"{flag} is given with different values; the last one counts" for flag in self.overridden.values()]
+
+
+def normalize_bools(
+    arguments: Sequence[str], parser: argparse.ArgumentParser, given: GivenFlags | None = None
+) -> list[str]:
+    """Replace `--dry-run=true` by `--dry-run` and remove `--dry-run=false`, because etcdutl accepts both spellings.
+
+    `given` gets the value of each switch.
+    """
+    switches = {
+        flag: action
         for action in parser._actions
-        if action.nargs == 0 and action.const is True
+        if action.nargs == 0 and isinstance(action.const, bool)
         for flag in action.option_strings
     }
     normalized: list[str] = []
-    disabled: set[str] = set()
     rest = iter(arguments)
     for argument in rest:
         if argument == "--":
             normalized.append(argument)
             break
-        flag, equals, value = argument.partition("=")
-        if not equals or flag not in boolean_flags:
+        flag, equals, text = argument.partition("=")
+        if flag not in switches or (equals and not switches[flag].const):
             normalized.append(argument)
             continue
         try:
-            if parse_bool(value):
-                normalized.append(flag)
-            else:
-                disabled.update(parser._option_string_actions[flag].option_strings)
-                if (opposite := f"--no-{flag[2:]}") in parser._option_string_actions:
-                    normalized.append(opposite)
+            value = parse_bool(text) if equals else switches[flag].const
         except ValueError as error:
             raise UsageError(f"argument {flag}: {error}") from None
-    if conflicts := disabled.intersection(normalized):
-        raise UsageError(f"argument {min(conflicts)}: it is given as true and as false", "give it only once")
+        if given:
+            given.add(switches[flag], value)
+        if value or not equals:
+            normalized.append(flag)
+        elif (opposite := f"--no-{flag[2:]}") in switches:
+            normalized.append(opposite)
     return [*normalized, *rest]
 
 
@@ -176,11 +206,10 @@ def add_log_flags(parser: argparse.ArgumentParser) -> None:
     add("--debug")
 
 
-def is_debug(flags: argparse.Namespace, arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
+def is_debug(given: GivenFlags, environment: Mapping[str, str]) -> bool:
     """Return the value of `--debug`, or else of `ETCDCTL_DEBUG`. An invalid value gives a warning."""
-    # `normalize_bools` has removed `--debug=false`.
-    if hasattr(flags, "debug") or any(argument.startswith("--debug=") for argument in arguments):
-        return hasattr(flags, "debug")
+    if "debug" in given.values:
+        return bool(given.values["debug"])
     try:
         return parse_bool(environment.get("ETCDCTL_DEBUG") or "false")
     except ValueError as error:

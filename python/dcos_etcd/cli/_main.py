@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from contextvars import copy_context
 from typing import NoReturn
 
+from dcos_etcd._calls.log import reporting_settings
 from dcos_etcd._notes import get_notes
 from dcos_etcd.cli._env_file import load_env_files
 from dcos_etcd.cli._output import (
@@ -19,6 +20,7 @@ from dcos_etcd.cli._output import (
     IS_QUIET,
     UsageError,
     print_stderr,
+    print_warnings,
     report_error,
     silence,
     warn_about_mode,
@@ -97,12 +99,13 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
             flags = _parse_flags(arguments, stack)
             failure_status = flags.failure_status
             IS_QUIET.set(flags.quiet)
+            print_warnings(flags.given.warnings)
             for identity in getattr(flags, "identity", None) or ():
                 warn_about_mode(identity)
             # Scripts for etcdctl pass the same cluster flags to all of its commands.
             if flags.ignores_endpoints and not flags.is_etcdctl_command:
                 print_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
-            with _open_log(flags), _exit_on_signals():
+            with _open_log(flags), _report_settings(flags), _exit_on_signals():
                 status: int = flags.run(flags)
         except SystemExit as stop:
             status = stop.code if isinstance(stop.code, int) else FAILED
@@ -116,6 +119,13 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
         return max(failure_status, report_error(error))
     else:
         return status
+
+
+def _report_settings(flags: argparse.Namespace) -> AbstractContextManager[None]:
+    """Print the warnings about the settings of a store, unless the log has them."""
+    if flags.verbose or flags.debug:
+        return nullcontext()
+    return reporting_settings(lambda message: print_stderr("warning", message))
 
 
 def _open_log(flags: argparse.Namespace) -> AbstractContextManager[None]:

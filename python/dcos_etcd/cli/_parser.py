@@ -22,6 +22,7 @@ from dcos_etcd.cli._etcdctl import (
     translate_command,
 )
 from dcos_etcd.cli._flags import (
+    GivenFlags,
     accept_global_flags,
     add_cluster_flags,
     add_log_flags,
@@ -44,17 +45,14 @@ _SHARED_MODULES = {
 }
 
 
-class _StoreOnce(argparse.Action):
-    """Stores the value of a flag, and refuses another value for it. argparse would keep only the last one."""
+class _Store(argparse.Action):
+    """Stores the value of an argument, and notes that of a flag in `flags.given`."""
 
     def __call__(
-        self, parser: argparse.ArgumentParser, flags: argparse.Namespace, value: object, flag: str | None = None
+        self, _parser: argparse.ArgumentParser, flags: argparse.Namespace, value: object, flag: str | None = None
     ) -> None:
-        given: set[str] = vars(flags).setdefault("given", set())
-        if flag and self.dest in given and getattr(flags, self.dest) != value:
-            # The values are not printed, because they can be secrets.
-            parser.error(f"argument {flag}: it is given twice with different values, but can have only one")
-        given.add(self.dest)
+        if flag and hasattr(flags, "given"):
+            flags.given.add(self, value)
         setattr(flags, self.dest, value)
 
 
@@ -63,8 +61,8 @@ class CommandLineParser(argparse.ArgumentParser):
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
         super().__init__(allow_abbrev=False, formatter_class=FixedFormatter, **options)
-        self.register("action", None, _StoreOnce)
-        self.register("action", "store", _StoreOnce)
+        self.register("action", None, _Store)
+        self.register("action", "store", _Store)
         # `-5m` is a value and not a flag, as it is from Python 3.14 on.
         self._negative_number_matcher = re.compile(r"-\.?\d")
 
@@ -159,8 +157,9 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
     leading = list(takewhile(lambda word: word not in (*COMMANDS, *_compat.COMMANDS, "snapshot"), arguments))
-    normalized = [*normalize_bools(leading, parser_before_command), *arguments[len(leading) :]]
-    flags, unknown = parser_before_command.parse_known_args(normalized)
+    given = GivenFlags()
+    normalized = [*normalize_bools(leading, parser_before_command, given), *arguments[len(leading) :]]
+    flags, unknown = parser_before_command.parse_known_args(normalized, argparse.Namespace(given=given))
     _reject_unknown(unknown, parser_before_command)
     if flags.command[0] in ("help", "version"):  # commands of etcdctl
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
@@ -172,7 +171,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     parser = build_command_parser(command)
     warn_about_typos(os.environ)
     positionals = allow_omitted_path(parser, os.environ)
-    flags, unknown = parser.parse_known_args(normalize_bools(rest, parser), flags)
+    flags, unknown = parser.parse_known_args(normalize_bools(rest, parser, given), flags)
+    given.apply(flags)
     if hasattr(flags, "words"):
         # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
         flags.words = [*flags.words, *(word for word in unknown if not word.startswith("-"))]
@@ -190,7 +190,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         flags.run = partial(run_like_etcdctl, flags.run)
     flags.quiet = getattr(flags, "quiet", False)
     flags.verbose = getattr(flags, "verbose", False)
-    flags.debug = is_debug(flags, arguments, os.environ)
+    flags.debug = is_debug(given, os.environ)
     if hasattr(flags, "output_formats"):
         flags.write_out = choose_format(flags, os.environ)
         # JSON output has no progress line. The line contains control characters, which would reach a script that reads

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import sys
 from collections.abc import Iterable
 
 from dcos_etcd import display
@@ -13,6 +12,7 @@ from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
 from dcos_etcd.cli._printed_keys import resolve_prefixes
+from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.exceptions import EtcdError, PutBackRefusal, PutBackRefusedError
 from dcos_etcd.models import PutBackReport
@@ -48,8 +48,7 @@ def add_put_back_args(parser: argparse.ArgumentParser) -> None:
 
 def run_put_back(flags: argparse.Namespace) -> int:
     connection = read_connection(flags, os.environ)
-    can_ask = sys.stdin is not None and sys.stdin.isatty() and flags.write_out != "json"
-    if not (flags.dry_run or flags.yes or can_ask):
+    if not (flags.dry_run or flags.yes or can_ask(flags)):
         raise UsageError(
             "put-back cannot ask for confirmation without a terminal or with -w json",
             "use --yes to write, or --dry-run to see the changes",
@@ -143,10 +142,7 @@ def _print_plan(plan: PutBackPlan, *, as_json: bool) -> None:
 
 
 def _confirm(change_count: int) -> bool:
-    # The question is written to stderr, so that the user sees it even if stdout is redirected to a file.
-    print(end="", flush=True)
-    print(f"\nMake {change_count} changes? [y/N] ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip().lower() in ("y", "yes"):
+    if confirm(f"Make {change_count} changes?"):
         return True
     print("nothing was written")
     return False

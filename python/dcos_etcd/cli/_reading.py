@@ -104,7 +104,11 @@ def run_get(flags: argparse.Namespace) -> int:
     if flags.print_value_only and (flags.history or flags.write_out == "json"):
         raise UsageError("--print-value-only cannot be used with --history or --write-out json")
     if flags.keys_only and (flags.history or flags.print_value_only):
-        raise UsageError("--keys-only cannot be used with --history or --print-value-only")
+        if not flags.prefix:
+            print_stderr("warning", "--keys-only is ignored with --history and --print-value-only")
+            flags.keys_only = False
+        elif flags.print_value_only:
+            raise UsageError("--prefix with --keys-only and --print-value-only would print nothing")
     objects = ValuePrinter(flags)
     if flags.prefix:
         return _print_prefix(flags, objects)

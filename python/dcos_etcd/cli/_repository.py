@@ -78,6 +78,11 @@ def add_check_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
     )
+    parser.add_argument(
+        "--accept-reset",
+        metavar="NAME",
+        help="end the alarm cluster-reset that gives this name, and let 'prune' delete the backups before the reset",
+    )
     _add_reading_flags(parser)
     add_ping_flag(parser)
     _flags.add_output_flags(parser, "table", "json")
@@ -88,7 +93,11 @@ def run_check(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
     try:
         check = repository.check(
-            max_age=flags.max_age, max_drill_age=flags.max_drill_age, identity=flags.identity, read_all=flags.read_all
+            max_age=flags.max_age,
+            max_drill_age=flags.max_drill_age,
+            identity=flags.identity,
+            read_all=flags.read_all,
+            accept_reset=flags.accept_reset,
         )
     except Exception:
         # A failed check writes metrics too. Otherwise the old metrics would still say that there is no problem.

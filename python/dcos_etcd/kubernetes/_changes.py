@@ -200,10 +200,12 @@ def _format_value(value: object) -> str:
 
 
 def _is_json(text: str) -> bool:
+    if text.startswith(("[", "{")):
+        return True
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
-        return text.startswith(("[", "{"))
+    except ValueError:
+        return False
     return True
 
 

@@ -8,6 +8,7 @@ from difflib import SequenceMatcher
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from dcos_etcd import _core
 from dcos_etcd.kubernetes._changes import FieldChange
 from dcos_etcd.kubernetes._secrets import HIDDEN, hide
 
@@ -103,8 +104,11 @@ def look_up(value: Any, steps: Steps) -> Any:  # noqa: ANN401 - any JSON value
 
 def parse_item_key(name: str) -> dict[str, Any] | None:
     """Parse the name of a list item in `managedFields`, such as `k:{"name":"web"}`. Return `None` for other names."""
+    if not name.startswith("k:"):
+        return None
     try:
-        key = json.loads(name[2:]) if name.startswith("k:") else None
+        _core.check_json_size(name[2:])
+        key = json.loads(name[2:])
     except (ValueError, RecursionError):
         return None
     return key if isinstance(key, dict) and key else None

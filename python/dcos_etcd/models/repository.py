@@ -239,6 +239,7 @@ class PruneDecision:
             the newest good backup and all later ones, whatever the rules are. `incomplete` keeps an incomplete archive,
             because another program may still copy it. `changes` keeps the only backup to which the newest changes can
             be added. `second-cluster` keeps the newest backup of each cluster, if two share the repository.
+            `before-reset` and `after-reset` keep the backups on both sides of a reset that was not accepted.
     """
 
     backup: StoredBackup

@@ -112,6 +112,9 @@ class DataDirInspection(ReportDisplay):
         repaired_at_start: Incomplete writes, for example after a power loss. etcd repairs them when it starts.
         highest_revision: The highest revision that the member can have after it has applied its whole log.
         last_write_index: The raft index of the last write of a client in the log.
+        last_write_term: The term of this write.
+        end_index: The raft index at which the log ends: that of its last entry, or of a later snapshot.
+        end_term: The term at this index. Raft compares two logs by this term, and then by the index.
     """
 
     data_dir: Path
@@ -135,6 +138,9 @@ class DataDirInspection(ReportDisplay):
     repaired_at_start: tuple[DataDefect, ...]
     highest_revision: int | None = None
     last_write_index: int | None = None
+    last_write_term: int | None = None
+    end_index: int | None = None
+    end_term: int | None = None
 
     @property
     def members_at_start(self) -> tuple[Member, ...]:

@@ -1,6 +1,10 @@
 //! Checks the certificates of all servers: etcd, object stores and monitoring services.
 
+mod certificate;
 mod chain;
+mod names;
+mod policy;
+mod reduced;
 mod refusal;
 
 use std::sync::{Arc, OnceLock};
@@ -11,11 +15,10 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, OtherError, SignatureScheme};
-use webpki::{EndEntityCert, KeyUsage};
 
-use self::chain::Distrust;
-pub(crate) use self::chain::verify;
-pub(crate) use self::refusal::{Advice, explain_refusal};
+use self::chain::{Distrust, read_leaf};
+pub(crate) use self::chain::{Purpose, check_name, verify};
+pub(crate) use self::refusal::{Advice, explain, explain_refusal};
 use super::error::{Error, Result};
 
 /// Begins the settings of a client that trusts `roots`, or else the certificates of the system. With `is_off`, it trusts
@@ -57,9 +60,8 @@ impl ServerCertVerifier for Verifier {
     ) -> std::result::Result<ServerCertVerified, rustls::Error> {
         if !self.is_off {
             let roots = self.roots.get_or_init(system_roots);
-            verify(certificate, intermediates, roots, KeyUsage::server_auth(), now)
-                .and_then(|()| check_name(certificate, name).map_err(Distrust::Chain))
-                .map_err(|cause| CertificateError::Other(OtherError(Arc::new(cause))))?;
+            verify(certificate, intermediates, roots, Purpose::Server, now)?;
+            check_name(certificate, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -73,7 +75,7 @@ impl ServerCertVerifier for Verifier {
         if self.is_off {
             return Ok(HandshakeSignatureValid::assertion());
         }
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        verify_tls12_signature(message, &read_leaf(certificate)?.copy, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -85,7 +87,7 @@ impl ServerCertVerifier for Verifier {
         if self.is_off {
             return Ok(HandshakeSignatureValid::assertion());
         }
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        verify_tls13_signature(message, &read_leaf(certificate)?.copy, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -93,10 +95,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Checks that a certificate is valid for a host.
-pub(crate) fn check_name(
-    certificate: &CertificateDer<'_>,
-    name: &ServerName<'_>,
-) -> std::result::Result<(), webpki::Error> {
-    EndEntityCert::try_from(certificate)?.verify_is_valid_for_subject_name(name)
+impl From<Distrust> for rustls::Error {
+    fn from(cause: Distrust) -> Self {
+        CertificateError::Other(OtherError(Arc::new(cause))).into()
+    }
 }

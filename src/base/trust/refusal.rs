@@ -3,9 +3,11 @@
 use std::error::Error;
 use std::io;
 
+use der::asn1::ObjectIdentifier;
 use rustls::{CertificateError, OtherError};
 
-use super::chain::Distrust;
+use super::certificate::Malformed;
+use super::chain::{Distrust, Fault, Place};
 use crate::base::clock::format_rfc3339;
 
 /// The parts of the advice that depend on the kind of the server.
@@ -53,16 +55,70 @@ pub(crate) fn explain_refusal(error: &(dyn Error + 'static), advice: &Advice) ->
 }
 
 /// Says why the certificate of a server is refused, and what to do.
-fn explain(cause: &Distrust, advice: &Advice) -> String {
+pub(crate) fn explain(cause: &Distrust, advice: &Advice) -> String {
+    let Advice { option, last_resort, .. } = advice;
+    let (owner, replace) = match cause.place {
+        Place::Leaf => ("the server's certificate", "issue a new one".to_owned()),
+        Place::Intermediate => ("an intermediate CA certificate that the server sends", pin_instead(option)),
+        Place::Root => ("the CA certificate that signed the server's certificate", pin_instead(option)),
+    };
+    let date = |seconds: i64| format_rfc3339(seconds.cast_unsigned());
+    let (text, step) = match &cause.fault {
+        Fault::Webpki(error) => return format!("{owner} {}", explain_webpki(error, advice)),
+        Fault::Expired(end) => {
+            (format!("is expired since {}", date(*end)), "renew it, correct this machine's clock".into())
+        }
+        Fault::NotValidBefore(start) => {
+            (format!("is not valid before {}", date(*start)), "correct this machine's clock".into())
+        }
+        Fault::Malformed(part) => (describe_malformed(part), "replace it".into()),
+        Fault::Unhandled(id) => {
+            (format!("marks {} as critical, which is not supported", describe_extension(id)), replace)
+        }
+        Fault::Purpose if cause.place == Place::Leaf => {
+            ("is not for servers".into(), "issue one with serverAuth".into())
+        }
+        Fault::Purpose => {
+            ("is not permitted to sign for servers: its extendedKeyUsage lacks serverAuth".into(), replace)
+        }
+        Fault::NoCa => ("is not permitted to sign certificates: it lacks CA:TRUE".into(), replace),
+        Fault::KeyUsage => ("is not permitted to sign certificates: its keyUsage lacks keyCertSign".into(), replace),
+        Fault::PathLen(limit) => {
+            (format!("is not permitted to have so many CAs below it: it has pathlen:{limit}"), replace)
+        }
+        Fault::Policy => ("has no certificate policy that its chain permits, although one is required".into(), replace),
+        Fault::Incomparable => (
+            "has name constraints, and a certificate below it has a malformed name, or a URI without a DNS name".into(),
+            replace,
+        ),
+        Fault::Repeated => ("has the same names and key as the certificate that it has signed".into(), replace),
+    };
+    format!("{owner} {text}; {step}, or {last_resort}")
+}
+
+fn pin_instead(option: &str) -> String {
+    format!("replace it, give the server's certificate itself ({option})")
+}
+
+fn describe_malformed(part: &Malformed) -> String {
+    match part {
+        Malformed::Structure => "is malformed".into(),
+        Malformed::Name => "has a subject or issuer with a character or a type of string that is not permitted".into(),
+        Malformed::Key => "has a public key that is malformed or compressed".into(),
+        Malformed::Extension(id) => format!("is malformed: {} is invalid or repeated", describe_extension(id)),
+    }
+}
+
+fn describe_extension(id: &[u8]) -> String {
+    ObjectIdentifier::from_bytes(id).map_or_else(|_| "an extension".into(), |id| format!("the extension {id}"))
+}
+
+/// Explains a fault of the signatures or the names.
+fn explain_webpki(error: &webpki::Error, advice: &Advice) -> String {
     use webpki::Error as E;
     let Advice { ca_file, option, other_name, last_resort } = advice;
-    let (owner, error) = match cause {
-        Distrust::Chain(error) => ("the server's certificate", error),
-        Distrust::Authority(error) => ("the CA certificate that signed the server's certificate", error),
-    };
-    let no_names =
-        || format!("has no subjectAltName, so it is valid for no host; issue one that has, or {last_resort}");
-    let text = match error {
+    let pin = format!("give this certificate itself ({option}), or {last_resort}");
+    match error {
         E::UnknownIssuer => {
             format!("is not signed by a trusted CA; give {ca_file}, or this certificate ({option}), or {last_resort}")
         }
@@ -70,19 +126,6 @@ fn explain(cause: &Distrust, advice: &Advice) -> String {
             "is not signed by a trusted CA: the CA with that name has another key, or an RSA key of less than 2048 \
              bits; give {ca_file}, or this certificate ({option}), or {last_resort}"
         ),
-        E::CertExpired { not_after, .. } => {
-            format!(
-                "is expired since {}; renew it, correct this machine's clock, or {last_resort}",
-                format_rfc3339(not_after.as_secs())
-            )
-        }
-        E::CertNotValidYet { not_before, .. } => {
-            format!(
-                "is not valid before {}; correct this machine's clock, or {last_resort}",
-                format_rfc3339(not_before.as_secs())
-            )
-        }
-        E::UnsupportedCertVersion => no_names(),
         E::CertNotValidForName(names) => {
             // webpki describes a name as `DnsName("a")` or `IpAddress(::1)`.
             let hosts = names.presented.iter().filter_map(|name| {
@@ -90,7 +133,9 @@ fn explain(cause: &Distrust, advice: &Advice) -> String {
                 Some(host.trim_matches(['"', ')']).escape_debug().to_string())
             });
             match hosts.collect::<Vec<_>>().join(", ").as_str() {
-                "" => no_names(),
+                "" => {
+                    format!("has no subjectAltName, so it is valid for no host; issue one that has, or {last_resort}")
+                }
                 hosts => format!(
                     "is for another name: it is valid for {hosts}, not for {}; use an endpoint with such a name, or \
                      {other_name}",
@@ -98,18 +143,19 @@ fn explain(cause: &Distrust, advice: &Advice) -> String {
                 ),
             }
         }
-        E::RequiredEkuNotFoundContext(_) => format!("is not for servers; issue one with serverAuth, or {last_resort}"),
-        E::EndEntityUsedAsCa | E::PathLenConstraintViolated | E::NameConstraintViolation => {
-            let text = "is signed by a certificate that is not permitted to sign it";
-            return format!(
-                "the server's certificate {text}; give this certificate itself ({option}), or {last_resort}"
-            );
-        }
-        E::UnsupportedSignatureAlgorithmContext(_) => format!(
-            "is signed with an algorithm that is not supported, such as SHA-1; give this certificate itself ({option}), \
-             or {last_resort}"
+        E::NameConstraintViolation => format!(
+            "has a name that its CA is not permitted to sign, or a URI or an email address under a name constraint, \
+             which is not supported; {pin}"
         ),
-        _ => format!("is malformed, or has an extension that is not supported; issue a new one, or {last_resort}"),
-    };
-    format!("{owner} {text}")
+        E::MalformedDnsIdentifier | E::MalformedNameConstraint => {
+            format!("has a DNS name that can't be compared with the name constraints of its CA; {pin}")
+        }
+        E::UnsupportedSignatureAlgorithmContext(_) => {
+            format!("is signed with an algorithm that is not supported, such as SHA-1; {pin}")
+        }
+        E::MaximumPathDepthExceeded | E::MaximumSignatureChecksExceeded | E::MaximumPathBuildCallsExceeded => {
+            format!("comes with too many intermediate CA certificates: a chain can have 6; {pin}")
+        }
+        _ => format!("is malformed, or has a chain that is not supported; issue a new one, or {last_resort}"),
+    }
 }

@@ -7,6 +7,7 @@
 //! The archive gets its file name only after the size and the SHA-256 of the snapshot were checked. If the backup fails
 //! or is cancelled, the incomplete archive is deleted.
 
+mod reset;
 mod sender;
 mod writer;
 
@@ -20,6 +21,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
+use self::reset::ResetCheck;
 use self::sender::{StartedDownload, open_download};
 use self::writer::{BackupFileWriter, PendingFile, SnapshotChunks, WriterChannels};
 use crate::base::error::{Error, Result};
@@ -135,6 +137,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     let start = open_download(&connector, options.stall_timeout);
     let StartedDownload { stream, connection, manifest, skipped, mut warnings } =
         timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
+    let mut reset = ResetCheck::default();
     let (archive_path, new_file, repository) = match destination {
         BackupDestination::File(new_file) => {
             warnings
@@ -143,7 +146,9 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
         }
         BackupDestination::Repository(repository) => {
             let cluster = ClusterIdentity::from(&manifest);
-            warnings.extend(repository.check_new_backup(&cluster, options.allow_other_cluster)?);
+            let admission = repository.check_new_backup(&cluster, options.allow_other_cluster)?;
+            reset = ResetCheck::new(&admission, manifest.revision, &connection).await;
+            warnings.extend(admission.warnings);
             let mut extension = format.extension().to_owned();
             if !options.recipients.is_empty() {
                 extension = format!("{extension}.{}", encryption::EXTENSION);
@@ -195,6 +200,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     if let Some(repository) = repository {
         // The archive is complete, but a repository does not list it without its manifest.
         uncancellable(|| repository.add_manifest(&report.path, report.archive_size, &report.manifest))?;
+        report.warnings.extend(reset.finish(&repository, &report.path));
     }
     report.warnings.extend(is_cluster_empty.then(|| NO_KEYS_WARNING.to_owned()));
     report.duration_seconds = started.elapsed().as_secs_f64();

@@ -91,22 +91,14 @@ async fn query_endpoint(
     report_order: usize,
     expected_member_id: Option<u64>,
 ) -> Option<EndpointAnswers> {
-    let mut facts = EndpointFacts {
-        endpoint: endpoint.to_string(),
-        given: expected_member_id.is_none(),
-        ..EndpointFacts::default()
-    };
-    let mut connection = None;
-    match Box::pin(connector.connect(&endpoint)).await {
-        Ok(connected) => {
-            Box::pin(request_facts(&connected, &mut facts)).await;
-            connection = Some(connected).filter(|_| facts.reachable);
-        }
-        Err(failure) => {
-            facts.denied = failure.is_denied();
-            facts.error = Some(failure.message);
-        }
+    let (mut facts, mut connection) = ask(connector, &endpoint).await;
+    if !facts.overdue_requests.is_empty() {
+        // A single timeout is normal during an election, which can drop a request.
+        let overdue_before = facts.overdue_requests;
+        (facts, connection) = ask(connector, &endpoint).await;
+        facts.overdue_requests.retain(|name| overdue_before.contains(name));
     }
+    facts.given = expected_member_id.is_none();
     let is_expected_member =
         expected_member_id.is_none() || facts.member_id.is_none_or(|id| Some(id) == expected_member_id);
     is_expected_member.then_some(EndpointAnswers {
@@ -116,6 +108,24 @@ async fn query_endpoint(
         facts,
         connection,
     })
+}
+
+/// Sends the first requests once, on a new connection. Returns the connection only if the endpoint has answered.
+async fn ask(connector: &EndpointConnector, endpoint: &EndpointUrl) -> (EndpointFacts, Option<Connection>) {
+    let mut facts = EndpointFacts { endpoint: endpoint.to_string(), ..EndpointFacts::default() };
+    let mut connection = None;
+    match Box::pin(connector.connect(endpoint)).await {
+        Ok(connected) => {
+            Box::pin(request_facts(&connected, &mut facts)).await;
+            connection = Some(connected).filter(|_| facts.reachable);
+        }
+        Err(failure) => {
+            facts.denied = failure.is_denied();
+            facts.tls_remedy = failure.tls_remedy();
+            facts.error = Some(failure.message);
+        }
+    }
+    (facts, connection)
 }
 
 /// Requests status, member list and alarms from one endpoint, runs two test reads, and stores the answers in `facts`.
@@ -139,12 +149,18 @@ async fn request_facts(connection: &Connection, facts: &mut EndpointFacts) {
     let is_denial = |failure: &&RequestFailure| failure.kind == FailureKind::Denied && !is_caused_by_no_token(failure);
     let denial = all_failures().flatten().find(is_denial);
     facts.denied = denial.is_some();
-    let unexpected: Vec<(&str, &RequestFailure)> = request_failures
+    facts.tls_remedy = denial.and_then(RequestFailure::tls_remedy);
+    let unexpected: Vec<(&'static str, &RequestFailure)> = request_failures
         .iter()
         .filter_map(|(request_name, failure)| Some((*request_name, (*failure)?)))
         .filter(|(_, failure)| !failure.is_learner_refusal() && !is_caused_by_no_token(failure))
         .collect();
     facts.error = join_failures(&unexpected, login_failure);
+    // etcd checks the token only after it has confirmed the quorum for the read.
+    if read_failure.as_ref().is_none_or(is_caused_by_no_token) {
+        let failures = unexpected.iter().copied().chain(login_failure.map(|failure| ("Authenticate", failure)));
+        facts.overdue_requests = failures.filter(|(_, failure)| failure.is_overdue()).map(|(name, _)| name).collect();
+    }
     if facts.error.is_none() {
         facts.error = denial.map(|failure| failure.message.clone());
     }
@@ -185,7 +201,10 @@ async fn run_test_read(connection: &Connection, linearizable: bool) -> (TestRead
 }
 
 /// Joins the messages of all failed requests to one line. If all messages are equal, the line contains only one.
-fn join_failures(failures_by_request: &[(&str, &RequestFailure)], login_failure: Option<&str>) -> Option<String> {
+fn join_failures(
+    failures_by_request: &[(&str, &RequestFailure)],
+    login_failure: Option<&RequestFailure>,
+) -> Option<String> {
     let mut parts: Vec<String> = login_failure.map(|reason| format!("no token: {reason}")).into_iter().collect();
     match failures_by_request {
         [(_, first), rest @ ..]

@@ -14,6 +14,9 @@ use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
 use crate::base::hex::{hex_id, serialize_hex_id};
 use crate::client::{ClusterAccess, EndpointConnector};
 
+/// Names of the requests that etcd puts into the raft log and applies like a write. They change no key.
+const RAFT_REQUESTS: [&str; 2] = ["Alarm", "Authenticate"];
+
 /// Options for the diagnosis of a cluster.
 #[derive(Debug, Clone)]
 pub struct DiagnoseOptions {
@@ -115,6 +118,12 @@ pub struct EndpointFacts {
     /// Alarms of all members, as this endpoint returned them.
     #[serde(skip)]
     pub cluster_alarms: Vec<Alarm>,
+    /// What to do about a certificate that the server or the client has refused.
+    #[serde(skip)]
+    pub tls_remedy: Option<String>,
+    /// Names of the requests that timed out twice, although the endpoint answered a linearizable read each time.
+    #[serde(skip)]
+    pub overdue_requests: Vec<&'static str>,
     /// Status samples that prove that this endpoint and another endpoint are two different servers with the same member
     /// id. Empty if no other server has this member id.
     #[serde(skip)]

@@ -21,6 +21,7 @@ pub use self::source::{Change, Stamp};
 pub use self::times::recorded_times;
 use crate::base::error::Result;
 use crate::base::progress::Progress;
+use crate::repository::timeline::Timeline;
 pub use crate::repository::timeline::Window;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -155,10 +156,12 @@ pub fn log(
         group.address = Some(source.address(group.began - 1, group.last)?);
     }
     log.path = source.path(location);
-    match &source {
+    match &mut source {
         Source::Recorded { survey, .. } => {
+            let reset = survey.ask(Timeline::reset_alarm)?;
             let timeline = survey.timeline();
             (log.is_recorded, log.gaps, log.warnings) = (true, timeline.holes_in(window), timeline.remarks().to_vec());
+            log.warnings.extend(reset);
             for (message, has_copy) in timeline.flaws_in(window) {
                 if has_copy { &mut log.warnings } else { &mut log.damaged }.push(message);
             }

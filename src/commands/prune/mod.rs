@@ -74,7 +74,13 @@ pub fn prune(
     options.rules.check()?;
     let mut survey = Survey::of_own(repository, &options.identities, now, progress)?;
     survey.add_changes()?;
-    let mut warnings = timed!("checking the newest backup", check_newest(&mut survey, options, progress))?;
+    let end = survey.timeline().positions().end;
+    let mut warnings = timed!("checking the newest backup", check_newest(&mut survey, end, options, progress))?;
+    // No backup after a reset replaces those before it.
+    for reset in survey.ask(Timeline::resets)? {
+        warnings.extend(check_newest(&mut survey, reset.before + 1, options, progress)?);
+    }
+    warnings.extend(survey.ask(Timeline::reset_alarm)?);
     let decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
@@ -113,15 +119,20 @@ pub fn prune(
     Ok(report)
 }
 
-/// Reads the newest good backup, if older ones would be deleted. If it is damaged, the next one is read. Returns
-/// warnings.
-fn check_newest(survey: &mut Survey<'_>, options: &PruneOptions, progress: &dyn Progress) -> Result<Vec<String>> {
+/// Reads the newest good backup before the position `end`, if older ones would be deleted. If it is damaged, the next one
+/// is read. Returns warnings.
+fn check_newest(
+    survey: &mut Survey<'_>,
+    end: usize,
+    options: &PruneOptions,
+    progress: &dyn Progress,
+) -> Result<Vec<String>> {
     let decisions = survey.ask(|timeline| decide(timeline, &options.rules))??;
-    if decisions.iter().all(|decision| !decision.keep.is_empty() || decision.backup.problem.is_some()) {
+    if decisions.iter().take(end).all(|decision| !decision.keep.is_empty() || decision.backup.problem.is_some()) {
         return Ok(Vec::new());
     }
     let mut damaged = Vec::new();
-    for backup in survey.timeline().positions().rev() {
+    for backup in (0..end).rev() {
         if survey.ask(|timeline| timeline.problem(backup))?.is_some() {
             continue;
         }
@@ -157,6 +168,12 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
     };
     timeline.needed_base(&kept).into_iter().for_each(|backup| add(backup, "changes"));
     timeline.newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
+    for reset in timeline.resets() {
+        timeline.last_before(reset).into_iter().for_each(|backup| add(backup, "before-reset"));
+        // Only these two show the reset, because other backups can have any revision.
+        add(reset.before, "before-reset");
+        add(reset.after, "after-reset");
+    }
     // Another program may still copy an incomplete archive.
     for (backup, _) in backups.iter().enumerate().filter(|(_, one)| one.problem == Some(BackupProblem::Incomplete)) {
         add(backup, "incomplete");
@@ -183,6 +200,7 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
         repository.delete_backup(&decision.backup)?;
     }
     report.incomplete.iter().try_for_each(|name| repository.delete_orphan(name))?;
+    timeline.unneeded_marks().try_for_each(|mark| repository.delete_mark(mark))?;
     files.iter().try_for_each(|name| repository.changes().delete_file(name))?;
     // The results for data that was deleted just now are deleted next time.
     let is_stored = |drill: &DrillResult| match (&drill.backup, drill.revision) {

@@ -33,6 +33,8 @@ const LEASE_NOT_FOUND: &str = "requested lease not found";
 const TOO_LARGE: [&str; 2] = ["request is too large", "received message larger than max"];
 /// Error message of etcd for a transaction that exceeds `--max-txn-ops`.
 const TOO_MANY_OPERATIONS: &str = "too many operations in txn request";
+/// Error message of etcd for a write that exceeds `--quota-backend-bytes`, and for all writes after it.
+const DATABASE_FULL: &str = "database space exceeded";
 /// Number of denied transactions in a row after which the put-back stops, because the user probably has no write
 /// permission at all. It must be larger than 8: a denied transaction is halved repeatedly to find the denied key, which
 /// takes eight requests for a full transaction.
@@ -286,6 +288,15 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
     /// A put with a lease requires the permission to write all keys of the lease (`checkLeasePuts` in etcd's
     /// `server/etcdserver/apply_auth.go`). So the keys of a lease are allowed or denied together.
     fn split_rejected(&mut self, mut batch: ChangeBatch<'a>, failure: RequestFailure) -> Result<Vec<ChangeBatch<'a>>> {
+        if failure.message.contains(DATABASE_FULL) {
+            let message = format!(
+                "{}: the database has reached its --quota-backend-bytes, and etcd rejects the puts of all clients until \
+                 the alarm NOSPACE is cleared; 'dcos-etcdctl diagnostic', with the same cluster flags, prints the \
+                 commands that free space and clear it",
+                failure.message
+            );
+            return Err(RequestFailure { message, ..failure }.into_error(self.writer.endpoint()));
+        }
         let is_denied = failure.kind == FailureKind::PermissionDenied;
         let is_too_large = TOO_LARGE.iter().any(|text| failure.message.contains(text));
         let is_lease_missing = failure.message.contains(LEASE_NOT_FOUND);

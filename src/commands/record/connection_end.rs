@@ -19,6 +19,8 @@ const RECONNECT_PAUSE: DoublingPause = DoublingPause { first: Duration::from_mil
 /// the next endpoint.
 pub(super) enum ConnectionEnd {
     Cancelled,
+    /// The watch no longer needs fragments.
+    CaughtUp,
     /// The connection or the watch has failed.
     Disconnected(RequestFailure),
     /// The recorded changes do not fit to the cluster, or the repository is too slow. The text says why.
@@ -32,7 +34,7 @@ impl ConnectionEnd {
     /// Returns the description of a failure after which the recorder connects again.
     fn describe_failure(&self) -> Option<String> {
         match self {
-            Self::Cancelled | Self::Failed(_) => None,
+            Self::Cancelled | Self::CaughtUp | Self::Failed(_) => None,
             Self::Disconnected(failure) => Some(failure.to_string()),
             Self::Reconnect(reason) => Some(reason.clone()),
             Self::OtherCluster(error) => Some(error.to_string()),
@@ -69,12 +71,19 @@ pub(super) struct ConnectionFailures {
     /// Time of the last message about another cluster.
     refused_at: Option<Instant>,
     by_endpoint: BTreeMap<String, String>,
+    /// True if one of them has ended for a reason that shows a running cluster, whose changes were then not watched.
+    pub(super) has_missed_cluster: bool,
 }
 
 impl ConnectionFailures {
     /// Adds the end of a connection, and returns the pause before the next one.
     pub(super) fn add(&mut self, endpoint: &EndpointUrl, end: &ConnectionEnd, endpoint_count: usize) -> Duration {
         self.by_endpoint.extend(end.describe_failure().map(|failure| (endpoint.to_string(), failure)));
+        self.has_missed_cluster |= match end {
+            ConnectionEnd::Disconnected(failure) => failure.is_denied(),
+            ConnectionEnd::Reconnect(_) | ConnectionEnd::OtherCluster(_) => true,
+            ConnectionEnd::Cancelled | ConnectionEnd::CaughtUp | ConnectionEnd::Failed(_) => false,
+        };
         self.count += 1;
         reconnect_pause(self.count - 1, endpoint_count)
     }

@@ -81,7 +81,7 @@ pub struct RecordingReport {
 /// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running, and
 /// if a cluster that was there first still writes to the repository.
 /// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
-/// server answers. The recorder also ends with this error if the credentials of the store have expired, so that its
+/// server answers although one may run. The recorder also ends with this error if the credentials of the store have expired, so that its
 /// supervisor can start it with new ones.
 pub async fn record_changes(
     location: &Location,

@@ -21,7 +21,7 @@ use super::position::{Gap, Position};
 use super::writer::Writer;
 use super::{NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
-use crate::base::facts::AuthStatus;
+use crate::base::facts::{AuthStatus, Member};
 use crate::base::hex::hex_id;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
@@ -29,7 +29,7 @@ use crate::client::{
     Connection, EndpointConnector, EndpointUrl, KeySpaceWatch, RequestFailure, WatchMessage, all_failed,
 };
 use crate::repository::Repository;
-use crate::repository::changes::GapReason;
+use crate::repository::changes::{COMPARED_REVISIONS, GapReason};
 use crate::storage::Location;
 use crate::storage::encryption::Recipients;
 
@@ -71,6 +71,12 @@ pub(super) struct Recorder {
     has_started: bool,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision: Option<i64>,
+    /// The last revision that was read from the cluster, and the Unix time in milliseconds just before.
+    last_read: (i64, u64),
+    /// The members at the last connection. Empty if a proxy hides them.
+    members: Vec<Member>,
+    /// `Some` if the watch asks for fragments. Up to this revision, the changes may not fit into one message.
+    fragments_until: Option<i64>,
     /// The number of the last recording with a backup, and a revision of it that is saved.
     restorable: Option<(u64, i64)>,
     max_stop_time: Duration,
@@ -113,6 +119,9 @@ impl Recorder {
             next_auth: Instant::now(),
             has_started: false,
             final_revision: None,
+            last_read: (0, 0),
+            members: Vec::new(),
+            fragments_until: None,
             max_stop_time: stop::MAX_STOP_TIME,
         })
     }
@@ -131,8 +140,15 @@ impl Recorder {
             // The received changes are written now, because the next connection may take long.
             self.end_watch(lacks_user.then_some(AuthStatus::ENABLED));
             let pause = self.failures.add(endpoint, &end, endpoints.len());
+            let had_fragments = self.fragments_until.take().is_some();
             match end {
                 ConnectionEnd::Cancelled => break,
+                ConnectionEnd::Disconnected(failure) if failure.is_oversized() && !had_fragments => {
+                    log::info!("{endpoint}: the changes are too large for one message; asking for fragments");
+                    self.fragments_until = Some(self.last_read.0.max(self.builder.position.last_revision));
+                    continue;
+                }
+                ConnectionEnd::CaughtUp => continue,
                 ConnectionEnd::Failed(error) => return Err(error),
                 ConnectionEnd::Disconnected(failure) if !self.has_started => {
                     first_failures.push((endpoint.to_string(), failure));
@@ -170,8 +186,8 @@ impl Recorder {
     fn note_disconnection(&mut self, endpoint: &EndpointUrl, failure: &RequestFailure) {
         self.failures.report(&self.notify, format!("{endpoint}: {failure}; reconnecting"));
         if failure.is_oversized() {
-            let gap = Gap::new(GapReason::TooFarBehind, "there are too many large changes to read them later");
-            // The last revisions alone can be too large.
+            let gap = Gap::new(GapReason::TooFarBehind, "a single revision has more than 256 MiB of changes");
+            // This revision can be one of the last.
             self.gap = Some(Gap { overlap: 0, ..gap });
         }
     }
@@ -236,6 +252,10 @@ impl Recorder {
             let members = if is_same_cluster { None } else { Some(connection.local_member_list().await?) };
             self.backups.admit(&cluster_id, members).await?;
         }
+        self.last_read = (newest, read_at);
+        if let Ok(list) = connection.local_member_list().await {
+            self.members = list.into_members();
+        }
         let status = connection.status().await.ok();
         let raft_index = status.as_ref().map_or(0, |status| status.raft_index);
         let position = &self.builder.position;
@@ -263,7 +283,8 @@ impl Recorder {
         self.note_auth(read_auth(&connection).await);
         let version = status.and_then(|status| EtcdVersion::parse(&status.version));
         let can_lack_deletions = version.is_none_or(EtcdVersion::loses_deletions);
-        let watch = connection.watch_all(self.builder.start_watch(newest, read_at, can_lack_deletions)).await?;
+        let first_revision = self.builder.start_watch(newest, read_at, can_lack_deletions);
+        let watch = connection.watch_all(first_revision, self.fragments_until.is_some()).await?;
         Ok((connection, watch))
     }
 
@@ -311,8 +332,9 @@ impl Recorder {
             return Ok(true);
         }
         if self.progress.is_requested() && self.final_revision.is_none() {
-            let read = connection.pin_cluster(READ_KEY);
-            self.final_revision = Some(self.progress.run(read).await??);
+            let read_at = now().unix_millis;
+            let newest = self.progress.run(connection.pin_cluster(READ_KEY)).await??;
+            (self.final_revision, self.last_read) = (Some(newest), (newest, read_at));
         }
         Ok(self.final_revision.is_some_and(|newest| self.builder.position.covered() >= newest))
     }
@@ -322,6 +344,7 @@ impl Recorder {
     async fn check_watch(&mut self, connection: &mut Connection, last_message: Instant) -> RecordingResult<()> {
         let Moment { instant, unix_millis } = now();
         let newest = connection.pin_cluster(READ_KEY).await?;
+        self.last_read = (newest, unix_millis);
         if self.failures.clear() {
             (self.notify)(Level::Info, format!("{}: connected; recording continues", connection.endpoint()));
         }
@@ -333,6 +356,11 @@ impl Recorder {
         }
         if instant >= self.next_auth {
             self.note_auth(read_auth(connection).await);
+        }
+        // The next watch receives the compared revisions again, so it must begin after the large ones.
+        if self.fragments_until.is_some_and(|last| self.builder.position.last_revision > last + COMPARED_REVISIONS) {
+            self.seal(connection).await?;
+            return Err(ConnectionEnd::CaughtUp);
         }
         match self.builder.position.watch_problem(newest, last_message.elapsed()) {
             Some(problem) => {

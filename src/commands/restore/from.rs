@@ -49,7 +49,7 @@ pub fn restore(
         let mut warnings = review(&mut search, selection, options)?;
         let history_at = history_time(&mut search, options)?;
         // The repository is read before the restore, so that a slow store can't delay the report of a finished one.
-        let looked = search.look_for_newer_changes();
+        let looked = search.look_for_other_data();
         let restored = search.open().and_then(|source| {
             restore_source(&source, &destination, &options_for(&source, options)?, progress, move_hooks)
         });

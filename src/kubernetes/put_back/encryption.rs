@@ -192,11 +192,19 @@ impl EncryptionCheck {
                 review.warnings.add(CODE, key, &cause, || "make sure that this key was not destroyed".to_owned());
                 None
             }
-            None if is_empty => Some(format!("the cluster has no live value that shows that it still has {seal}")),
-            None => Some(format!("it is encrypted with {seal}, which no live value uses")),
+            None if !is_empty => Some(format!("it is encrypted with {seal}, which no live value uses")),
             Some(is_proven) if is_proven || seal.key_id.is_some() || has_config => None,
-            Some(_) if self.is_other_cluster(review, item.place.root).await? => {
+            _ if self.is_other_cluster(review, item.place.root).await? => {
                 Some(format!("it comes from another cluster, so {seal} probably has another secret here"))
+            }
+            None => {
+                let cause = format!(
+                    "the cluster has no live value that shows that it still has {seal}, and without that key the API \
+                     server can't list {}",
+                    escape(item.place.full_resource())
+                );
+                review.warnings.add(CODE, key, &cause, || format!("to be sure, {PROOF}"));
+                None
             }
             Some(_) => {
                 let cause =

@@ -44,6 +44,10 @@ impl Findings {
         self.0.push(Finding { code, cause: cause.to_owned(), advice, keys: vec![key.to_vec()], count: 1 });
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn into_refusals(self) -> Vec<Refusal> {
         let convert =
             |one: Finding| Refusal { code: one.code, message: one.message(), count: one.count, keys: one.keys };

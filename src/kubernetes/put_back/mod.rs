@@ -10,7 +10,8 @@
 //! | `encryption` | whether the API server can read a value |
 //! | `network` | node ports, cluster IPs, their tables, and the addresses of API servers |
 //!
-//! `review` decides from the snapshot which keys belong to Kubernetes. Other keys cause no request.
+//! `review` decides from the snapshot which keys belong to Kubernetes. Other keys cause no request. An etcd without a
+//! cluster can't be harmed, so a copy into it gets only warnings.
 
 mod encryption;
 mod facts;

@@ -5,6 +5,7 @@
 //! Protobuf and encrypted values begin with a mark of Kubernetes, and count everywhere.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::CheckOptions;
@@ -14,7 +15,7 @@ use super::findings::{Findings, quote};
 use super::live::Live;
 use super::network::{Internal, NetworkCheck};
 use super::objects::ObjectCheck;
-use super::place::Place;
+use super::place::{Place, cluster_root};
 use crate::base::error::{Error, Refusal, Result};
 use crate::base::progress::Progress;
 use crate::commands::put_back::{PlannedChange, PlannedChangeKind, PutBackPlan};
@@ -73,6 +74,8 @@ pub(super) struct Review<'a> {
     ranks: Vec<Rank>,
     /// The changes that may belong to Kubernetes in key order, each with its index in the plan.
     changes: Vec<(usize, &'a PlannedChange)>,
+    /// The roots of all reviewed changes.
+    roots: BTreeSet<&'a str>,
     /// The last root that was looked up, and whether the snapshot has namespaces for it.
     last_root: Option<(String, bool)>,
 }
@@ -93,6 +96,7 @@ impl<'a> Review<'a> {
             required: HashSet::new(),
             ranks: Vec::new(),
             changes: Vec::new(),
+            roots: BTreeSet::new(),
             last_root: None,
         };
         match Box::pin(review.check_all()).await {
@@ -105,8 +109,42 @@ impl<'a> Review<'a> {
             }
             other => other?,
         }
+        let is_copy = !review.refusals.is_empty() && !Box::pin(review.has_live_cluster()).await?;
         let Self { refusals, warnings, required, ranks, .. } = review;
-        Ok(Outcome { refusals: refusals.into_refusals(), warnings: warnings.into_messages(), required, ranks })
+        let (mut refusals, mut warnings) = (refusals.into_refusals(), warnings.into_messages());
+        if is_copy {
+            let note = "this etcd has no Kubernetes cluster, but if an API server will use it, note";
+            warnings.splice(..0, refusals.drain(..).map(|one| format!("{note} {}", one.message)));
+        }
+        Ok(Outcome { refusals, warnings, required, ranks })
+    }
+
+    /// Returns whether the live etcd may have a cluster that the changes could harm.
+    ///
+    /// An API server creates namespaces and allocation tables at its first start. An etcd for only some resources has
+    /// neither, and nor has its snapshot. Then every key below the root counts.
+    async fn has_live_cluster(&mut self) -> Result<bool> {
+        for root in self.roots.clone() {
+            let mut signs = vec![Place::namespaces(root), format!("{}/ranges/", cluster_root(root)).into_bytes()];
+            if !self.has_namespaces(root)? {
+                signs.push(format!("{root}/").into_bytes());
+            }
+            for prefix in signs {
+                let mut is_found = false;
+                let scan = self.live.scan(&prefix, |_| {
+                    is_found = true;
+                    Ok(ControlFlow::Break(()))
+                });
+                match scan.await {
+                    Err(Error::Denied { .. }) => return Ok(true),
+                    other => other?,
+                }
+                if is_found {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     async fn check_all(&mut self) -> Result<()> {
@@ -115,9 +153,11 @@ impl<'a> Review<'a> {
         for (index, change) in self.plan.changes.iter().enumerate() {
             if let Some((root, internal)) = Internal::parse(&change.key) {
                 if self.has_namespaces(root)? {
+                    self.roots.insert(root);
                     network.add_internal(self, change, root, internal);
                 }
             } else if self.may_be_object(change)? {
+                self.roots.extend(Place::parse(&change.key).map(|place| place.root));
                 self.changes.push((index, change));
             }
         }

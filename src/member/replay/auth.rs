@@ -82,6 +82,11 @@ impl Auth {
         }
     }
 
+    /// Returns whether the sender of a request may use only some keys.
+    pub(super) fn limits(&self, request: &Request) -> bool {
+        self.is_enabled && !self.users.get(&request.header.user).is_some_and(|user| user.has_role(ROOT))
+    }
+
     /// Returns false if a request certainly leaves the users and roles as they are. etcd 3.4 does not store the index of
     /// such a request, so it can remain after the database even after a restart.
     pub(super) fn may_change(&self, action: AuthAction, AuthTarget { name, object }: &AuthTarget) -> bool {
@@ -117,11 +122,23 @@ struct Check<'a> {
 
 impl Check<'_> {
     fn read(&self, key: &[u8], end: &[u8]) -> Verdict {
-        Verdict::accept_if(self.user.is_some_and(|user| self.is_root || user.readable.covers(&key_range(key, end))))
+        self.user.map_or(Verdict::Rejected, |user| self.range(&user.readable, key, end))
     }
 
     fn write(&self, key: &[u8], end: &[u8]) -> Verdict {
-        Verdict::accept_if(self.user.is_some_and(|user| self.is_root || user.writable.covers(&key_range(key, end))))
+        self.user.map_or(Verdict::Rejected, |user| self.range(&user.writable, key, end))
+    }
+
+    fn range(&self, permitted: &RangeSet, key: &[u8], end: &[u8]) -> Verdict {
+        let range = key_range(key, end);
+        if self.is_root {
+            Verdict::Accepted
+        } else if permitted.covers(&range) && !range.contains(range.start()) {
+            // For a range without keys, the result depends on the shape of etcd's tree of permissions.
+            Verdict::Unknown
+        } else {
+            Verdict::accept_if(permitted.covers(&range))
+        }
     }
 
     fn lease(&self, id: i64) -> Verdict {

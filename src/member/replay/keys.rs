@@ -20,7 +20,7 @@ use crate::snapshot::verify::VerifiedSnapshot;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Version {
     create_revision: i64,
-    mod_revision: i64,
+    pub(super) mod_revision: i64,
     /// 1 for the first version of a key.
     number: i64,
     pub(super) lease: i64,
@@ -123,6 +123,10 @@ impl<'a> Keys<'a> {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Version> {
         self.live.get(key)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.live.keys()
     }
 
     pub(super) fn of_lease(&self, id: i64) -> impl Iterator<Item = &Vec<u8>> {

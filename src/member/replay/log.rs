@@ -2,35 +2,34 @@
 
 use std::path::PathBuf;
 
+use super::entries::{Entries, LogEntry};
 use super::rules::Release;
-use super::spool::{Span, Spool};
+use super::spool::Spool;
 use super::{Refusal, Step};
 use crate::base::error::{Error, Result};
-use crate::base::progress::{Progress, ProgressStage};
+use crate::base::progress::Progress;
 use crate::snapshot::file::MemberFiles;
-use crate::snapshot::raft::wal::{WalSummary, visit_wal_dir, visit_wal_files};
-use crate::snapshot::raft::{RaftEntry, requests};
+use crate::snapshot::raft::RESTORED_TERM;
+use crate::snapshot::raft::wal::WalSummary;
 use crate::snapshot::verify::VerifiedSnapshot;
 use crate::storage::disk::PinnedDir;
-
-/// A raft entry whose request is in the spool. A change of the members has no request.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LogEntry {
-    pub(super) index: u64,
-    term: u64,
-    pub(super) data: Span,
-}
 
 /// The end of a raft log.
 pub(super) struct Log {
     /// The consistent index of the database.
     pub(super) applied: u64,
-    /// All entries after `applied`, without a gap.
+    /// The entries after `applied`, up to the first one that is missing or damaged.
     pub(super) entries: Vec<LogEntry>,
+    /// The last entries that the database has applied, without a gap.
+    pub(super) earlier: Vec<LogEntry>,
     /// The requests about alarms up to `applied`.
     pub(super) earlier_alarms: Vec<LogEntry>,
     /// The stored commit index.
     pub(super) commit: u64,
+    /// False if damage may hide entries after `entries`.
+    pub(super) is_whole: bool,
+    /// True if the log shows that the cluster began without data, and not with a restore.
+    pub(super) began_empty: bool,
     pub(super) member_id: u64,
     pub(super) last_write_index: Option<u64>,
     pub(super) warnings: Vec<String>,
@@ -49,38 +48,68 @@ impl Log {
         if let Some(path) = find_newer_database(member, applied)? {
             return Err(Refusal::NewerDatabase(path));
         }
-        let (wal, mut earlier_alarms) = collect(member, applied, spool, progress)?;
-        let mut entries = earlier_alarms.split_off(earlier_alarms.partition_point(|entry| entry.index <= applied));
-        if let Some(defect) = wal.defects.first() {
+        let (found, wal) = Entries::read(member, applied, spool, progress)?;
+        let is_foreign = |code| code == "wal-metadata-conflict";
+        if let Some(defect) = wal.defects.iter().find(|defect| found.last_index == 0 || is_foreign(defect.code)) {
             return Err(Refusal::Damage(format!("it is damaged ({defect})")));
         }
-        if applied > wal.end_index {
-            let end = wal.end_index;
+        let end = wal.end_index.max(found.last_index);
+        let is_damaged = !wal.defects.is_empty() || wal.torn_write.is_some();
+        if applied > end && !is_damaged {
             return Err(Refusal::Damage(format!("it ends at entry {end}, but the database has entry {applied}")));
         }
-        let mut warnings = Vec::from_iter(wal.torn_write.as_ref().map(|torn| {
-            format!("the WAL ends with an incomplete write, which is left out, as etcd does at its start ({torn})")
-        }));
+        let (before, mut after) = found.list.split_at(found.list.partition_point(|entry| entry.index <= applied));
         // A member can have the data of a new leader before this leader's entries replace those of the old one. etcd
         // 3.4 does not update the term in the database.
         let terms = wal.valid_snapshots().filter(|record| record.index <= applied).map(|record| record.term);
         let term = terms.chain(meta.term.filter(|_| release >= Release::V3_5)).max();
-        if entries.first().is_some_and(|first| Some(first.term) < term) {
-            warnings.push(format!(
-                "the last entries of the WAL ({}) are left out, because a later leader has discarded them",
-                entries.len()
-            ));
-            entries.clear();
-        } else if !is_complete(&entries, applied, &wal) {
+        let discarded = after.partition_point(|entry| Some(entry.term) < term);
+        let mut warnings = Vec::from_iter((discarded > 0).then(|| {
+            format!("the last entries of the WAL ({discarded}) are left out, because a later leader has discarded them")
+        }));
+        after = after.get(discarded..).unwrap_or_default();
+
+        let follows = |(index, entry): &(u64, &LogEntry)| {
+            entry.index - 1 == *index && (*index == applied || entry.doubt.is_none())
+        };
+        let (entries, left_out) = after.split_at((applied..=u64::MAX).zip(after).take_while(follows).count());
+        let last = entries.last().map_or(applied, |entry| entry.index);
+        // A database from the leader takes the place of entries, and leaves only a snapshot record.
+        let received = wal.valid_snapshots().filter(|record| found.term_at(record.index) != Some(record.term));
+        let received: Vec<_> = received.map(|record| record.index).collect();
+        let gap = Gap::new(last, left_out, &found);
+        if (gap.unreadable > 0 && !is_damaged)
+            || received.iter().any(|&index| applied < index && (index <= last || !is_damaged))
+        {
             return Err(Refusal::Damage(format!(
                 "it lacks entries after {applied}, at which the database ends. So the database may be an old copy"
             )));
         }
+        let start = received.iter().copied().filter(|index| *index <= applied).max().unwrap_or_default();
+        let is_current = before.last().is_some_and(|entry| Some(entry.term) >= term);
+        let earlier = if is_current { find_applied(before, start, applied) } else { &[] };
+        warnings.extend(gap.describe(&wal, found.damaged_end.is_some()));
+        warnings.extend((is_damaged && !earlier.iter().any(|entry| entry.is_write)).then(|| {
+            "the last writes of the database can't be compared with the damaged WAL, so they may be missing too"
+                .to_owned()
+        }));
+        let is_restored = wal.snapshots.iter().any(|record| record.index > 0 && record.term == RESTORED_TERM);
+        // The damage can hide the record of a restore, so a gap is no proof.
+        let missing = database.contents().last_gap().filter(|_| !wal.defects.is_empty() && !is_restored);
+        warnings.extend(missing.map(|revision| {
+            format!(
+                "the database lacks revision {revision}. Unless a restore of some keys has left it out, the disk has \
+                 dropped writes, and keys may be missing. Prefer the data of another member"
+            )
+        }));
         Ok(Self {
             applied,
-            entries,
-            earlier_alarms,
-            commit: wal.hard_state.map_or(0, |state| state.commit),
+            entries: entries.to_vec(),
+            earlier: earlier.to_vec(),
+            earlier_alarms: before.iter().filter(|entry| entry.is_alarm).copied().collect(),
+            commit: left_out.first().and_then(|entry| entry.doubt).unwrap_or(found.commit),
+            is_whole: gap.is_empty() && (found.damaged_end.is_none() || wal.defects.is_empty()),
+            began_empty: wal.first_index == 1 && wal.defects.is_empty() && !is_restored,
             member_id: wal.metadata.map_or(0, |metadata| metadata.node_id),
             last_write_index: wal.last_write_index(),
             warnings,
@@ -88,51 +117,70 @@ impl Log {
     }
 }
 
-/// Reads a WAL. Returns its entries after `applied` and those about alarms, unless they were replaced.
-fn collect(
-    member: &MemberFiles,
-    applied: u64,
-    spool: &mut Spool<'_>,
-    progress: &dyn Progress,
-) -> Step<(WalSummary, Vec<LogEntry>)> {
-    let (mut entries, mut done, mut result) = (Vec::<LogEntry>::new(), 0, Ok(()));
-    let mut add = |entry: &RaftEntry| -> Step<()> {
-        entries.truncate(entries.partition_point(|earlier| earlier.index < entry.index));
-        let request = if entry.entry_type == RaftEntry::NORMAL { &entry.data[..] } else { &[] };
-        if entry.index > applied || requests::is_alarm(request) {
-            entries.push(LogEntry { index: entry.index, term: entry.term, data: spool.append(request)? });
+/// Returns the entries after `start` that lead to `applied` without a gap.
+///
+/// They begin at the last replacement, because `--force-new-cluster` can discard entries that were applied.
+fn find_applied(entries: &[LogEntry], start: u64, applied: u64) -> &[LogEntry] {
+    let mut first = entries.len();
+    for (entry, index) in entries.iter().rev().zip((start.saturating_add(1)..=applied).rev()) {
+        if entry.index != index {
+            break;
         }
-        done += entry.data.len() as u64;
-        Ok(progress.report_progress(ProgressStage::Read, done, None)?)
-    };
-    let visit = &mut |entry: &RaftEntry| {
-        if result.is_ok() {
-            result = add(entry);
+        first -= 1;
+        if entry.is_replacement || entry.doubt.is_some() {
+            break;
         }
-    };
-    let wal = match member {
-        MemberFiles::Dir(dir) => visit_wal_dir(&dir.join("wal"), visit)?,
-        MemberFiles::Packed(packed) if packed.is_complete => visit_wal_files(&packed.segments, visit)?,
-        MemberFiles::Packed(_) => {
-            return Err(Refusal::Damage(
-                "the archive has too many WAL files; unpack it, and pass the directory".to_owned(),
-            ));
-        }
-    };
-    result.map(|()| (wal, entries))
+    }
+    entries.get(first..).unwrap_or_default()
 }
 
-/// Returns whether `entries` lead from `applied` to the end of the log. A database from the leader takes the place of
-/// entries, and leaves only a snapshot record.
-fn is_complete(entries: &[LogEntry], applied: u64, wal: &WalSummary) -> bool {
-    let term_at = |index| {
-        let found = entries.binary_search_by_key(&index, |entry| entry.index).ok()?;
-        entries.get(found).map(|entry| entry.term)
-    };
-    let last = entries.last().map_or(applied, |entry| entry.index);
-    last - applied == entries.len() as u64
-        && wal.hard_state.is_none_or(|state| state.commit <= last)
-        && wal.valid_snapshots().all(|record| record.index <= applied || term_at(record.index) == Some(record.term))
+/// The entries that can't be applied.
+struct Gap {
+    /// Index of the last entry before them.
+    last: u64,
+    /// Number of entries that are known to be damaged or missing.
+    unreadable: u64,
+    /// Number of whole entries, and of the writes among them.
+    whole: u64,
+    writes: usize,
+}
+
+impl Gap {
+    fn new(last: u64, left_out: &[LogEntry], found: &Entries) -> Self {
+        let (whole, writes) = (left_out.len() as u64, left_out.iter().filter(|entry| entry.is_write).count());
+        let end = left_out.last().map_or(found.last_index.min(last), |entry| entry.index);
+        let end = end.saturating_add(found.damaged_count).max(found.commit);
+        Self { last, unreadable: end.saturating_sub(last).saturating_sub(whole), whole, writes }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.unreadable == 0 && self.whole == 0
+    }
+
+    /// Says what the damage of a WAL costs. Returns `None` if it has none.
+    fn describe(&self, wal: &WalSummary, has_damaged_end: bool) -> Option<String> {
+        let &Self { last, unreadable, whole, writes } = self;
+        let defect = wal.defects.first().or(wal.torn_write.as_ref())?;
+        Some(if wal.defects.is_empty() && whole == 0 && unreadable <= 1 {
+            format!(
+                "the WAL ends with an incomplete write, which is left out, as etcd does at its start ({defect}). If the \
+                 disk has damaged it later, writes after entry {last} are missing"
+            )
+        } else if !self.is_empty() {
+            format!(
+                "the WAL is damaged ({defect}), so the writes after entry {last} are missing. Unreadable entries: at \
+                 least {unreadable}. Whole writes after them, which are left out because their results can depend on \
+                 these: {writes}. Another member may have them all"
+            )
+        } else if has_damaged_end {
+            format!(
+                "the WAL is damaged at its end ({defect}). No whole entry is left out. If the damaged part had writes \
+                 after entry {last}, they are missing"
+            )
+        } else {
+            format!("the WAL is damaged ({defect}), but it has all entries that come after the database")
+        })
+    }
 }
 
 /// Returns the newest file `INDEX.snap.db` with an index above `applied`.

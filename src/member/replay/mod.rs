@@ -5,11 +5,13 @@
 //! committed. The log also has the requests that etcd rejects when it applies them, so every check is repeated here.
 //!
 //! If the result of an entry is not certain, the replay is refused. This happens if etcd releases differ, because the
-//! files name only the release line.
+//! files name only the release line. A damaged WAL is applied up to the first entry that is missing after the database.
 //!
 //! | module | job |
 //! |---|---|
-//! | `log` | finds the entries after the database, and checks that none is missing |
+//! | `entries` | collects the whole entries of a WAL |
+//! | `log` | finds those after the database, and says what damage costs |
+//! | `audit` | compares the database with the entries before them |
 //! | `keys` | the keys that these entries can read or change |
 //! | `rules` | applies a request |
 //! | `auth`, `alarms` | decide whether etcd accepts it |
@@ -23,7 +25,9 @@
 //! `server/storage/mvcc`.
 
 mod alarms;
+mod audit;
 mod auth;
+mod entries;
 mod keys;
 mod log;
 mod ranges;
@@ -55,6 +59,9 @@ pub enum Refusal {
     /// The WAL is damaged, or does not continue the database. The text says how.
     #[error("{0}")]
     Damage(String),
+    /// The database has lost writes. The text has the proof.
+    #[error("the database has lost writes, as if its disk had dropped some: {0}")]
+    Loss(String),
     /// The leader has sent this newer database, which etcd has not installed yet.
     #[error("the leader has sent the newer database {}, which is not installed", .0.display())]
     NewerDatabase(PathBuf),
@@ -75,6 +82,9 @@ pub enum Refusal {
     #[error(transparent)]
     Failed(#[from] Error),
 }
+
+const UNCHECKED: &str = "the database was not compared with the earlier writes of its WAL, because they refer to too \
+                         many keys. So writes that its disk has dropped may be missing";
 
 /// Result of a step of the replay.
 type Step<T> = std::result::Result<T, Refusal>;
@@ -110,6 +120,8 @@ pub struct Replay<'a> {
     pub writes: u64,
     /// Raft index of the last write in the WAL, even if it was rejected or is in the database.
     pub last_write_index: Option<u64>,
+    /// False if damage in the WAL has cost writes, or may have.
+    pub is_whole: bool,
     /// Warnings about writes that were taken or left out.
     pub warnings: Vec<String>,
 }
@@ -124,10 +136,17 @@ impl<'a> Replay<'a> {
         temp_dir: &Path,
         progress: &dyn Progress,
     ) -> Step<Self> {
+        if let Some(proof) = database.loss() {
+            return Err(Refusal::Loss(proof.to_owned()));
+        }
         let mut spool = Spool::new(empty_file, temp_dir);
         let release = rules::Release::read(database)?;
         let log = Log::read(database, release, member, &mut spool, progress)?;
         let mut state = State::load(database, release, &log, spool, progress)?;
+        let unchecked = match audit::check(&state, &log, progress) {
+            Err(Refusal::TooLarge) => Some(UNCHECKED.to_owned()),
+            checked => checked.map(|()| None)?,
+        };
         let (mut writes, mut uncommitted) = (0, 0);
         for entry in &log.entries {
             progress.report_progress(ProgressStage::Read, entry.index - log.applied, Some(log.entries.len() as u64))?;
@@ -140,13 +159,14 @@ impl<'a> Replay<'a> {
             uncommitted += u64::from(is_write && !is_committed);
         }
         let mut warnings = log.warnings;
+        warnings.extend(unchecked);
         if uncommitted > 0 {
             warnings.push(format!(
                 "the last writes in the WAL ({uncommitted}) are not marked as committed. They are included, because \
                  etcd stores this mark after it has answered. But a client may have got an error or no answer for them"
             ));
         }
-        Ok(Self { state, writes, last_write_index: log.last_write_index, warnings })
+        Ok(Self { state, writes, last_write_index: log.last_write_index, is_whole: log.is_whole, warnings })
     }
 
     /// Returns whether the result differs from the database.

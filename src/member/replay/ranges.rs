@@ -36,7 +36,7 @@ impl RangeSet {
         self.find(key).is_some()
     }
 
-    /// Returns whether the set has all keys of a range. As in etcd, the start counts even if the range is empty.
+    /// Returns whether the set has all keys of a range. The start counts even if the range is empty.
     pub(super) fn covers(&self, range: &KeyRange) -> bool {
         self.find(range.start()).is_some_and(|found| reaches(found, range))
     }

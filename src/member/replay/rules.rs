@@ -67,8 +67,8 @@ pub(super) struct State<'a> {
     pub(super) compacted: i64,
     /// True after a compaction, a checkpoint of a lease, or a change of an alarm.
     pub(super) has_other_changes: bool,
-    auth: Auth,
-    release: Release,
+    pub(super) auth: Auth,
+    pub(super) release: Release,
     member_id: u64,
     /// etcd 3.4 stores its index only with changes of keys and users. So its database can have leases and alarms of
     /// later entries. These are the leases that the applied puts have relied on, as long as this is possible.

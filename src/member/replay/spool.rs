@@ -20,7 +20,8 @@ pub(super) struct Span {
     len: usize,
 }
 
-/// Keeps requests and values in a file.
+/// Keeps requests and values in a file. A clone may only read, and has the memory that is left.
+#[derive(Clone)]
 pub(super) struct Spool<'a> {
     file: &'a File,
     dir: PathBuf,

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::budget::Budget;
 use crate::base::facts::AuthStatus;
 use crate::snapshot::schema::proto::{append_varint, split_varint};
 use crate::snapshot::schema::{Revision, RevisionKey};
@@ -236,8 +237,10 @@ pub fn encode_revision<'a>(changes: impl IntoIterator<Item = RecordedChange<'a>>
 /// Decodes a revision that [`encode_revision`] has encoded. Returns the reason if it is damaged.
 pub(super) fn decode_revision(revision: i64, encoded: &[u8]) -> Result<RecordedRevision<'_>, &'static str> {
     let mut rest = encoded.get(LENGTH_PREFIX_LEN..).filter(|rest| !rest.is_empty()).ok_or("it has no changes")?;
-    let mut changes = Vec::new();
+    // One request can delete all keys. A message of a watch has room for fewer deletions than this.
+    let (mut changes, mut budget) = (Vec::new(), Budget::times(16));
     while !rest.is_empty() {
+        budget.add(1).map_err(|_| "it has more than 16 million changes")?;
         let (kind, after_kind) = split_varint(rest)?;
         let (len, after_len) = split_varint(after_kind)?;
         let len = usize::try_from(len).map_err(|_| "a value is too long")?;

@@ -17,6 +17,7 @@ use zstd::zstd_safe::DCtx;
 use super::change_file::{
     ChangeFile, ChangeFileHeader, FORMAT_VERSION, LENGTH_PREFIX_LEN, RecordedRevision, decode_revision,
 };
+use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
 
 /// Maximum length of the header, and of a single revision, in bytes. It limits the memory that a damaged file can need.
@@ -211,7 +212,7 @@ fn parse_header(line: &[u8]) -> std::result::Result<ChangeFileHeader, String> {
             "it has format version {format_version}, but this release reads only version {FORMAT_VERSION}"
         ));
     }
-    let header: ChangeFileHeader = serde_json::from_slice(line).map_err(invalid)?;
+    let header: ChangeFileHeader = Budget::for_file().parse_json(line).map_err(invalid)?;
     let (first, last) = (header.first_revision, header.last_revision);
     if !(1..=MAX_REVISION).contains(&first) || !(first..=MAX_REVISION).contains(&last) {
         return Err(format!("it can't contain the revisions {first} to {last}"));

@@ -57,6 +57,8 @@ pub(super) fn guess(location: &Location, size: u64, identities: &Identities) -> 
 pub struct Contents {
     /// The last revision.
     pub revision: i64,
+    /// True if the history is compacted up to the last revision.
+    pub is_compacted: bool,
     /// The members of the cluster. A database does not contain the id of its cluster.
     pub members: Vec<StoredMember>,
 }
@@ -69,7 +71,12 @@ impl Contents {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let reader = SnapshotReader::open_snapshot(location, identities, progress)?;
-        Ok(Self { revision: reader.current_revision(), members: reader.members().unwrap_or_default() })
+        let revision = reader.current_revision();
+        Ok(Self {
+            revision,
+            is_compacted: reader.compact_revision() == Some(revision),
+            members: reader.members().unwrap_or_default(),
+        })
     }
 
     /// Returns whether two backups have no member in common. A restored member has a new id, but its old address.

@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::time::UNIX_EPOCH;
+use std::path::Path;
 
 use super::names::{Name, Tool};
 use super::times::{self, Stamp};
-use super::{MAX_DEPTH, extension, split};
+use super::{MAX_DEPTH, extension, modified_at, split};
 use crate::base::error::Result;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
@@ -41,12 +41,36 @@ pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String
                     --skip-hash-check";
         return Ok(Some(hint.to_owned()));
     }
+    if let Some(hint) = root.as_local().and_then(explain_missing_database) {
+        return Ok(Some(hint));
+    }
     let deeper = if tree.is_whole { None } else { Some(search(root, |_| true)?) };
     let files = &deeper.as_ref().unwrap_or(tree).files;
     let dirs = files.iter().filter_map(|file| repository_of(&file.name)).filter(|dir| !dir.is_empty()).collect();
     let refused = tree.refused.iter().rfind(|(dir, _)| dir != "lost+found");
     let refused = refused.map(|(dir, _)| format!("Run the command as a user that may read {}", root.join(dir)));
-    Ok(describe(root, &dirs).map(|dirs| format!("There are backups further down: pass {dirs}")).or(refused))
+    let broken = || {
+        let children = root.as_local()?.read_dir().ok()?.flatten().map(|child| child.path());
+        explain_missing_database(&children.filter(|child| child.join("member").is_dir()).min()?)
+    };
+    Ok(describe(root, &dirs)
+        .map(|dirs| format!("There are backups further down: pass {dirs}"))
+        .or(refused)
+        .or_else(broken))
+}
+
+/// Returns advice if `dir` is a data directory, or the `member` of one, that has lost its database.
+fn explain_missing_database(dir: &Path) -> Option<String> {
+    let is_member = |dir: &Path| dir.join("wal").is_dir() || (dir.ends_with("member") && dir.join("snap").is_dir());
+    let database = [dir.join("member"), dir.to_owned()].into_iter().find(|dir| is_member(dir))?.join("snap/db");
+    matches!(database.try_exists(), Ok(false)).then(|| {
+        format!(
+            "{} is a data directory of etcd, but its database {} is missing. The WAL alone can't be restored: pass the \
+             data directory of another member, or a backup",
+            dir.display(),
+            database.display()
+        )
+    })
 }
 
 /// Lists the subdirectories for whose paths `is_wanted` is true, up to the limits.
@@ -62,12 +86,12 @@ fn search(root: &Location, is_wanted: impl Fn(&str) -> bool) -> Result<Tree> {
 pub(super) fn warn_about_subdirs(root: &Location, tree: &Tree, listed: &[StoredBackup], since: u64) -> Option<String> {
     let listed: BTreeSet<_> = listed.iter().map(|backup| backup.name.as_str()).collect();
     let is_newer = |file: &&ListedFile| {
-        let modified = || file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let modified = modified_at(file);
         !listed.contains(file.name.as_str())
-            && Name::parse(&file.name).is_some_and(|name| name.stamp.map_or_else(modified, Stamp::seconds) > since)
+            && Name::parse(&file.name, modified).is_some_and(|name| name.stamp.map_or(modified, Stamp::seconds) > since)
     };
     // A bucket was listed completely if it has a directory with a date.
-    let is_later = |dir: &str| times::find(dir).is_some_and(|(stamp, _)| stamp.seconds() > since);
+    let is_later = |dir: &str| times::find_all(dir).any(|(stamp, _)| stamp.seconds() > since);
     let deeper = root.as_local().filter(|_| !tree.is_whole).and_then(|_| search(root, is_later).ok());
     let files = tree.files.iter().chain(deeper.iter().flat_map(|deeper| &deeper.files));
     let dirs = files.filter(is_newer).filter_map(|file| repository_of(&file.name));
@@ -92,7 +116,7 @@ fn repository_of(path: &str) -> Option<&str> {
         return Some(path);
     }
     let is_of_member = dir.ends_with("member/snap") || dir.ends_with("member/wal");
-    let name = Name::parse(path).filter(|name| !name.is_unfinished && !is_of_member)?;
+    let name = Name::parse(path, u64::MAX).filter(|name| !name.is_unfinished && !is_of_member)?;
     let has_snapshot_name = file.split('.').skip(1).any(|part| matches!(part, "db" | "snap" | "snapshot"))
         || ((name.stamp.is_some() || matches!(extension(file), "gz" | "zst" | "zip")) && path.contains("etcd"));
     if name.tool == Tool::Unknown && !has_snapshot_name {

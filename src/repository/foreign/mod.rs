@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `names`, `times` | what a path says |
 //! | `content` | what only the file says |
+//! | `gardener` | which of Gardener's files an operator has excluded |
 //! | `hints` | which subdirectories have backups, if the path is too high |
 //!
 //! A file with the name of a known tool is a backup, whatever it contains. Other files are grouped by their names without
@@ -11,6 +12,7 @@
 //! older backup never takes its place unnoticed.
 
 mod content;
+mod gardener;
 mod hints;
 mod names;
 mod times;
@@ -24,6 +26,7 @@ use serde::Serialize;
 pub use self::content::Contents;
 use self::content::Guess;
 pub(super) use self::content::check;
+pub(super) use self::gardener::warn_about_full;
 pub use self::names::Tool;
 use self::names::{KOPS_FILES, Name, is_backup_dir, is_gardener_file};
 use self::times::Stamp;
@@ -97,11 +100,13 @@ pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Ide
     if let Some(hint) = hints::name_parent(root, &tree.files) {
         return Ok(Found { hint: Some(hint), ..Found::default() });
     }
+    let excluded = gardener::remove_excluded(root, &mut tree.files)?;
     let (candidates, mut skipped) = candidates(root, &tree, now);
     let (mut candidates, unopened) = recognize(candidates, &mut skipped, identities)?;
     candidates.sort_by(|a, b| (a.order, &a.backup.name).cmp(&(b.order, &b.backup.name)));
     let mut warnings = warn_about_skipped(&skipped, candidates.last());
     warnings.extend(warn_about_same_day(&candidates));
+    warnings.extend(excluded);
     if unopened > 0 {
         warnings.push(format!(
             "{unopened} older files are not listed, because only {MAX_OPENED} files with unknown names are opened to \
@@ -139,7 +144,12 @@ pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Ide
 
 /// Returns whether a file name is that of a known tool.
 pub(super) fn is_known(file_name: &str) -> bool {
-    Name::parse(file_name).is_some_and(|name| name.tool != Tool::Unknown)
+    Name::parse(file_name, u64::MAX).is_some_and(|name| name.tool != Tool::Unknown)
+}
+
+/// Returns the modification time as Unix time in seconds.
+fn modified_at(file: &ListedFile) -> u64 {
+    file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 /// Returns the directory and the name of a file.
@@ -150,7 +160,12 @@ fn split(path: &str) -> (&str, &str) {
 /// Returns the files that may be backups, and those that would be if they were finished, each with the reason.
 fn candidates(root: &Location, tree: &Tree, now: u64) -> (Vec<Candidate>, Vec<(Candidate, String)>) {
     let paths: BTreeSet<_> = tree.files.iter().map(|file| file.name.as_str()).collect();
-    let named: Vec<_> = tree.files.iter().filter_map(|file| Some((file, Name::parse(&file.name)?))).collect();
+    let mut named: Vec<_> = tree
+        .files
+        .iter()
+        .filter_map(|file| Some((file, Name::parse(&file.name, modified_at(file).min(now))?)))
+        .collect();
+    names::prefer_dir_times(&mut named);
     let mut openshift_counts: BTreeMap<_, usize> = BTreeMap::new();
     for (file, _) in named.iter().filter(|(_, name)| name.tool == Tool::Openshift) {
         *openshift_counts.entry(split(&file.name).0).or_default() += 1;
@@ -183,7 +198,7 @@ fn candidates(root: &Location, tree: &Tree, now: u64) -> (Vec<Candidate>, Vec<(C
 
 impl Candidate {
     fn new(root: &Location, file: &ListedFile, name: Name, now: u64) -> Self {
-        let modified = file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        let modified = modified_at(file);
         // Any long number looks like a Unix time.
         let is_number =
             |stamp: &Stamp| name.tool == Tool::Unknown && matches!(stamp, Stamp::Unix(time) if *time > now + DAY);

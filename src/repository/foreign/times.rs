@@ -7,6 +7,8 @@ use chrono::{Local, Month, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
 /// The Unix times that a number in a name can be: from 2013, when etcd appeared, to 2099.
 const UNIX_TIMES: Range<u64> = 1_356_998_400..4_102_444_800;
 
+const YEARS: Range<u32> = 2013..2100;
+
 /// A time as a name has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stamp {
@@ -44,15 +46,28 @@ fn local_seconds(time: NaiveDateTime) -> i64 {
 
 /// Returns the first time in a name, and its position.
 pub(super) fn find(name: &str) -> Option<(Stamp, Range<usize>)> {
+    find_all(name).next()
+}
+
+/// Returns all times in a name. They can overlap: in `20240115-2026-01-02`, the second year also looks like a clock.
+pub(super) fn find_all(name: &str) -> impl DoubleEndedIterator<Item = (Stamp, Range<usize>)> {
     let bytes = name.as_bytes();
     let is_digit = |position: usize| bytes.get(position).is_some_and(u8::is_ascii_digit);
-    let mut starts = (0..bytes.len()).filter(|start| is_digit(*start) && !start.checked_sub(1).is_some_and(is_digit));
-    starts.find_map(|start| {
+    let starts = (0..bytes.len()).filter(move |start| is_digit(*start) && !start.checked_sub(1).is_some_and(is_digit));
+    starts.filter_map(|start| {
         let text = Text(bytes.get(start..)?);
         let (stamp, rest) = text.calendar().or_else(|| text.unix())?;
         let position = start..bytes.len() - rest.0.len();
         (!has_year_last(name.get(..start)?, name.get(position.clone())?)).then_some((stamp, position))
     })
+}
+
+/// Returns the time in a name that is most likely that of the backup: the latest one up to `limit`, or else the earliest.
+/// A date in the name of a machine or a cluster is earlier, and other long numbers are usually far in the future.
+pub(super) fn choose(name: &str, limit: u64) -> Option<(Stamp, Range<usize>)> {
+    let possible = find_all(name).filter(|(stamp, _)| stamp.seconds() <= limit);
+    let latest = possible.max_by_key(|(stamp, _)| (stamp.seconds(), !matches!(stamp, Stamp::Day(_))));
+    latest.or_else(|| find_all(name).min_by_key(|(stamp, _)| stamp.seconds()))
 }
 
 /// Returns whether `found` is the year of a date such as `02-01-2026`, and a clock that only looks like a month and a day.
@@ -63,10 +78,11 @@ fn has_year_last(before: &str, found: &str) -> bool {
     };
     let mut words = before.rsplit(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let follows_day = words.by_ref().take(2).filter(|word| is_part(word)).count() == 2;
-    // A third number belongs to an IP address. With a whole date and a clock, the text is too long for a clock alone.
-    let is_address = words.next().is_some_and(|word| word.parse::<u8>().is_ok());
+    // A third number belongs to an IP address, or to another date. With a whole date and a clock, the text is too long
+    // for a clock alone.
+    let is_taken = words.next().and_then(|word| word.parse().ok()).is_some_and(|n| n < 256 || YEARS.contains(&n));
     let is_whole = found.bytes().filter(u8::is_ascii_digit).count() >= 12;
-    follows_day && !is_address && !is_whole && Text(found.as_bytes()).digits() == 4
+    follows_day && !is_taken && !is_whole && Text(found.as_bytes()).digits() == 4
 }
 
 /// The rest of a name. Each method returns what it has read, and the text after it.
@@ -108,7 +124,7 @@ impl Text<'_> {
 
     fn calendar(self) -> Option<(Stamp, Self)> {
         const SEPARATORS: &[u8] = b"-_./";
-        let (year, rest) = self.number(4).filter(|(year, _)| (2013..2100).contains(year))?;
+        let (year, rest) = self.number(4).filter(|(year, _)| YEARS.contains(year))?;
         let separator = |text: Self| text.one_of(SEPARATORS).map(|(byte, _)| byte);
         let (first, (month, rest)) = (separator(rest), rest.skip(SEPARATORS).number(2)?);
         let (second, (day, rest)) = (separator(rest), rest.skip(SEPARATORS).number(2)?);

@@ -6,6 +6,7 @@ use super::revision::{Claim, History, Query, Way};
 use super::{BackupProblem, Holder, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
+use crate::base::text::shell_word;
 use crate::repository::changes::{ChangeFileName, GapReason};
 
 /// Number of revisions on each side of a refused one that are tried for advice.
@@ -72,8 +73,12 @@ impl Timeline {
         if found.is_some_and(is_same) {
             Address::Flags(format!("{} --at{suffix} {}", self.revision_flag(revision), format_rfc3339(time)))
         } else {
-            Address::Backup(format!("{} --revision{suffix} {revision}", self.stored(way.backup).location))
+            Address::Backup(format!("{} --revision{suffix} {revision}", self.quoted_path(way.backup)))
         }
+    }
+
+    fn quoted_path(&self, backup: usize) -> String {
+        shell_word(&self.stored(backup).location.to_string())
     }
 
     fn way_of(&self, plan: &Plan) -> Way<'_> {
@@ -85,7 +90,7 @@ impl Timeline {
     #[must_use]
     pub fn advise_fixed(&self, plan: &Plan, verb: &str) -> String {
         let address = plan.revision.map_or_else(
-            || Address::Backup(self.stored(plan.backup).location.to_string()),
+            || Address::Backup(self.quoted_path(plan.backup)),
             |revision| self.address(self.way_of(plan), revision),
         );
         address.advice_with(verb)

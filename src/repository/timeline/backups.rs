@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want, known_cluster};
+use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::facts::Member;
+use crate::base::facts::{Member, known_cluster};
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
 
 /// Reason why a backup is not good.
@@ -133,6 +133,10 @@ impl Timeline {
         known_cluster(&self.manifest_file(backup)?.cluster_id)
     }
 
+    pub(super) fn raft_index(&self, backup: usize) -> Option<u64> {
+        Some(self.manifest_file(backup)?.raft_index).filter(|index| *index > 0)
+    }
+
     pub(super) fn manifest_file(&self, backup: usize) -> Option<&ManifestFile> {
         match self.manifest(backup)? {
             ManifestFacts::Read(manifest) => Some(manifest),
@@ -214,23 +218,24 @@ impl Timeline {
     /// Returns the newest good backup.
     #[must_use]
     pub fn newest_good(&self) -> Option<usize> {
-        self.positions().rfind(|backup| self.is_good(*backup))
+        self.newest_first(None).into_iter().find(|backup| self.is_good(*backup))
     }
 
     /// Returns the newest backup up to a time, good or not. Skipping a bad one could give the members of a cluster
     /// different backups, so it needs [`Self::skip_bad_backups`].
     pub(super) fn backup_at(&self, at: Option<u64>) -> Option<usize> {
         let count = self.backups.partition_point(|backup| at.is_none_or(|at| backup.stored.created_at <= at));
-        (0..count).rfind(|backup| !self.is_skipped(*backup)).or(count.checked_sub(1))
+        if !self.is_foreign() {
+            return (0..count).rfind(|backup| !self.is_skipped(*backup)).or(count.checked_sub(1));
+        }
+        let backups = self.newest_first(at);
+        backups.iter().find(|backup| !self.is_skipped(**backup)).or(backups.first()).copied()
     }
 
     fn explain_empty(&self) -> String {
-        let advice = "Archives in snapshots/ without a .json file are not listed: pass the path of one";
+        let advice = "Check the path. Archives in snapshots/ without a .json file are not listed: pass the path of one";
         let remarks = self.remarks.iter().map(|remark| format!("; {remark}")).collect::<Vec<_>>().concat();
-        format!(
-            "it is a directory without a complete backup{remarks}; check the path. {}",
-            self.hint().unwrap_or(advice)
-        )
+        format!("it is a directory without a complete backup{remarks}. {}", self.hint().unwrap_or(advice))
     }
 
     /// Plans the newest backup up to a time.

@@ -45,6 +45,10 @@ impl Timeline {
         match (!is_waiting).then(|| self.has_equal_tail(backup, recording)).flatten() {
             Some(true) => Fit::Equal,
             Some(false) => Fit::No,
+            // Gardener deletes the files from which it has built a backup.
+            None if !is_waiting && self.is_rebuilt(backup) && recording.first.first_arrival <= stored.created_at => {
+                Fit::Equal
+            }
             // A backup of a restored cluster is later than the whole recording.
             None if self.is_timely(backup, recording, MAX_CLOCK_DIFFERENCE)
                 && stored.created_at <= recording.last.last_arrival =>
@@ -87,7 +91,6 @@ impl Timeline {
     /// Returns whether the raft index shows that the cluster was restored before this backup. Each revision needs an
     /// entry in the raft log, and a restore begins a new log.
     fn has_new_raft_log(&self, backup: usize, recording: &Recording) -> bool {
-        let index = |backup| Some(self.manifest_file(backup)?.raft_index).filter(|index| *index > 0);
         let revision = self.stored(backup).revision;
         let is_earlier = |other: &usize| {
             self.stored(*other).revision <= revision
@@ -96,7 +99,7 @@ impl Timeline {
         };
         let Some(earlier) = (0..backup).rev().take(MAX_EARLIER).find(is_earlier) else { return false };
         let added = (revision - self.stored(earlier).revision).unsigned_abs();
-        index(backup).zip(index(earlier)).is_some_and(|(index, earlier)| index < earlier.max(added))
+        self.raft_index(backup).zip(self.raft_index(earlier)).is_some_and(|(index, earlier)| index < earlier.max(added))
     }
 
     /// Compares the last changes of a backup with the recorded ones. Returns `None` if that is not possible.

@@ -78,7 +78,7 @@ impl Timeline {
     }
 
     /// Plans a backup together with the last recording to which it fits.
-    fn plan_end(&self, backup: usize) -> Plan {
+    pub(super) fn plan_end(&self, backup: usize) -> Plan {
         let revision = self.stored(backup).revision;
         let mut recordings = self.recordings.iter().filter(|one| one.last.last_revision > revision);
         match recordings.rfind(|recording| self.fit(backup, recording) >= Fit::Equal) {

@@ -5,6 +5,7 @@
 use super::{Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::repository::changes::gardener::{Name, Order};
 use crate::repository::foreign::{Contents, Found, TimeSource};
 use crate::storage::Location;
 
@@ -14,7 +15,9 @@ impl Timeline {
     /// Creates the timeline of a directory that has only the backups of other tools, or none.
     #[must_use]
     pub fn of_foreign(repository: Location, found: Found, now: u64) -> Self {
-        let mut timeline = Self::new(repository, found.backups, now);
+        let paths = found.backups.iter().map(|backup| &backup.name).chain(found.deltas.iter().map(|file| &file.name));
+        let gardener = Order::new(paths.filter_map(|path| Name::parse(path)));
+        let mut timeline = Self { gardener, ..Self::new(repository, found.backups, now) };
         (timeline.remarks, timeline.hint) = (found.warnings, found.hint);
         if timeline.is_foreign() {
             // Nothing is written into such a directory.
@@ -109,6 +112,7 @@ impl Timeline {
         }
         self.check_series(plan.backup, at)?;
         plan.warnings.extend(self.warn_about_series(plan.backup, at));
+        plan.warnings.extend(self.warn_about_fall(&plan, at));
         plan.warnings.extend(self.warn_about_order(&plan, at));
         plan.warnings.extend(self.warn_about_time(&plan, at));
         if self.is_stand_in {
@@ -164,8 +168,10 @@ impl Timeline {
     pub fn advise_older(&self, bad: usize) -> Option<String> {
         let is_candidate = |older: &usize| self.backups[*older].flaw.is_none() && !self.is_stranger(bad, *older);
         // Another series may be of another cluster.
-        let own = (0..bad).filter(is_candidate).rfind(|older| self.stored(*older).series == self.stored(bad).series);
-        let older = own.or_else(|| (0..bad).rfind(is_candidate)).filter(|_| self.is_foreign())?;
+        let older = self.newest_first(None).into_iter().skip_while(|one| *one != bad).skip(1);
+        let older: Vec<_> = older.filter(is_candidate).collect();
+        let own = older.iter().find(|older| self.stored(**older).series == self.stored(bad).series);
+        let older = *own.or(older.first()).filter(|_| self.is_foreign())?;
         Some(format!("For the backup before it, pass {}", self.stored(older).location))
     }
 }

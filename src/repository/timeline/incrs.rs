@@ -12,9 +12,14 @@ impl Timeline {
     /// Returns the newest `Incr` file if it is after the newest backup, whether it can be used or not.
     #[must_use]
     pub fn last_incr(&self) -> Option<ChangeFileName> {
-        let newest = &self.backups.last()?.stored;
-        let mut later = self.files.keys().rev().take_while(|file| file.last_arrival >= newest.created_at);
-        later.find(|file| file.is_incr() && file.last_revision > newest.revision).copied()
+        let newest = *self.newest_first(None).first()?;
+        let (since, end) = (self.current_at(newest), self.gardener.emptied_at().unwrap_or(u64::MAX));
+        let mut later = self.files.keys().rev().take_while(|file| file.last_arrival >= since);
+        later
+            .find(|file| {
+                file.is_incr() && file.last_arrival <= end && file.last_revision > self.stored(newest).revision
+            })
+            .copied()
     }
 
     /// Returns the last revision of a plan.
@@ -39,7 +44,8 @@ impl Timeline {
     pub(super) fn warn_about_newest_incr(&self, chosen: &Recording) -> Option<String> {
         let newest = self.recordings.last().filter(|newest| newest.last.is_incr() && newest.last != chosen.last)?;
         let revision = newest.last.last_revision;
-        chosen.file_with(revision)?;
+        // The warning about a reset names the new data.
+        chosen.file_with(revision).filter(|_| self.gardener.emptied_at().is_none())?;
         self.contradict(Claim::Recording(newest), Claim::Recording(chosen), revision).then(|| {
             format!(
                 "the newest file {} is left out. It has other changes than the older files with the same revisions, \

@@ -13,7 +13,7 @@ impl Timeline {
     /// Those of [`Self::plan_backup`], and the error of a change file for which no private key fits.
     pub fn plan_latest(&self) -> Result<Plan> {
         let newest = self.plan_backup(None)?;
-        let created_at = self.stored(newest.backup).created_at;
+        let created_at = self.current_at(newest.backup);
         let found = self.newer_changes(newest.backup, None);
         let found = found.filter(|(recording, _)| recording.last.last_arrival >= created_at);
         let plan = found.map_or(newest, |(recording, way)| self.plan(way, recording.last.last_revision));
@@ -51,7 +51,7 @@ impl Timeline {
         let newest = recordings.last().copied()?;
         recordings.retain(|recording| {
             recording.last == newest.last
-                || recording.last.last_arrival >= self.stored(backup).created_at
+                || recording.last.last_arrival >= self.current_at(backup)
                     && !differ(self.cluster(recording), self.cluster(newest))
         });
         // Two recorders can continue the same file with the same changes. The one that ends later can have fewer.
@@ -71,14 +71,14 @@ impl Timeline {
 
     /// Returns the recordings that reach a higher revision than a backup, and can be of its history.
     fn recordings_beyond(&self, backup: usize, at: Option<u64>) -> impl DoubleEndedIterator<Item = &Recording> {
-        let stored = self.stored(backup);
+        let (stored, since, at) = (self.stored(backup), self.current_at(backup), at.or(self.gardener.emptied_at()));
         let begun = move |recording: &&Recording| at.is_none_or(|at| recording.first.first_arrival < at);
         let last = self.recordings.iter().rfind(begun).map(|recording| recording.last);
         self.recordings.iter().filter(begun).filter(move |recording| {
             // The last recording counts even if it is older than the backup. The server of the backup may have lost
             // writes, or a clock may be wrong.
             recording.last.last_revision > stored.revision
-                && (recording.last.last_arrival >= stored.created_at || Some(recording.last) == last)
+                && (recording.last.last_arrival >= since || Some(recording.last) == last)
         })
     }
 
@@ -87,7 +87,7 @@ impl Timeline {
     #[must_use]
     pub fn warn_about_newer_changes(&self, revision: i64, at: Option<u64>, verb: &str) -> Vec<String> {
         let Some(backup) = self.backup_at(at) else { return Vec::new() };
-        let created_at = self.stored(backup).created_at;
+        let created_at = self.current_at(backup);
         let newer = self.newer_changes(backup, at);
         let other_history = newer.and_then(|(recording, _)| self.warn_about_newest_incr(recording));
         let newer =

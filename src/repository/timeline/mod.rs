@@ -15,8 +15,10 @@
 //! | `ranges` | Which revisions and times can be restored? |
 //! | `advice` | Which flags choose this data? What can be restored instead? |
 //! | `clusters` | Do two clusters share the repository? |
+//! | `resets` | Has the cluster lost its data, and which backup is the last one before that? |
 //! | `foreign` | Which revisions and times do the backups of other tools have? |
 //! | `series` | Are they of one cluster? |
+//! | `gardener` | Which `Full` file has the newest data, and why has a later one a lower revision? |
 //! | `incrs` | Does the data reach the last `Incr` file of Gardener? |
 //! | `recorder` | Where does a recorder continue, and does it need a backup? |
 //! | `window` | Which change files have a span of time, and what do they lack? |
@@ -29,12 +31,14 @@ mod backups;
 mod bases;
 mod clusters;
 mod foreign;
+mod gardener;
 mod incrs;
 mod latest;
 mod needed;
 mod ranges;
 mod recorder;
 mod recording;
+mod resets;
 mod revision;
 mod series;
 mod skipping;
@@ -50,9 +54,12 @@ pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
 use self::recording::Recording;
+pub use self::resets::Reset;
 pub use self::window::{Excerpt, Window};
+use super::changes::gardener::Order;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
 use super::foreign::Contents;
+use super::marks::Mark;
 use super::tail::Tail;
 use super::{Budget, DrillResult, StoredBackup};
 use crate::base::error::{Error, Result};
@@ -73,12 +80,15 @@ pub struct Timeline {
     backups: Vec<Backup>,
     /// File name of a manifest without an archive that is newer than all backups.
     lost_backup: Option<String>,
+    marks: Vec<Mark>,
     /// Warnings about other tools' files that are not listed.
     remarks: Vec<String>,
     /// Other paths that the user may have meant, if there is no backup.
     hint: Option<String>,
     /// True if the backups are those of other tools, although the directory is a repository of ours.
     is_stand_in: bool,
+    /// The names of Gardener's files.
+    gardener: Order,
     files: BTreeMap<ChangeFileName, ChangeEntry>,
     /// The files without a flaw.
     chains: ChangeFileList,
@@ -230,9 +240,11 @@ impl Timeline {
             now,
             backups: backups.into_iter().map(Backup::new).collect(),
             lost_backup: None,
+            marks: Vec::new(),
             remarks: Vec::new(),
             hint: None,
             is_stand_in: false,
+            gardener: Order::default(),
             files: BTreeMap::new(),
             chains: ChangeFileList::default(),
             recordings: Vec::new(),
@@ -456,9 +468,4 @@ pub fn is_future(time: u64, now: u64) -> bool {
 /// Returns whether two cluster ids are known and not equal.
 fn differ(a: Option<&str>, b: Option<&str>) -> bool {
     a.zip(b).is_some_and(|(a, b)| a != b)
-}
-
-/// Returns a cluster id, unless the server did not name its cluster.
-fn known_cluster(id: &str) -> Option<&str> {
-    Some(id).filter(|id| !matches!(*id, "" | "0"))
 }

@@ -4,9 +4,10 @@ use serde::Serialize;
 
 use super::bases::Fit;
 use super::recording::{Cause, Recording};
-use super::{Timeline, differ, known_cluster};
+use super::{Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
+use crate::base::facts::known_cluster;
 use crate::base::hex::hex_id;
 use crate::repository::catalog::serialize_rfc3339;
 use crate::repository::changes::{ChangeFileName, GapReason};

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use super::bases::Fit;
 use super::recording::Recording;
-use super::{BackupProblem, Timeline, Want, known_cluster};
+use super::{BackupProblem, Timeline, Want};
 use crate::base::error::Error;
+use crate::base::facts::known_cluster;
 use crate::base::hex::hex_id;
 use crate::repository::changes::{ChangeFileName, RecordingStatus};
 

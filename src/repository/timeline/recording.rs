@@ -1,6 +1,7 @@
 //! Recordings, which are change files without a gap, and the times at which their revisions arrived.
 
-use super::{Holder, Timeline, known_cluster};
+use super::{Holder, Timeline};
+use crate::base::facts::known_cluster;
 use crate::repository::changes::{
     ARRIVAL_STEP, COMPARED_REVISIONS, ChangeFileHeader, ChangeFileList, ChangeFileName, GapReason,
 };

@@ -88,7 +88,9 @@ impl Timeline {
             // An ordinary recording can begin long after a backup, with changes that it receives late.
             let is_inherited = recording.reason == GapReason::ClusterRestored
                 && self.stored(way.backup).created_at < recording.first.first_arrival;
-            let is_timely = self.fit(way.backup, recording) == Fit::Timely || !(is_inherited || self.is_overtaken(way));
+            let is_timely = self.fit(way.backup, recording) == Fit::Timely
+                || self.is_rebuilt(way.backup)
+                || !(is_inherited || self.is_overtaken(way));
             PlannedChanges { recording: recording.last.id, files, is_timely }
         });
         Plan { backup: way.backup, revision: Some(revision), changes, warnings: Vec::new() }
@@ -302,7 +304,7 @@ impl Timeline {
         !is_witness(other) && (is_witness(claim) || is_parent || has_more())
     }
 
-    fn claim_tail(&self, claim: Claim<'_>, revision: i64) -> Option<&Tail> {
+    pub(super) fn claim_tail(&self, claim: Claim<'_>, revision: i64) -> Option<&Tail> {
         let holder = match claim {
             Claim::Recording(recording) => recording.holder(revision),
             Claim::Backup(backup) => Holder::Backup(backup),
@@ -350,7 +352,13 @@ impl Timeline {
                 self.stored(backup).revision == query.revision
                     && matches!(self.tail(Holder::Backup(backup), query.revision), Some(Err(_)))
             };
-            if fit == Fit::No || lacks_revision() {
+            // The time of any later backup fits the end of a recording, also if the cluster was reset in between.
+            let has_other_data = || {
+                self.stored(backup).revision == query.revision
+                    && self.stored(backup).created_at > recording.last.last_arrival + ROUNDING
+                    && self.contradict(Claim::Backup(backup), Claim::Recording(recording), query.revision)
+            };
+            if fit == Fit::No || lacks_revision() || has_other_data() {
                 continue;
             }
             if fit > Fit::Doubtful && !self.is_incomplete(backup) && !self.is_skipped(backup) {

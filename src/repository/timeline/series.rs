@@ -83,7 +83,8 @@ impl Timeline {
 
     /// Returns `None` if one of the backups is not read.
     fn members_differ(&self, a: usize, b: usize) -> Option<bool> {
-        Some(self.contents(a)?.as_ref().ok()?.is_other_cluster(self.contents(b)?.as_ref().ok()?))
+        let differ = self.contents(a)?.as_ref().ok()?.is_other_cluster(self.contents(b)?.as_ref().ok()?);
+        Some(differ && !self.has_temporary_member(a) && !self.has_temporary_member(b))
     }
 
     fn series_overlap(&self, a: usize, b: usize) -> bool {

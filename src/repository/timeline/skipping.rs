@@ -34,7 +34,9 @@ impl Timeline {
                     || stored.revision != revision
                     || differ(self.backup_cluster(backup), self.backup_cluster(plan.backup)))
         };
-        backup > plan.backup && self.is_skipped(backup) && (stored.revision > revision || is_other())
+        let is_newer =
+            backup > plan.backup || self.passed_at(plan.backup).is_some_and(|time| time <= stored.created_at);
+        is_newer && self.is_skipped(backup) && (stored.revision > revision || is_other())
     }
 
     /// Adds a warning to a plan for each skipped backup with newer data.

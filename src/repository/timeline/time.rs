@@ -52,7 +52,7 @@ impl Timeline {
     pub fn plan_time(&self, at: u64) -> Result<Plan> {
         let readings = self.readings(at);
         let backup = self.backup_at(Some(at));
-        let exact = backup.filter(|backup| self.stored(*backup).created_at == at);
+        let exact = backup.filter(|backup| self.stored(*backup).created_at == at && self.passed_at(*backup).is_none());
         let proven = readings.iter().filter(|reading| reading.is_proven());
         let found = proven.clone().find_map(|reading| Some((*reading, self.way_at(reading, at)?)));
         if let Some((reading, way)) = found
@@ -172,7 +172,7 @@ impl Timeline {
     /// Returns whether a backup has later data than a reading.
     fn is_later(&self, backup: usize, reading: &Reading<'_>) -> bool {
         let (stored, recording, since) = (self.stored(backup), reading.recording, self.since(reading));
-        if stored.created_at < since || reading.is_proven() {
+        if stored.created_at < since || reading.is_proven() || self.passed_at(backup).is_some() {
             return false;
         }
         if differ(self.backup_cluster(backup), self.cluster(recording)) {

@@ -143,6 +143,7 @@ impl Timeline {
                      listed, and revisions can occur twice"
                 ));
             }
+            GapReason::RecorderStarted if start.is_incr() => "Gardener writes no Incr file just before a Full file",
             GapReason::RecorderStarted => "the recorder was not running",
             GapReason::Compacted => "etcd compacted them before they were recorded",
             GapReason::TooFarBehind => "the recorder was too far behind",

@@ -23,7 +23,7 @@ struct LiveVersion {
 ///
 /// The memory use is 50 to 110 bytes for each live key, and 1 bit for each entry.
 #[derive(Debug)]
-pub(super) struct LiveKeyTracker {
+pub(crate) struct LiveKeyTracker {
     live: HashMap<KeyHash, LiveVersion>,
     /// One bit for each entry. It is 1 if the entry remains after the compaction.
     remaining: Vec<u64>,
@@ -33,7 +33,7 @@ pub(super) struct LiveKeyTracker {
 
 impl LiveKeyTracker {
     /// Creates an empty key space. `compact_revision` is the revision of the compaction, or 0 for none.
-    pub(super) fn new(compact_revision: i64) -> Self {
+    pub(crate) fn new(compact_revision: i64) -> Self {
         Self { live: HashMap::new(), remaining: Vec::new(), entry_count: 0, compact_revision }
     }
 
@@ -45,7 +45,7 @@ impl LiveKeyTracker {
 
     /// Adds the next entry after a backup. Returns a description of the error if it does not follow from the entries
     /// before it, because a change is missing or comes from another cluster.
-    pub(super) fn add(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Result<(), &'static str> {
+    pub(crate) fn add(&mut self, at: RevisionKey, kv: &KeyValue<'_>) -> Result<(), &'static str> {
         let before = self.replace(at, kv);
         let is_first_version = kv.version == 1 && kv.create_revision == at.revision.main;
         match before {

@@ -15,7 +15,7 @@ use std::thread;
 use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
 
 use self::background_writer::BackgroundWriter;
-use self::key_states::LiveKeyTracker;
+pub(crate) use self::key_states::LiveKeyTracker;
 use super::schema::{KeyValue, Revision, RevisionKey, buckets};
 use super::verify::VerifiedSnapshot;
 use crate::base::error::{Error, OTHER_HISTORY, Result, read_error};

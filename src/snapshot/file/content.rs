@@ -54,6 +54,11 @@ fn is_database(head: &[u8]) -> bool {
     pages.any(|page| head.get(page + META_MAGIC_OFFSET..).is_some_and(|bytes| bytes.starts_with(&META_MAGIC)))
 }
 
+/// Returns whether `head` begins a `.snap` file: a CRC and two lengths in protobuf, and then the JSON of the v2 store.
+fn is_raft_snapshot(head: &[u8]) -> bool {
+    head.starts_with(b"\x08") && head.windows(8).take(20).any(|text| text == br#"{"Root":"#)
+}
+
 /// First bytes of an SQLite database.
 pub(super) const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 
@@ -98,6 +103,9 @@ pub(super) fn describe(codec: Codec, head: &[u8]) -> String {
         "it is empty"
     } else if head.starts_with(b"\x7fELF") {
         "it is a program"
+    } else if is_raft_snapshot(head) {
+        "it is a .snap file of raft, which has no keys of the v3 API; they are in member/snap/db of the same data \
+         directory: pass that directory with --skip-hash-check"
     } else if start.iter().all(|byte| *byte == 0) {
         "it starts with zeros, like an empty tar archive or a file that was never written"
     } else if start.iter().all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~' | 0x80..)) {

@@ -7,6 +7,7 @@ use chrono::{DateTime, Datelike};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::base::budget::Budget;
 use crate::base::facts::Member;
 
 /// Newest version of the manifest format. This release writes this version, and reads it and all older versions.
@@ -117,7 +118,8 @@ pub(super) fn parse_block_table(bytes: &[u8]) -> Result<BlockTable, Defect> {
 }
 
 fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Defect> {
-    serde_json::from_slice(bytes)
+    Budget::for_file()
+        .parse_json(bytes)
         .map_err(|error| Defect::new("manifest-syntax", format!("manifest.json is not valid: {error}")))
 }
 

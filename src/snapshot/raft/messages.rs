@@ -9,6 +9,8 @@
 use prost::Message;
 
 use super::requests;
+use crate::base::budget::Budget;
+use crate::snapshot::schema::proto::{decode, messages};
 
 /// One record of a WAL (`walpb.Record`).
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -146,6 +148,12 @@ impl ConfState {
     pub fn from_voters(voter_ids: Vec<u64>) -> Self {
         Self { voters: voter_ids, ..Self::default() }
     }
+}
+
+/// Decodes a message that has a [`ConfState`] in its field `number`. Each byte there can be the id of a member.
+pub(super) fn decode_with_ids<T: Message + Default>(bytes: &[u8], number: u32) -> Result<T, String> {
+    Budget::default().add(messages(bytes, number).map(<[u8]>::len).sum()).map_err(|excess| excess.to_string())?;
+    decode(bytes)
 }
 
 /// WAL record which says that a snapshot exists for a raft index (`walpb.Snapshot`).

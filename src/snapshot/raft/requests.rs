@@ -4,7 +4,8 @@
 
 use prost::{Message, Oneof};
 
-use crate::snapshot::schema::proto::{FieldValue, parse_fields};
+use crate::base::budget::Budget;
+use crate::snapshot::schema::proto::{FieldValue, count_fields, decode, messages, parse_fields};
 use crate::snapshot::schema::{Lease, Malformed};
 
 const ID: u32 = 1;
@@ -96,7 +97,7 @@ impl Body {
             3 | 1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 1301 | 1302 | 9900 => Self::Other,
             4 => Self::Put(decode(bytes)?),
             5 => Self::Delete(decode(bytes)?),
-            6 => Self::Txn(decode(bytes)?),
+            6 => Self::Txn(Txn::parse(bytes)?),
             // prost reads a number or a string as a message with this one field.
             7 => Self::Compaction(decode(bytes)?),
             8 => decode(bytes).map(|Grant { ttl, id }| Self::Grant(Lease { id, ttl, remaining_ttl: 0 }))?,
@@ -107,10 +108,6 @@ impl Body {
             _ => Self::Auth(AuthAction::from_field(number).ok_or(format!("unknown type {number}"))?, decode(bytes)?),
         })
     }
-}
-
-fn decode<T: Message + Default>(bytes: &[u8]) -> Result<T, Malformed> {
-    T::decode(bytes).map_err(|error| error.to_string())
 }
 
 /// Returns the number of the field with the body of a request.
@@ -192,6 +189,19 @@ pub(crate) struct Txn {
 }
 
 impl Txn {
+    /// Parses a transaction. The nested ones count for its budget.
+    fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
+        let (mut pending, mut budget) = (vec![bytes], Budget::default());
+        while let Some(txn) = pending.pop() {
+            count_fields(txn, &mut budget)?;
+            for op in messages(txn, 2).chain(messages(txn, 3)) {
+                count_fields(op, &mut budget)?;
+                pending.extend(messages(op, 4));
+            }
+        }
+        decode(bytes)
+    }
+
     /// Returns the operations for a result of the comparisons.
     pub(crate) fn branch(&self, succeeded: bool) -> impl Iterator<Item = &Op> {
         if succeeded { &self.success } else { &self.failure }.iter().filter_map(|op| op.op.as_ref())
@@ -298,4 +308,24 @@ pub(crate) struct AuthTarget {
     /// The role that a user gets or loses, or the first key of a permission that a role loses.
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) object: Vec<u8>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshot::schema::proto::append_bytes;
+
+    #[test]
+    fn nested_transactions_share_one_budget() {
+        let wrap = |content: Vec<u8>, number| {
+            let mut message = Vec::new();
+            append_bytes(&mut message, number, &content);
+            message
+        };
+        let nested = |compares| wrap(wrap(b"\x0a\x00".repeat(compares), 4), 2);
+        let parse = |compares| Request::parse(&wrap(nested(compares).repeat(100), 6)).err();
+
+        assert_eq!(parse(128), None);
+        assert_eq!(parse(10_000).as_deref(), Some("it has more than 1000000 elements"));
+    }
 }

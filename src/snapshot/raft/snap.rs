@@ -20,8 +20,9 @@ use prost::Message;
 use serde::Deserialize;
 
 use super::membership::InitialMembership;
-use super::messages::{ConfState, RaftSnapshot, SnapFile, SnapshotMetadata};
+use super::messages::{ConfState, RaftSnapshot, SnapFile, SnapshotMetadata, decode_with_ids};
 use super::wal::RESTORED_TERM;
+use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::snapshot::schema::{StoredMember, parse_member_id, to_go_json};
@@ -148,7 +149,7 @@ pub fn parse_snap(bytes: &[u8]) -> std::result::Result<SnapFileContents, Defect>
         let message = format!("crc mismatch: recorded {:08x}, computed {computed:08x}", file.crc);
         return Err(Defect::new("snap-crc-mismatch", message));
     }
-    let snapshot = RaftSnapshot::decode(&*file.snapshot).map_err(|error| malformed(error.to_string()))?;
+    let snapshot: RaftSnapshot = decode_with_ids(&file.snapshot, 2).map_err(malformed)?;
     parse_v2_store(&snapshot.data, snapshot.metadata).map_err(|error| malformed(format!("v2 store: {error}")))
 }
 
@@ -181,14 +182,14 @@ impl V2Node {
 
 /// Reads the members from the JSON of a v2 store. `metadata` is the metadata of the `.snap` file.
 fn parse_v2_store(store_json: &[u8], metadata: SnapshotMetadata) -> std::result::Result<SnapFileContents, String> {
-    let V2Store { mut root } = serde_json::from_slice(store_json).map_err(|error| error.to_string())?;
+    let V2Store { mut root } = Budget::for_file().parse_json(store_json).map_err(|error| error.to_string())?;
     let mut contents = SnapFileContents { metadata, ..SnapFileContents::default() };
     let mut cluster = V2Node { children: Some(root.take_subdir("0")), ..V2Node::default() };
     for (id, mut node) in cluster.take_subdir("members") {
         let attributes = node.children.as_mut().and_then(|children| children.remove("raftAttributes"));
         let attributes = attributes.ok_or("a member has no raftAttributes")?.value;
         let member: StoredMember =
-            serde_json::from_str(&attributes).map_err(|error| format!("raftAttributes: {error}"))?;
+            Budget::default().parse_json(attributes.as_bytes()).map_err(|error| format!("raftAttributes: {error}"))?;
         contents.members.push(StoredMember { id: parse_member_id(id.as_bytes())?, ..member });
     }
     for id in cluster.take_subdir("removed_members").into_keys() {

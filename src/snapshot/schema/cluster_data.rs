@@ -4,6 +4,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use super::Malformed;
+use crate::base::budget::Budget;
 use crate::base::facts::Member;
 
 /// Maximum time to live of a lease in etcd, in seconds (`MaxLeaseTTL` in `lessor.go`).
@@ -37,7 +38,7 @@ impl StoredMember {
     pub fn parse(member_id_key: &[u8], member_json: &[u8]) -> Result<Self, Malformed> {
         let id = parse_member_id(member_id_key)?;
         let member: Self =
-            serde_json::from_slice(member_json).map_err(|error| format!("invalid member JSON: {error}"))?;
+            Budget::default().parse_json(member_json).map_err(|error| format!("invalid member JSON: {error}"))?;
         if member.id != id {
             return Err(format!("member {:x} is stored under the key {id:x}", member.id));
         }
@@ -217,7 +218,7 @@ impl StoredPermission {
 }
 
 fn decode_message<T: Message + Default>(message_name: &str, bytes: &[u8]) -> Result<T, Malformed> {
-    T::decode(bytes).map_err(|error| format!("{message_name}: {error}"))
+    super::proto::decode(bytes).map_err(|error| format!("{message_name}: {error}"))
 }
 
 #[cfg(test)]
@@ -285,6 +286,15 @@ mod tests {
             assert!(check(b"\x0a\x04toor").is_err());
             assert!(check(b"\x0a\x09root").is_err());
         }
+    }
+
+    #[test]
+    fn rejects_roles_and_members_with_too_many_elements() {
+        let role = StoredRole::parse(b"", &b"\x12\x00".repeat(1_000_001));
+        let member = format!(r#"{{"id":1,"peerURLs":[{}""]}}"#, r#""","#.repeat(1_000_000));
+
+        assert_eq!(role.unwrap_err(), "Role: it has more than 1000000 elements");
+        assert!(StoredMember::parse(b"1", member.as_bytes()).unwrap_err().contains("more than 1000000 elements"));
     }
 
     #[test]

@@ -7,6 +7,8 @@
 //! The format is described in "Encoding" on protobuf.dev. Groups (wire types 3 and 4) are rejected, because no etcd
 //! message has groups.
 
+use crate::base::budget::Budget;
+
 /// Value of a protobuf field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FieldValue<'a> {
@@ -34,6 +36,29 @@ pub struct ProtobufError {
 #[must_use]
 pub fn parse_fields(message: &[u8]) -> MessageFields<'_> {
     MessageFields { rest: message, length: message.len() }
+}
+
+/// Returns the content of each field `number` of a message.
+pub(crate) fn messages(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
+    parse_fields(message).filter_map(move |field| match field {
+        Ok((found, FieldValue::Bytes(content))) if found == number => Some(content),
+        _ => None,
+    })
+}
+
+/// Counts the fields of a message, without those of nested messages.
+pub(crate) fn count_fields(message: &[u8], budget: &mut Budget) -> Result<(), String> {
+    parse_fields(message).try_for_each(|field| {
+        // prost skips a group, and would decode the fields after it.
+        field.map_err(|error| error.to_string())?;
+        budget.add(1).map_err(|excess| excess.to_string())
+    })
+}
+
+/// Decodes a message whose fields are within the default [`Budget`]. The caller counts the lists in nested messages.
+pub(crate) fn decode<T: prost::Message + Default>(message: &[u8]) -> Result<T, String> {
+    count_fields(message, &mut Budget::default())?;
+    T::decode(message).map_err(|error| error.to_string())
 }
 
 /// Iterator over the fields of a protobuf message. [`parse_fields`] returns it.

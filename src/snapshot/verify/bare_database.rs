@@ -84,7 +84,9 @@ fn describe_writes(wal: &WalSummary, applied_index: u64) -> Option<String> {
     let uncommitted = wal.writes_after(commit.max(applied_index));
     Some(match (wal.writes_after(applied_index) - uncommitted, uncommitted) {
         (0, 0) if !wal.defects.is_empty() => return None,
-        (0, 0) => "it has all writes of its WAL".to_owned(),
+        (0, 0) => {
+            "its WAL has no later writes. To compare it with the earlier ones, pass the data directory".to_owned()
+        }
         // etcd saves the commit index later than it answers the client.
         (0, _) => format!(
             "it lacks the last writes of its WAL ({uncommitted}), which may have been acknowledged. They are not \
@@ -114,7 +116,7 @@ mod tests {
             (6, "committed writes that are in its WAL (4)"),
             (12, "the last writes of its WAL (2)"),
             (13, "the last writes of its WAL (1)"),
-            (14, "all writes"),
+            (14, "no later writes"),
         ] {
             let found = describe_writes(&wal, applied_index).unwrap();
             assert!(found.contains(text), "{found}");

@@ -36,6 +36,8 @@ pub struct DatabaseSummary {
     pub hash: u32,
     /// Main revision of the last key of bucket `key`, 0 if the bucket is empty.
     pub last_revision: i64,
+    /// Highest main revision before the last key that bucket `key` lacks, or has only in part. 0 if there is none.
+    pub last_missing: i64,
     /// Number of live user keys.
     pub total_key: u64,
     /// True if `total_key` includes the empty key, which `--bump-revision` writes and clients can't see.
@@ -73,6 +75,13 @@ impl DatabaseSummary {
     #[must_use]
     pub fn current_revision(&self) -> i64 {
         self.meta.start_revision(self.last_revision)
+    }
+
+    /// Returns the highest revision that is missing, although no compaction has removed it. Either a restore has left
+    /// out keys, or the database has lost writes.
+    #[must_use]
+    pub fn last_gap(&self) -> Option<i64> {
+        (self.last_missing > self.meta.compact_revision().unwrap_or_default()).then_some(self.last_missing)
     }
 
     /// Returns the number of live keys that clients can read.
@@ -239,6 +248,9 @@ impl EntryChecker {
             self.defects.push(Defect::new("more-defects", message));
         }
         self.contents.last_revision = self.key_bucket.last.map_or(0, |last| last.main);
+        let before_first =
+            self.key_bucket.first.map_or(0, |first| missing_between(Revision { main: 1, sub: 0 }, first));
+        self.contents.last_missing = self.key_bucket.last_missing.max(before_first);
         self.contents.revisions = self.key_bucket.revisions;
         self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
         self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
@@ -356,6 +368,7 @@ impl DatabaseVisitor for EntryChecker {
         let KeyBucketChecker {
             first: Some(first),
             last,
+            last_missing,
             revisions,
             wrong_mod_revisions,
             is_empty_key_live,
@@ -367,7 +380,9 @@ impl DatabaseVisitor for EntryChecker {
         if self.key_bucket.last == Some(first) {
             return Err(BatchRejectedError);
         }
+        self.key_bucket.advance(first);
         self.key_bucket.last = last;
+        self.key_bucket.last_missing = self.key_bucket.last_missing.max(last_missing);
         self.key_bucket.revisions += revisions;
         self.key_bucket.is_empty_key_live = is_empty_key_live.or(self.key_bucket.is_empty_key_live);
         self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
@@ -410,6 +425,8 @@ impl EntryAccumulator for BatchChecker {
 struct KeyBucketChecker {
     first: Option<Revision>,
     last: Option<Revision>,
+    /// The highest main revision that is missing between `first` and `last`, or 0.
+    last_missing: i64,
     revisions: u64,
     wrong_mod_revisions: u64,
     /// True if the last entry of the empty key is a put. `None` if this key has no entry.
@@ -418,6 +435,14 @@ struct KeyBucketChecker {
 }
 
 impl KeyBucketChecker {
+    /// Notes the revision of the next entry. Returns that of the previous one.
+    fn advance(&mut self, revision: Revision) -> Option<Revision> {
+        self.first.get_or_insert(revision);
+        let previous = self.last.replace(revision)?;
+        self.last_missing = self.last_missing.max(missing_between(previous, revision));
+        Some(previous)
+    }
+
     /// Checks and counts the next entry. Returns its put or deletion for the [`LiveKeyCounter`].
     fn add(
         &mut self,
@@ -428,8 +453,7 @@ impl KeyBucketChecker {
             RevisionKey::parse(element.key).map_err(|error| ("revision-malformed", error))?;
         let Revision { main, sub } = revision;
         self.revisions += 1;
-        self.first.get_or_insert(revision);
-        if self.last.replace(revision) == Some(revision) {
+        if self.advance(revision) == Some(revision) {
             return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
         }
         let KeyValue { key, value, mod_revision, lease, .. } =
@@ -451,6 +475,15 @@ impl KeyBucketChecker {
         // The API server can have another prefix (`--etcd-prefix`).
         self.has_kubernetes_keys |= key.starts_with(b"/registry/") || value.starts_with(b"k8s\0");
         Ok(hasher.operation(key, lease, tombstone))
+    }
+}
+
+/// Returns the highest main revision of which a change is missing between two entries, or 0.
+fn missing_between(previous: Revision, next: Revision) -> i64 {
+    match next.sub {
+        0 if next.main.saturating_sub(previous.main) > 1 => next.main - 1,
+        1.. if previous != (Revision { sub: next.sub - 1, ..next }) => next.main,
+        _ => 0,
     }
 }
 

@@ -3,16 +3,16 @@
 //! The database is checked again as if it had no such list, like most databases of etcd. A page that is neither used nor
 //! free needs one more check, because it may have been cut off from the tree together with its keys.
 
-use std::ops::ControlFlow;
 use std::path::Path;
 
-use bbolt::{CheckAbortedError, Database, Defect, FileSource, PGID_NO_FREELIST, for_each_leaked_key};
+use bbolt::{Database, Defect, FileSource, PGID_NO_FREELIST};
 
 use super::checked::SummarizedDatabase;
 use super::content::DatabaseSummary;
-use crate::base::error::{Error, Result, read_error};
-use crate::base::progress::{Progress, ProgressStage};
-use crate::snapshot::schema::{KeySpace, RevisionKey, open_key_space};
+use super::loss::find_cut_off;
+use crate::base::error::{Result, read_error};
+use crate::base::progress::Progress;
+use crate::snapshot::schema::{KeySpace, open_key_space};
 
 /// Code of the defect for pages that are neither used nor free.
 const LEAKED: &str = "page-unreachable-unfreed";
@@ -51,24 +51,7 @@ fn has_lost_keys(
     let is_list_readable = defects.iter().all(|defect| defect.code == LEAKED);
     let last = if is_list_readable { i64::MAX } else { last_key_revision };
     let compacted = meta.compact_revision().unwrap_or_default();
-    let mut is_lost = false;
-    let mut look_up = |key: &[u8]| {
-        let revision = RevisionKey::parse(key).map_or(compacted, |key| key.revision.main);
-        if !is_lost && compacted < revision && revision <= last {
-            let mut is_found = false;
-            let searched = database.for_each_entry_from(&key_bucket, key, &mut |entry| {
-                is_found = entry.key == key;
-                ControlFlow::Break(())
-            });
-            is_lost = searched.is_err() || !is_found;
-        }
-    };
-    let report = |done, total| progress.proceed(ProgressStage::Check, done, Some(total));
-    for_each_leaked_key(database, &report, &mut look_up).map_err(|error| match error {
-        CheckAbortedError::Read(source) => Error::io("reading", path)(source),
-        CheckAbortedError::Cancelled => Error::Interrupted,
-    })?;
-    Ok(is_lost)
+    Ok(find_cut_off(database, &key_bucket, compacted, last, path, progress)?.is_some())
 }
 
 /// Returns the defect that says how the keys can be saved.

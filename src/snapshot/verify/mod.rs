@@ -19,6 +19,7 @@ mod crc;
 mod free_list;
 mod hashed;
 mod live_key_counter;
+mod loss;
 mod report;
 mod sha256;
 mod status;

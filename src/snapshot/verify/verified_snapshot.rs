@@ -19,6 +19,7 @@ use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_
 use super::content::DatabaseSummary;
 use super::free_list;
 use super::hashed::{HashedDatabase, hash_defect, with_hashed};
+use super::loss;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::status::build_status;
 use super::temp_file::with_temp_file;
@@ -57,6 +58,8 @@ pub struct VerifiedSnapshot {
     file_warnings: Vec<String>,
     /// `Some` if the list of free pages is broken and ignored.
     free_list_warning: Option<String>,
+    /// `Some` if the entries prove that the database has lost others.
+    loss: Option<String>,
 }
 
 impl VerifiedSnapshot {
@@ -144,6 +147,7 @@ impl VerifiedSnapshot {
             write_detector: WriteDetector::default(),
             file_warnings: self.file_warnings.clone(),
             free_list_warning: self.free_list_warning.clone(),
+            loss: self.loss.clone(),
         })
     }
 
@@ -178,6 +182,12 @@ impl VerifiedSnapshot {
             );
         }
         defects.extend(manifest_defects(&extracted, sha256));
+        // The flag is named only if no other defect would refuse the file.
+        if let [defect @ Defect { code: "hash-mismatch", .. }] = defects.as_mut_slice()
+            && checked.valid_len().is_some_and(|len| extracted.database_len <= len + HASH_LEN)
+        {
+            defect.message += ". Use another backup, or risk damaged data with 'restore --skip-hash-check'";
+        }
         let repaired = if defects.is_empty() { checked.repair(path, progress)? } else { None };
         let (SummarizedDatabase { database, contents, page_usage }, free_list_warning) = match repaired {
             None => (checked.into_valid(path, defects)?, None),
@@ -206,7 +216,7 @@ impl VerifiedSnapshot {
             file_warnings.extend(warn_about_release(&manifest.etcd_version));
         }
         let hash_checked = extracted.trailer.is_some() && !skip_hash_check;
-        Ok(Self {
+        let snapshot = Self {
             path: path.to_owned(),
             database,
             extracted,
@@ -217,7 +227,15 @@ impl VerifiedSnapshot {
             write_detector: WriteDetector::default(),
             file_warnings,
             free_list_warning,
-        })
+            loss: None,
+        };
+        let loss = loss::find(&snapshot, snapshot.extracted.trailer.is_none(), progress)?;
+        Ok(Self { loss, ..snapshot })
+    }
+
+    /// Returns the proof that the database has lost writes, if its entries have one.
+    pub(crate) fn loss(&self) -> Option<&str> {
+        self.loss.as_deref()
     }
 
     /// Returns a warning if the list of free pages is broken and ignored.
@@ -272,6 +290,7 @@ impl VerifiedSnapshot {
     #[must_use]
     pub fn report(&self) -> VerifyReport {
         let mut warnings = self.file_warnings.clone();
+        warnings.extend(self.loss().map(|proof| loss::warning(&self.path, proof)));
         warnings.extend(self.free_list_warning());
         warnings.extend(self.contents.warnings());
         if !self.hash_checked {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{
-    GetOptions, GetRange, GetResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload,
+    Attribute, GetOptions, GetRange, GetResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload,
 };
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
@@ -17,6 +17,7 @@ use tokio::task::AbortHandle;
 use super::access::{Origin, connect};
 use super::failure::{aborted, error_while, with_origin, wrong_length};
 use super::listing::is_usable;
+use super::tags::{Tags, WantsTags};
 use super::url::ObjectUrl;
 use crate::base::error::{Error, Result};
 use crate::base::threads::is_cancelled;
@@ -200,6 +201,24 @@ impl ObjectClient {
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error_while("accessing", url)(error)),
         }
+    }
+
+    /// Starts to read a label of an object, see [`Dir::read_labels`](crate::storage::Dir::read_labels).
+    pub(super) fn start_label(&self, url: &ObjectUrl, key: &'static str) -> PendingRequest<Option<String>> {
+        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let mut options = GetOptions { head: true, ..GetOptions::default() };
+        options.extensions.insert(WantsTags);
+        self.start_request(async move {
+            let answer = match store.get_opts(&name, options).await {
+                // Another program has deleted it since the listing.
+                Err(object_store::Error::NotFound { .. }) => return Ok(None),
+                answer => answer?,
+            };
+            match answer.extensions.get::<Tags>() {
+                Some(tags) => tags.get(key),
+                None => Ok(answer.attributes.get(&Attribute::Metadata(key.into())).map(|value| value.to_string())),
+            }
+        })
     }
 
     /// Returns whether the listing of `dir` contains the object `name`. Only the part of the listing around the name is

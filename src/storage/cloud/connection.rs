@@ -1,6 +1,7 @@
 //! The certificates and the proxies of HTTP clients, as the environment selects them.
 
-use reqwest::{Client, ClientBuilder, NoProxy, Proxy};
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::{Client, ClientBuilder, Proxy, Url};
 use rustls::pki_types::CertificateDer;
 
 use super::setting::Setting;
@@ -35,18 +36,39 @@ fn read_roots(file: &Setting) -> Result<Vec<CertificateDer<'static>>> {
     Ok(pem::certificates(&bytes).map_err(unusable)?.into_iter().map(CertificateDer::from).collect())
 }
 
-/// Adds the proxies. The crate `reqwest` would silently skip a variable that ends with a line break.
+/// Adds the proxies, by the rules of Python, in which the tools of the stores are written. The crate `reqwest` would also
+/// silently skip a variable that ends with a line break.
 pub(super) fn with_proxies(mut builder: ClientBuilder) -> Result<ClientBuilder> {
-    let get = |name: &str| Setting::first(&[name, &name.to_ascii_lowercase()]);
-    let exceptions = get("NO_PROXY").and_then(|list| NoProxy::from_string(&list.text));
-    let kinds: [(_, fn(String) -> _); 3] =
-        [("HTTP_PROXY", Proxy::http), ("HTTPS_PROXY", Proxy::https), ("ALL_PROXY", Proxy::all)];
-    for (name, kind) in kinds {
-        let Some(address) = get(name) else { continue };
-        let proxy = kind(address.with_scheme("http").line()?).map_err(|error| {
-            address.invalid(&format!("is not a URL ({}); write for example http://proxy:3128", root_cause(&error)))
+    // The name in lower case counts even if its value is empty.
+    let get = |name: &str| match std::env::var_os(name) {
+        Some(value) => Setting::new(name, value),
+        None => Setting::var(&name.to_ascii_uppercase()),
+    };
+    let exceptions = get("no_proxy").map(|list| list.text).unwrap_or_default();
+    for scheme in ["http", "https", "all"] {
+        let Some(setting) = get(&format!("{scheme}_proxy")) else { continue };
+        let (address, exceptions) = (setting.with_scheme("http").line()?, exceptions.clone());
+        Proxy::all(&address).map_err(|error| {
+            setting.invalid(&format!("is not a URL ({}); write for example http://proxy:3128", root_cause(&error)))
         })?;
-        builder = builder.proxy(proxy.no_proxy(exceptions.clone()));
+        builder = builder.proxy(Proxy::custom(move |url| {
+            let is_direct = exceptions.split(',').any(|entry| is_exception(entry.trim(), url));
+            ([url.scheme(), "all"].contains(&scheme) && !is_direct).then(|| address.clone())
+        }));
     }
     Ok(builder)
+}
+
+/// Returns whether an entry of `NO_PROXY` matches: `*`, a domain, an address or a network, with or without a port.
+fn is_exception(entry: &str, url: &Url) -> bool {
+    let (host, port) = match entry.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),
+        _ => (entry, None),
+    };
+    if port.is_some_and(|port| port.parse().ok() != url.port_or_known_default()) {
+        return false;
+    }
+    // The matcher has no ports, and its `*` matches no address.
+    let matcher = Matcher::builder().all("http://proxy").no(host.trim_matches(['[', ']'])).build();
+    host == "*" || url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }

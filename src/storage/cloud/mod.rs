@@ -17,6 +17,7 @@ mod redirect;
 mod region;
 mod remote;
 mod setting;
+mod tags;
 mod upload;
 mod url;
 

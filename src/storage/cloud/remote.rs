@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
-use super::url::ObjectUrl;
+use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::Result;
 use crate::storage::ListedFile;
+
+/// Number of objects whose labels are read at the same time.
+const PARALLEL_LABELS: usize = 32;
 
 /// The URL of an object or a prefix, with the client of its bucket.
 #[derive(Debug, Clone)]
@@ -71,6 +74,25 @@ impl Remote {
     pub(in crate::storage) fn check_readable(&self) -> Result<()> {
         let read = self.client.start_read(&self.url, 0..1, None).wait();
         read.map(drop).map_err(error_while("reading", &self.url))
+    }
+
+    pub(in crate::storage) fn has_labels(&self) -> bool {
+        self.url.service != ObjectService::S3
+    }
+
+    /// Returns the value of a label for each of these objects below this prefix.
+    pub(in crate::storage) fn read_labels(
+        &self,
+        names: &[&str],
+        key: &'static str,
+    ) -> impl Iterator<Item = Result<Option<String>>> {
+        names.chunks(PARALLEL_LABELS).flat_map(move |names| {
+            let urls = names.iter().map(|name| self.url.join(name));
+            let requests: Vec<_> = urls.map(|url| (self.client.start_label(&url, key), url)).collect();
+            requests
+                .into_iter()
+                .map(|(request, url)| request.wait().map_err(error_while("reading the labels of", &url)))
+        })
     }
 
     /// Creates or replaces the object.

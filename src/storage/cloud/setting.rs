@@ -80,6 +80,11 @@ impl Setting {
         self.only(|one| one.is_ascii_alphanumeric() || "-._".contains(one))
     }
 
+    /// Returns whether the value is this word, in any case.
+    pub(super) fn is(&self, word: &str) -> bool {
+        self.text.eq_ignore_ascii_case(word)
+    }
+
     pub(super) fn flag(&self) -> Result<bool> {
         match self.text.to_ascii_lowercase().as_str() {
             "true" | "1" | "on" | "yes" | "y" => Ok(true),
@@ -107,14 +112,30 @@ impl Setting {
         if self.text.contains("://") { self.clone() } else { self.with_text(format!("{scheme}://{}", self.text)) }
     }
 
-    /// Returns a path, with `~/` expanded.
+    /// Returns a path, with `~/` and variables expanded.
     pub(super) fn path(&self) -> PathBuf {
-        match self.text.strip_prefix("~/") {
-            _ if Path::new(&self.raw).exists() => self.raw.clone().into(),
-            Some(rest) => home_path(rest),
-            None => self.text.clone().into(),
+        if Path::new(&self.raw).exists() {
+            return self.raw.clone().into();
         }
+        // A service of systemd can lack `HOME`.
+        let value = |name: &str| match name {
+            "HOME" => env::home_dir()?.into_os_string().into_string().ok(),
+            _ => env::var(name).ok(),
+        };
+        let text = shellexpand::env_with_context_no_errors(&self.text, value);
+        text.strip_prefix("~/").map_or_else(|| PathBuf::from(&*text), home_path)
     }
+
+    /// Warns that this setting is not followed. The command line shows this also without `--verbose`.
+    pub(super) fn warn(&self, problem: &str) {
+        log::warn!(target: "dcos_etcd::storage.settings", "{} {problem}", self.name);
+    }
+}
+
+/// Splits a command or a title like Python's `shlex.split`, in which `#` begins no comment.
+pub(super) fn split_words(text: &str) -> Option<Vec<String>> {
+    let words = shlex::split(&text.replace('#', "\0"))?;
+    Some(words.iter().map(|word| word.replace('\0', "#")).collect())
 }
 
 /// Returns a path in the home directory.

@@ -35,6 +35,16 @@ const FOREIGN_PERMISSIONS: u32 = 0o077;
 /// the error of the system call.
 fn create_private_dir(parent: &PinnedDir, name: &OsStr) -> io::Result<PinnedDir> {
     mkdirat(parent, name, Mode::RWXU)?;
+    open_private_dir(parent, name).inspect_err(|error| {
+        // Without an OS error code, the directory belongs to another process.
+        if error.raw_os_error().is_some() {
+            let _ = unlinkat(parent, name, AtFlags::REMOVEDIR);
+        }
+    })
+}
+
+/// Opens a directory that was just created, and checks that it is still private and empty.
+fn open_private_dir(parent: &PinnedDir, name: &OsStr) -> io::Result<PinnedDir> {
     let created = parent.open_dir(name)?;
     // A test file is created to find out which owner this process's files get, and whether the file system supports
     // permissions. On some network file systems, files that the root user creates get a different owner.
@@ -66,7 +76,8 @@ pub(super) fn create_temp_dir(parent: &PinnedDir, prefix: &OsStr) -> io::Result<
     let create = |path: &Path| create_private_dir(parent, path.file_name().unwrap_or_default());
     let (_, outer_dir) = create_locked(&parent.proc_fd_path(), prefix, create)?;
     remove_stale_dirs(parent, prefix, outer_dir.file().metadata()?.uid());
-    let inner_dir = create_private_dir(&outer_dir, INNER_DIR.as_ref())?;
+    let inner_dir =
+        create_private_dir(&outer_dir, INNER_DIR.as_ref()).inspect_err(|_| parent.remove_empty(&outer_dir))?;
     // The lock stays on the inner directory when it becomes the new data directory. On a file system without locks, the
     // error is ignored.
     let _ = inner_dir.file().try_lock();

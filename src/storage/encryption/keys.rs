@@ -44,11 +44,13 @@ impl Recipients {
         self.0.is_empty()
     }
 
-    /// Returns the texts of the public keys in a file that has one in each line.
+    /// Returns the texts of the public keys in a file that has one in each line, and warnings.
+    ///
+    /// Like `age -R`, it skips SSH keys that can't encrypt, because lists such as `authorized_keys` often have some.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, has no key, or has an invalid line.
-    pub fn read_file(path: &Path) -> Result<Vec<String>> {
+    /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, has no usable key, or has an invalid line.
+    pub fn read_file(path: &Path) -> Result<(Vec<String>, Vec<String>)> {
         refuse_secret("--recipients-file", path, "give a file with public keys")?;
         let invalid = |reason: &str| Error::invalid_argument(format!("--recipients-file: {} {reason}", path.display()));
         // The file can have private keys by mistake.
@@ -56,16 +58,28 @@ impl Recipients {
             io::ErrorKind::InvalidInput => invalid(&format!("is {error}")),
             _ => Error::io("reading --recipients-file", path)(error),
         })?;
-        let check = |(number, line): (usize, &str)| match parse_recipient(line) {
-            Ok(_) => Ok(line.to_owned()),
-            Err(_) if line.contains(|c: char| c.is_control() && c != '\t') => {
-                Err(invalid(&format!("is not a text file with one public key in each line: line {number} is binary")))
+        let (mut keys, mut skipped) = (Vec::new(), Vec::new());
+        for (number, line) in key_lines(&text) {
+            let unusable = |reason| invalid(&format!("has an unusable key in line {number}: {reason}"));
+            match parse_recipient(line) {
+                Ok(_) => keys.push(line.to_owned()),
+                Err(_) if line.contains(|c: char| c.is_control() && c != '\t') => {
+                    let reason =
+                        format!("is not a text file with one public key in each line: line {number} is binary");
+                    return Err(invalid(&reason));
+                }
+                Err(reason) if is_unsupported_ssh(line) => skipped.push(unusable(reason)),
+                Err(reason) => return Err(unusable(reason)),
             }
-            Err(reason) => Err(invalid(&format!("has an unusable key in line {number}: {reason}"))),
-        };
-        // One key more than the limit is enough for the error of `parse`.
-        let keys: Vec<_> = key_lines(&text).take(MAX_RECIPIENTS + 1).map(check).collect::<Result<_>>()?;
-        if keys.is_empty() { Err(invalid("contains no public key")) } else { Ok(keys) }
+            // One key more than the limit is enough for the error of `parse`.
+            if keys.len() > MAX_RECIPIENTS {
+                break;
+            }
+        }
+        if keys.is_empty() {
+            return Err(skipped.into_iter().next().unwrap_or_else(|| invalid("contains no public key")));
+        }
+        Ok((keys, skipped.iter().map(|error| format!("{error}. This key is skipped, and can't decrypt")).collect()))
     }
 
     /// Parses public keys such as `age1...`, `age1pq1...`, `ssh-ed25519 ...` and `ssh-rsa ...`.
@@ -134,6 +148,16 @@ fn parse_recipient(text: &str) -> std::result::Result<Recipient, String> {
         Err(_) => explain_recipient(text),
     };
     Err(format!("{reason}; give a public key of age-keygen (age1...), or one of SSH (ssh-ed25519 or ssh-rsa)"))
+}
+
+/// Returns whether a text is a well-formed SSH key whose type or size is not supported.
+fn is_unsupported_ssh(text: &str) -> bool {
+    match text.parse::<ssh::Recipient>() {
+        // The crate also calls a mistyped key of these types unsupported.
+        Err(ParseRecipientKeyError::Unsupported(kind)) => kind != "ssh-ed25519" && kind != "ssh-rsa",
+        Err(ParseRecipientKeyError::RsaModulusTooSmall | ParseRecipientKeyError::RsaModulusTooLarge) => true,
+        _ => false,
+    }
 }
 
 /// Says what a text is that the crate does not accept as a public key.

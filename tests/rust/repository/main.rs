@@ -1,8 +1,9 @@
 //! Tests random repositories against a model, without servers.
 //!
-//! A seed gives a [`World`]: clusters that write, are restored and are recorded, and files that get lost or damaged. A
-//! [`Trial`] compares the answers of the product with what the clusters had. `DCOS_ETCD_TEST_SEEDS=100..2000` chooses
-//! other seeds, and `DCOS_ETCD_TEST_SEEDS=7` a single one, whose repository is kept if it fails.
+//! A seed gives a [`World`]: clusters that write, are restored or emptied, and are recorded, and files that get lost or
+//! damaged. A [`Trial`] compares the answers of the product with what the clusters had.
+//! `DCOS_ETCD_TEST_SEEDS=100..2000` chooses other seeds, and `DCOS_ETCD_TEST_SEEDS=7` a single one, whose repository is kept
+//! if it fails.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -95,6 +96,9 @@ fn prune_keeps_what_the_kept_backups_need() {
             Ok(kept) => kept,
             Err(error) => return Faults::from([("prune works", error)]),
         };
+        if let Some(lost) = world.backups_before_loss().iter().find(|it| !kept.iter().any(|name| name == it.name())) {
+            return Faults::from([("prune keeps the last backup before a loss", lost.name().to_owned())]);
+        }
         let queries = dice.sample(world.queries_of_backups(&kept), samples(seed));
         let before: Vec<_> = queries.iter().map(|query| product.read(query)).collect();
 

@@ -135,6 +135,24 @@ impl World {
         was_live || self.scene.files.backups.iter().any(is_backup)
     }
 
+    /// Returns the last backup before each start without data after which the first backup has far fewer revisions.
+    pub(crate) fn backups_before_loss(&self) -> Vec<&Backup> {
+        let backups = &self.scene.files.backups;
+        let is_loss = |(before, after): &(&Backup, &Backup)| {
+            [before, after].iter().all(|it| it.file.is_intact())
+                && self.history(after.file.history).parent.is_none()
+                && after.revision < before.named_revision / 2
+        };
+        let is_plain = self.has_right_clocks() && self.foreign.is_none();
+        backups.iter().zip(&backups[1..]).filter(|pair| is_plain && is_loss(pair)).map(|(before, _)| before).collect()
+    }
+
+    /// Returns whether two histories have the same cluster id.
+    pub(crate) fn reuses_an_id(&self) -> bool {
+        let ids: BTreeSet<_> = self.scene.histories.iter().map(|it| it.cluster_id).collect();
+        ids.len() < self.scene.histories.len()
+    }
+
     /// Returns whether intact files of two clusters were recorded both before and after a second.
     pub(crate) fn are_two_clusters_recorded(&self, second: u64) -> bool {
         let is_recorded = |number: &usize| {

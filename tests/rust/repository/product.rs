@@ -104,6 +104,7 @@ pub(crate) struct Product {
 impl Product {
     /// Ids of alarms.
     pub(crate) const SECOND_CLUSTER: &str = "second-cluster";
+    pub(crate) const RESET: &str = "cluster-reset";
     pub(crate) const DAMAGED: &str = "changes-damaged";
 
     pub(crate) fn new() -> Self {

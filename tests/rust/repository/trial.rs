@@ -169,10 +169,14 @@ impl<'a> Trial<'a> {
 
     fn check_alarms(&mut self, listing: &Listing) {
         let world = self.world;
-        let alarms = match self.product.alarms() {
+        let mut alarms = match self.product.alarms() {
             Ok(alarms) => alarms,
             Err(error) => return self.expect(false, "check works", || error),
         };
+        let (reset, is_emptied) = (alarms.remove(Product::RESET), !world.backups_before_loss().is_empty());
+        self.expect(reset.is_some() || !is_emptied, "a start without data is an alarm", || format!("{alarms:?}"));
+        let is_possible = world.reuses_an_id() || !world.has_right_clocks();
+        self.expect(reset.is_none() || is_possible, "no reset is made up", || format!("{reset:?}"));
         // A file is needed if it has the first revision that can't be added to the newest backup of its history.
         for changes in &world.scene.files.changes {
             let backups = world.scene.files.good_backups().filter(|it| it.file.history == changes.file.history);
@@ -289,6 +293,9 @@ impl<'a> Trial<'a> {
         let reach = backups.map(|backup| world.reach(backup)).max();
         for query in [Query::default(), Query::at(Query::NOW)] {
             let result = self.ask(&query);
+            let warns = |answer: &Answer| answer.warnings.iter().any(|it| it.contains("may have lost its data"));
+            let is_noticed = world.backups_before_loss().is_empty() || result.as_ref().map_or(true, warns);
+            self.judge(is_noticed, "the data after a start without data has a warning", &query, &result);
             let Some(reach) = reach.filter(|_| world.has_right_clocks() && world.foreign.is_none()) else { continue };
             let is_newest = |answer: &Answer| {
                 answer.revision >= reach && world.history(world.current).has(answer.revision, &answer.data)

@@ -28,6 +28,7 @@ struct Troubles {
     second_recorder: bool,
     second_cluster: bool,
     damage: bool,
+    empty_starts: bool,
 }
 
 pub(crate) struct World {
@@ -55,6 +56,7 @@ impl World {
             second_recorder: dice.chance(30),
             second_cluster: dice.chance(12),
             damage: dice.chance(50),
+            empty_starts: seed % 4 == 1,
         };
         let scene = Scene { dice, now: START, histories: vec![History::new(0xc0, START)], files: Files::default() };
         let mut world = Self {
@@ -116,6 +118,7 @@ impl World {
             59..71 => self.switch_recorder(recorder),
             71..76 => self.stall(recorder, count),
             76..85 => self.merge(recorder),
+            85..94 if self.troubles.empty_starts => self.start_empty(),
             85..94 => self.restore(),
             _ => self.write(self.current, 35),
         }
@@ -278,7 +281,22 @@ impl World {
         (0..FOREIGN).for_each(|number| self.connect(number));
     }
 
-    fn replace_cluster(&mut self, source: usize, revision: i64, rewrite: Rewrite, cluster_id: u64) {
+    /// Lets the cluster start without its data, and with its old id.
+    fn start_empty(&mut self) {
+        let cluster_id = self.scene.histories[self.current].cluster_id;
+        self.end_cluster();
+        self.current = self.scene.histories.len();
+        self.scene.histories.push(History::new(cluster_id, self.scene.now));
+        self.tell(&format!("h{} starts empty with the id {cluster_id:x}", self.current));
+        let count = self.scene.dice.pick(&[1, 2, 9]);
+        self.write(self.current, count);
+        if self.scene.dice.chance(60) {
+            self.back_up();
+        }
+        (0..FOREIGN).for_each(|number| self.connect(number));
+    }
+
+    fn end_cluster(&mut self) {
         for number in 0..FOREIGN {
             if self.scene.dice.chance(40) {
                 self.end_recorder(number);
@@ -288,9 +306,13 @@ impl World {
         self.tell(&format!("h{} ends", self.current));
         let outage = self.scene.dice.pick(&[3000, 5000, 60_000, 1_200_000]);
         self.wait(outage);
-        let Scene { histories, now, .. } = &mut self.scene;
         // During the outage, the last data of the old cluster is the right answer.
-        histories[self.current].ended_at = *now;
+        self.scene.histories[self.current].ended_at = self.scene.now;
+    }
+
+    fn replace_cluster(&mut self, source: usize, revision: i64, rewrite: Rewrite, cluster_id: u64) {
+        self.end_cluster();
+        let Scene { histories, now, .. } = &mut self.scene;
         let restored = histories[source].restore(revision, rewrite, cluster_id, *now);
         self.current = histories.len();
         histories.push(History { parent: Some((source, revision)), ..restored });

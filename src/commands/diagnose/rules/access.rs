@@ -1,9 +1,9 @@
-//! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader and answers
-//! reads.
+//! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader, answers
+//! reads and applies writes.
 
 use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
-use super::{by_cluster, has_no_leader, is_reachable, known_members, recover};
-use crate::commands::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
+use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, known_members, recover};
+use crate::commands::diagnose::{EndpointFacts, Finding, RAFT_REQUESTS, Severity, TestReadResult};
 
 pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for reachable in by_cluster(endpoints).values() {
@@ -96,18 +96,19 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     for entry in endpoints {
         let error = entry.error.clone().unwrap_or_default();
         if entry.denied {
+            let remedy = entry.tls_remedy.as_deref().unwrap_or("give a user with the role root (--user)");
             findings.push(Severity::Critical.for_endpoint(
                 "access-denied",
                 entry,
                 format!("{} denies access", entry.label()),
                 error,
-                "This endpoint could not be checked. Give a CA file (--cacert), a client certificate (--cert, --key) \
-                 or a user with the role root (--user) that it accepts.",
+                format!("This endpoint could not be checked: {remedy}."),
             ));
         } else if !entry.reachable {
             findings.push(unreachable_finding(endpoints, entry, &error));
         } else if (!error.is_empty() || !(has_member_list || entry.is_proxy))
             && read_failure(voter_read(entry)).is_none()
+            && entry.overdue_requests.is_empty()
         {
             // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
             // explains both failures.
@@ -209,6 +210,49 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
             ));
         }
     }
+}
+
+/// Reports members that answer reads, but let other requests time out.
+///
+/// etcd skips each raft entry whose index its database already has. So after the loss of a WAL it applies no write.
+pub(super) fn check_timeouts(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    for reachable in by_cluster(endpoints).values() {
+        let stuck: Vec<_> = reachable.iter().copied().filter(|entry| !entry.overdue_requests.is_empty()).collect();
+        let Some(source) = recover::survivor(stuck.iter().copied()).or(stuck.first().copied()) else { continue };
+        let describe = |entry: &&EndpointFacts| {
+            let (names, error) = (entry.overdue_requests.join(" and "), entry.error.as_deref().unwrap_or_default());
+            format!("{}: {names} timed out twice ({error})", entry.label())
+        };
+        let mut advice = "Check the log, the load and the disk latency (etcd_disk_wal_fsync_duration_seconds) of each \
+                          of these members. To see if a member is only slow, use a longer --command-timeout."
+            .to_owned();
+        let mut problem = "other requests time out";
+        if stuck.iter().any(|entry| is_write_stuck(entry)) {
+            problem = "no write is applied in time";
+            advice += " A member also applies no write if its WAL was removed or has lost its end. Only in this case, ";
+            if reachable.iter().any(|entry| applies_writes(entry)) {
+                advice += "stop it. This diagnosis then shows how to replace it.";
+            } else {
+                advice += "create a new cluster from its data. ";
+                advice += &steps::rebuild_steps(endpoints, source);
+            }
+        }
+        findings.push(Severity::Critical.for_cluster(
+            "requests-time-out",
+            format!("reads work, but {problem} on {}", join_endpoints(&stuck)),
+            stuck.iter().map(describe).collect::<Vec<_>>().join("; "),
+            advice,
+        ));
+    }
+}
+
+fn is_write_stuck(entry: &EndpointFacts) -> bool {
+    entry.overdue_requests.iter().any(|name| RAFT_REQUESTS.contains(name))
+}
+
+/// Returns whether a member has a quorum, and nothing shows that it applies no writes.
+pub(super) fn applies_writes(entry: &EndpointFacts) -> bool {
+    entry.linearizable.as_ref().is_some_and(|read| read.healthy) && !is_write_stuck(entry)
 }
 
 pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {

@@ -32,6 +32,7 @@ pub(super) fn apply_rules(endpoints: &[EndpointFacts], expected: Expected<'_>) -
     membership::check_duplicates(endpoints, &mut findings);
     access::check_leader(endpoints, &mut findings);
     access::check_failed_reads(endpoints, &mut findings);
+    access::check_timeouts(endpoints, &mut findings);
     access::check_slow_reads(endpoints, &mut findings);
     membership::check_cluster_ids(endpoints, &mut findings);
     membership::check_member_lists(endpoints, &mut findings);

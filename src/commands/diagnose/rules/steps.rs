@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use super::access::applies_writes;
 use super::{by_cluster, join_members, known_members, recover};
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::facts::Member;
@@ -57,6 +58,17 @@ pub(super) fn quorum_steps(endpoints: &[EndpointFacts], votes: &VoterReachabilit
         restore_steps(&file, &initial_cluster)
     );
     (advice, Some(Repair::Rescue(id)))
+}
+
+/// Returns steps that save the keys of a running member, and restore them on all machines.
+pub(super) fn rebuild_steps(endpoints: &[EndpointFacts], source: &EndpointFacts) -> String {
+    let file = format!("{}.tar.gz", dated_name("rescue"));
+    format!(
+        "Take a backup while it runs:\n  dcos-etcdctl backup {file} --endpoints {}\n{}{}",
+        source.endpoint,
+        before_manual(recover::member_hosts(endpoints).map(|_| recover::commands(&[&file]))),
+        restore_steps(&file, &initial_cluster_of(&known_members(endpoints)))
+    )
 }
 
 /// Returns the steps with `recover`, if there are any, as the text before the steps by hand.
@@ -236,7 +248,7 @@ fn has_quorum(endpoints: &[EndpointFacts], ignored_member_id: Option<u64>) -> bo
         && endpoints.iter().all(|entry| entry.duplicate_id_proof.is_empty())
         && clusters.iter().filter(|(cluster_id, _)| cluster_id.is_some()).all(|(_, reachable)| {
             let votes = VoterReachability::new(reachable, ignored_member_id);
-            votes.is_read_possible && votes.has_majority()
+            reachable.iter().any(|entry| applies_writes(entry)) && votes.has_majority()
         })
 }
 

@@ -143,12 +143,28 @@ fn reports_a_cluster_without_answers() {
     assert_eq!(ids(&check(&[], &[])), ["cluster-unreachable"]);
 }
 
+#[test]
+fn advises_a_restore_only_if_no_member_applies_writes() {
+    let one = findings_after(3, |all| all[1].overdue_requests = vec!["Alarm"]);
+    let all = findings_after(3, |all| {
+        make_unreachable(&mut all[2]);
+        all[..2].iter_mut().for_each(|entry| entry.overdue_requests = vec!["Alarm"]);
+    });
+
+    assert_eq!(one[0].message, "reads work, but no write is applied in time on m2 (http://10.0.0.2:2379)");
+    assert!(one[0].advice.ends_with("shows how to replace it."));
+    assert_eq!(ids(&all)[..2], ["member-unreachable", "requests-time-out"]);
+    assert_eq!(all[0].repair, None);
+    assert!(all[1].advice.contains("\n  dcos-etcdctl recover rescue-"));
+}
+
 /// A change of the facts about a cluster with three members, and the ids of the expected findings.
 type Problem = (fn(&mut Vec<EndpointFacts>), &'static [&'static str]);
 
 #[test]
 fn each_problem_has_its_finding() {
-    let problems: [Problem; 27] = [
+    let problems: [Problem; 28] = [
+        (|all| all[1].overdue_requests = vec!["Status"], &["requests-time-out"]),
         (|all| all[1].leader = Some(0), &["no-leader"]),
         (|all| all[1].serializable = Some(failed_read()), &["serializable-read-failed"]),
         (|all| all[1].linearizable = Some(failed_read()), &["linearizable-read-failed"]),

@@ -28,6 +28,7 @@ pub fn export_member(
     data_dir: &Path,
     target: &Path,
     options: &RewriteOptions,
+    user: Option<&(String, String)>,
     progress: &dyn Progress,
 ) -> Result<Export> {
     options.validate()?;
@@ -44,7 +45,7 @@ pub fn export_member(
     })?;
     let snapshot = extended.unwrap_or(copy);
     let mut export =
-        Export { last_write_index, wal_writes, ..describe(&snapshot, data_dir.into(), options, progress)? };
+        Export { last_write_index, wal_writes, ..describe(&snapshot, data_dir.into(), options, user, progress)? };
     export.warnings.extend(snapshot.free_list_warning().into_iter().chain(warnings));
     target.write(&snapshot, &export, progress)?;
     Ok(export)
@@ -85,6 +86,15 @@ fn explain(refusal: Refusal, data_dir: &Path) -> Error {
             (OTHER_SOURCE.to_owned(), database)
         }
         Refusal::Failed(error) => return error,
+        Refusal::Loss(_) => {
+            let message = format!(
+                "{}: {cause}. Keys may be missing or out of date. {OTHER_SOURCE}. To go on with the keys that are left, \
+                 run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
+                data_dir.display(),
+                database.display()
+            );
+            return Error::MemberData { path: data_dir.to_owned(), message };
+        }
         Refusal::Damage(_) => (OTHER_SOURCE.to_owned(), database),
         Refusal::NewerDatabase(file) => (format!("Let etcd install it: {RESTART}, and run the command again"), file),
         Refusal::TooLarge => (format!("Let etcd apply them: {RESTART}, and run the command again"), database),

@@ -22,10 +22,10 @@ use super::report::{warn_about_changes, warn_about_file, warn_about_quota};
 use super::rewrite::RewriteOutcome;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result, read_error};
-use crate::base::facts::Member;
+use crate::base::facts::{Member, known_cluster};
 use crate::base::progress::Progress;
 use crate::repository::{LATEST, Repository, Search, Selection, Source};
-use crate::snapshot::schema::{StoredMember, buckets};
+use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -41,6 +41,8 @@ pub struct ExportOptions {
     pub identities: Identities,
     /// The options that the members apply.
     pub rewrite: RewriteOptions,
+    /// `--user`: the name and the password with which the result is to be checked.
+    pub user: Option<(String, String)>,
 }
 
 /// Describes the data that the members get from an exported archive.
@@ -55,6 +57,12 @@ pub struct Export {
     pub cut_revision: Option<i64>,
     /// Time at which the cluster had this data, if it is known.
     pub time: Option<String>,
+    /// Id of the cluster that had this data, if it is known.
+    pub cluster_id: Option<String>,
+    /// The one of the `warnings` which says that the cluster had lost its data before.
+    pub reset_warning: Option<String>,
+    /// Why the data does not let the user of the options in as root.
+    pub login_error: Option<&'static str>,
     /// Members of the old cluster.
     pub members: Vec<Member>,
     /// Size of the database in the archive in bytes.
@@ -100,11 +108,14 @@ pub fn export_snapshot(
             Err(error) => search.reject(error)?,
         }
     };
-    let looked = search.look_for_newer_changes();
+    let looked = search.look_for_other_data();
     export.warnings.extend(search.warnings(&looked, export.revision, "pass").into_iter().chain(unlisted));
     export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
-    if let Some((survey, plan)) = search.planned().filter(|_| export.cut_revision.is_none()) {
-        export.time = Some(format_rfc3339(survey.ask(|timeline| timeline.fixed_time(plan))?));
+    if let Some((survey, plan)) = search.planned() {
+        export.reset_warning = survey.timeline().warn_about_reset(plan, "pass");
+        if export.cut_revision.is_none() {
+            export.time = Some(format_rfc3339(survey.ask(|timeline| timeline.fixed_time(plan))?));
+        }
     }
     target.write(&snapshot, &export, progress)?;
     Ok(export)
@@ -136,7 +147,7 @@ fn prepare(
         })?,
     };
     let rewrite = RewriteOptions { revision: source.revision_in_file(), ..options.rewrite.clone() };
-    let mut export = describe(&snapshot, source.path(), &rewrite, progress)?;
+    let mut export = describe(&snapshot, source.path(), &rewrite, options.user.as_ref(), progress)?;
     let changes = warn_about_changes(source, built.as_ref(), &rewrite);
     export.warnings = [warn_about_file(&snapshot), export.warnings, changes, warnings].concat();
     let manifest = match source {
@@ -145,6 +156,7 @@ fn prepare(
     };
     if let Some(manifest) = manifest {
         export.time = export.cut_revision.is_none().then(|| manifest.created_at.clone());
+        export.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
         // After a restore with etcdctl 3.4, the database also lists the members of the cluster before.
         if !manifest.members.is_empty() {
             export.members.clone_from(&manifest.members);
@@ -158,6 +170,7 @@ fn describe(
     snapshot: &VerifiedSnapshot,
     path: PathBuf,
     options: &RewriteOptions,
+    user: Option<&(String, String)>,
     progress: &dyn Progress,
 ) -> Result<Export> {
     let (contents, last_revision) = (snapshot.contents(), snapshot.contents().current_revision());
@@ -170,16 +183,34 @@ fn describe(
     warnings.extend(warn_about_quota(outcome.as_ref().map_or(snapshot.database().size(), |outcome| outcome.size)));
     let members = buckets::bucket_entries(snapshot.database(), buckets::MEMBERS);
     let members = members.map_err(|error| read_error(error, &content.path))?.into_iter();
+    let auth_enabled = contents.auth_enabled && !options.removals.disable_auth;
+    let login = user.filter(|_| auth_enabled).map(|(name, password)| check_login(snapshot, name, password));
     Ok(Export {
         revision,
         cut_revision,
         members: members.filter_map(|(id, json)| StoredMember::parse(&id, &json).ok()).map(Member::from).collect(),
         database_size: snapshot.database().size(),
-        auth_enabled: contents.auth_enabled && !options.removals.disable_auth,
+        auth_enabled,
+        login_error: login.transpose()?.flatten(),
         highest_revision: Some(last_revision),
         warnings,
         path: content.path,
         ..Export::default()
+    })
+}
+
+/// Returns why etcd would refuse a user the hash of the key space.
+fn check_login(snapshot: &VerifiedSnapshot, name: &str, password: &str) -> Result<Option<&'static str>> {
+    let users = buckets::bucket_entries(snapshot.database(), buckets::AUTH_USERS);
+    let users = users.map_err(|error| read_error(error, snapshot.path()))?.into_iter();
+    let mut users = users.filter_map(|(key, value)| StoredUser::parse(&key, &value).ok());
+    Ok(match users.find(|user| user.name == name.as_bytes()) {
+        None => Some("has no such user"),
+        Some(user) if !bcrypt::verify(password, &String::from_utf8_lossy(&user.password)).unwrap_or(false) => {
+            Some("has another password for this user")
+        }
+        Some(user) if !user.roles.iter().any(|role| role == "root") => Some("does not give this user the role root"),
+        Some(_) => None,
     })
 }
 

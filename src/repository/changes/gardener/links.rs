@@ -6,41 +6,25 @@
 //! - A file continues the one that ends before its first revision, or else one that it overlaps.
 //! - A file without either begins a recording. This is normal after a `Full`, because Gardener then drops the events that
 //!   it has not written yet. Anywhere else, a file is missing.
-//! - If revisions repeat after a `Full` with a lower revision, the cluster was restored. No link crosses this point. Such
-//!   a `Full` alone shows nothing, because Gardener also builds `Full` files from older files.
+//! - No link crosses the start of a new history, see [`Order`].
 //!
 //! All events of a file arrived after the file before it was written. So this time counts as its first arrival.
 
 use std::collections::BTreeMap;
 
-use super::Name;
+use super::{Name, Order};
 use crate::repository::changes::{ChangeFileId, ChangeFileName, GapReason};
 
 /// Returns a name for each `Incr` among `files`, with its position.
 pub(super) fn link(files: &[Name]) -> Vec<(usize, ChangeFileName)> {
+    let order = Order::new(files.iter().copied());
     let mut files: Vec<_> = files.iter().copied().enumerate().collect();
-    files.sort_by_key(|(_, file)| (file.written_at, file.last_revision, file.is_full));
-    let (mut linked, mut start, mut reason) = (Vec::new(), 0, GapReason::RecorderStarted);
-    for end in restores(&files).into_iter().chain([files.len()]) {
-        linked.extend(link_history(files.get(start..end).unwrap_or_default(), reason));
-        (start, reason) = (end, GapReason::ClusterRestored);
+    files.sort_by_key(|(_, file)| file.place());
+    let (mut linked, mut reason) = (Vec::new(), GapReason::RecorderStarted);
+    for history in files.chunk_by(|(_, a), (_, b)| order.history(a) == order.history(b)) {
+        linked.extend(link_history(history, std::mem::replace(&mut reason, GapReason::ClusterRestored)));
     }
     linked
-}
-
-/// Returns the position of the first `Full` after each restore of the cluster. `files` are sorted by time.
-fn restores(files: &[(usize, Name)]) -> Vec<usize> {
-    let (mut restores, mut highest, mut lower_full) = (Vec::new(), 0, None);
-    for (position, (_, file)) in files.iter().enumerate() {
-        if file.is_full {
-            lower_full = lower_full.or((file.last_revision < highest).then_some(position));
-        } else if let Some(full) = lower_full.take().filter(|_| file.first_revision <= highest) {
-            restores.push(full);
-            highest = 0;
-        }
-        highest = highest.max(file.last_revision);
-    }
-    restores
 }
 
 /// Links the files between two restores. `reason` is why the first recording begins.

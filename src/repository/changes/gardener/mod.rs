@@ -1,15 +1,17 @@
 //! Reads the `Incr` files of Gardener's etcd-backup-restore as change files. They are never written or deleted.
 //!
 //! `links` gives each file a [`ChangeFileName`], and `events` converts its content. All other code then treats it like a
-//! file of our recorder that has no cluster id, leases, compactions or hashes.
+//! file of our recorder that has no cluster id, leases, compactions or hashes. `order` finds where the revisions fall.
 
 mod events;
 mod links;
+mod order;
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use self::order::{Fall, Order};
 use super::compression::{MAX_REVISION, corrupt_error};
 use super::{ChangeFileName, ChangeLog, CompressedFile, ListedChangeFile};
 use crate::base::error::Result;
@@ -18,7 +20,7 @@ use crate::snapshot::file::decompress;
 use crate::storage::{Dir, ListedFile, Location};
 
 /// The revision of a new cluster. It has no event.
-const EMPTY_REVISION: i64 = 1;
+pub const EMPTY_REVISION: i64 = 1;
 
 /// The parts of a file name such as `Incr-00004712-00004720-1767323045.gz`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +53,11 @@ impl Name {
         let is_finished =
             parts.all(|part| matches!(part, "gz" | "zlib" | "Z" | "zst" | "xz" | "bz2" | "lz4" | "age" | "final"));
         (is_finished && (name.is_full || name.first_revision <= name.last_revision)).then_some(name)
+    }
+
+    /// Returns a value that grows in the order in which the files were written.
+    fn place(&self) -> (u64, i64, bool) {
+        (self.written_at, self.last_revision, self.is_full)
     }
 
     /// Returns the name of a file of Gardener, and the directory that has it together with the files before and after it.

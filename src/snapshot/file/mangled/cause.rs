@@ -10,7 +10,7 @@ use super::super::codec::Codec;
 use super::super::tar_header::has_tar_magic;
 use super::has_signature;
 use super::text::{is_text, leading_len, quote};
-use crate::base::text::decode;
+use crate::base::text::{decode, shell_word};
 use crate::storage::disk::open_trusted;
 use crate::storage::encryption::is_encrypted;
 
@@ -213,11 +213,4 @@ fn is_plain_file(path: &Path) -> bool {
     let read = open_trusted(path).and_then(|file| file.take(PROBE_LEN as u64).read_to_end(&mut start));
     // An encrypted file with converted line ends could not be decrypted.
     read.is_ok() && (!is_encrypted(&start) || start.starts_with(b"age-encryption.org/v1\r"))
-}
-
-fn shell_word(text: &str) -> String {
-    if text.chars().all(|one| one.is_ascii_alphanumeric() || "/._-+:@=,".contains(one)) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

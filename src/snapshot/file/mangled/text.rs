@@ -119,6 +119,10 @@ pub(super) fn after_database(database: &dyn ReadAt, meta: &Meta) -> io::Result<V
     let start = usize::try_from(rest_len).ok().and_then(|len| tail.len().checked_sub(len));
     let rest = start.and_then(|start| tail.get(start..)).unwrap_or_default();
     let (hash, after_hash) = rest.split_at_checked(32).unwrap_or((rest, &[]));
+    // Zeros are the end of a page, as in a second snapshot after the first. What follows them is its hash.
+    if hash == [0; 32] {
+        return Ok(Vec::new());
+    }
     // Two of a hundred hashes consist of bytes that are text in some charset, but none is text in UTF-8.
     let is_utf8 = str::from_utf8(hash).err().is_none_or(|error| error.error_len().is_none());
     let text = if is_utf8 && is_text(hash) { rest } else { after_hash };

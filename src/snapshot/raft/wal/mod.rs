@@ -13,11 +13,13 @@
 
 mod frame;
 mod reader;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use frame::{SEGMENT_SIZE, first_segment_name};
 pub(crate) use reader::find_nonzero;
-pub use reader::{ConfChangeEntry, WalSegmentInfo, WalSummary, read_wal_dir, visit_wal_dir, visit_wal_files};
+pub use reader::{WalEvent, read_wal_dir, visit_wal_dir, visit_wal_files};
+pub use summary::{ConfChangeEntry, WalSegmentInfo, WalSummary};
 pub use writer::{RESTORED_TERM, encode_wal, write_wal};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
-use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -13,6 +12,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::frame::{EXTENSION, LENGTH_WORD_SIZE, WalFrameLength, has_zeroed_sector, parse_segment_name, split_record};
+use super::summary::{ConfChangeEntry, WalSegmentInfo, WalSummary};
 use crate::base::error::{BareDefect, Error, Result};
 use crate::snapshot::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord};
 use crate::storage::disk::{PinnedDir, open_trusted};
@@ -33,97 +33,17 @@ const MAX_DEFECTS: usize = 1_000;
 /// call of `WAL.Save`, and the damaged record was already synced to disk before that call.
 const SYNC_PROOF: [u64; 3] = [WalRecord::ENTRY, WalRecord::STATE, WalRecord::ENTRY];
 
-/// Sequence number of a WAL segment file, and the sizes of the file and of its complete frames.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WalSegmentInfo {
-    /// Sequence number of the segment, from its file name.
-    pub sequence: u64,
-    /// Size of the file in bytes.
-    pub len: u64,
-    /// Total size in bytes of the complete frames at the start of the segment, including frames with a damaged record.
-    /// Frames after an interrupted write are not counted.
-    pub complete_len: u64,
-}
-
-/// A raft entry that adds, changes or removes a member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfChangeEntry {
-    /// Raft index of the entry.
-    pub index: u64,
-    /// Raft term of the entry.
-    pub term: u64,
-    /// The membership change.
-    pub change: ConfChange,
-}
-
-/// The contents and defects of a WAL directory.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct WalSummary {
-    /// Segments, sorted by sequence number.
-    pub segments: Vec<WalSegmentInfo>,
-    /// Ids of the member and the cluster that wrote the WAL.
-    pub metadata: Option<WalMetadata>,
-    /// Raft index of the first entry; 0 if there are no entries.
-    pub first_index: u64,
-    /// Raft index of the last entry; 0 if there are no entries.
-    pub last_index: u64,
-    /// Last raft index of the WAL: the index of the last entry, or the index of a snapshot record if it is higher.
-    pub end_index: u64,
-    /// Number of entry records in the WAL. The number includes entries that were replaced by a later record.
-    pub entries: u64,
-    /// Entries that change the membership, sorted by index. Entries that were replaced by a later record are not
-    /// included.
-    pub conf_changes: Vec<ConfChangeEntry>,
-    /// Raft indexes of the writes of clients ([`RaftEntry::is_write`]), as sorted ranges. Entries that were replaced by
-    /// a later record are not included.
-    pub writes: Vec<Range<u64>>,
-    /// The last hard state in the log.
-    pub hard_state: Option<HardState>,
-    /// Snapshot records in the order in which they were written.
-    pub snapshots: Vec<WalSnapshotRecord>,
-    /// Position of an interrupted (torn) write at the end of the newest segment, for example after a power failure.
-    ///
-    /// An interrupted write is not a defect, because etcd removes it at its next start (see `isTornEntry`, `Repair` and
-    /// the end of `ReadAll` in etcd). All other fields of [`WalSummary`] describe only the log before this position.
-    pub torn_write: Option<Defect>,
-    /// Defects of the WAL, at most 1,000. Each message starts with the file name of a segment. The offset of a defect
-    /// is a position in this segment.
-    pub defects: Vec<Defect>,
-}
-
-impl WalSummary {
-    /// Returns the number of writes of clients with a raft index above `index`.
-    #[must_use]
-    pub fn writes_after(&self, index: u64) -> u64 {
-        self.writes.iter().map(|range| range.end.saturating_sub(range.start.max(index.saturating_add(1)))).sum()
-    }
-
-    /// Returns the raft index of the last write of a client.
-    #[must_use]
-    pub fn last_write_index(&self) -> Option<u64> {
-        self.writes.last().map(|range| range.end.saturating_sub(1))
-    }
-
-    /// Records whether an entry is a write, and forgets the writes that the entry replaces.
-    fn update_writes(&mut self, entry: &RaftEntry) {
-        self.writes.truncate(self.writes.partition_point(|range| range.start < entry.index));
-        let end = entry.index.saturating_add(entry.is_write().into());
-        match self.writes.last_mut() {
-            Some(last) if last.end >= entry.index => last.end = end,
-            _ if end > entry.index => self.writes.push(entry.index..end),
-            _ => {}
-        }
-    }
-
-    /// Returns the snapshot records that etcd can start from. Their raft index is not higher than the commit index in
-    /// the last hard state.
-    ///
-    /// etcd's `ValidSnapshotEntries` selects the same records.
-    #[must_use]
-    pub fn valid_snapshots(&self) -> impl DoubleEndedIterator<Item = &WalSnapshotRecord> {
-        let commit = self.hard_state.map_or(0, |state| state.commit);
-        self.snapshots.iter().filter(move |snapshot| snapshot.index <= commit)
-    }
+/// What a WAL has at one place. Unlike [`WalSummary`], the events continue after an interrupted write.
+#[derive(Debug, Clone, Copy)]
+pub enum WalEvent<'a> {
+    /// An entry with the right CRC. It replaces all earlier ones with the same or a higher index.
+    Entry(&'a RaftEntry),
+    /// The commit index of a hard state with the right CRC.
+    Commit(u64),
+    /// An entry whose CRC is wrong, or can't be checked because the record before it is unreadable.
+    DamagedEntry,
+    /// Other damage, which may hide any number of records.
+    Damage,
 }
 
 /// Reads and checks all WAL segments in the directory `dir`.
@@ -136,9 +56,8 @@ pub fn read_wal_dir(dir: &Path) -> Result<WalSummary> {
     visit_wal_dir(dir, &mut |_| {})
 }
 
-/// Does the same as [`read_wal_dir`], and calls `visit` for each entry in the order of the files. An entry replaces all
-/// earlier ones with the same or a higher index. Entries after an interrupted write are not visited.
-pub fn visit_wal_dir(dir: &Path, visit: &mut dyn FnMut(&RaftEntry)) -> Result<WalSummary> {
+/// Does the same as [`read_wal_dir`], and calls `visit` for each event in the order of the files.
+pub fn visit_wal_dir(dir: &Path, visit: &mut dyn FnMut(WalEvent<'_>)) -> Result<WalSummary> {
     let mut reader = WalReader { visit: Some(visit), ..WalReader::default() };
     let names = reader.list_segments(dir)?;
     for name in &names {
@@ -150,7 +69,7 @@ pub fn visit_wal_dir(dir: &Path, visit: &mut dyn FnMut(&RaftEntry)) -> Result<Wa
 }
 
 /// Does the same as [`visit_wal_dir`] for open files, which are given by the names of their segments.
-pub fn visit_wal_files(files: &BTreeMap<String, File>, visit: &mut dyn FnMut(&RaftEntry)) -> Result<WalSummary> {
+pub fn visit_wal_files(files: &BTreeMap<String, File>, visit: &mut dyn FnMut(WalEvent<'_>)) -> Result<WalSummary> {
     let (mut reader, dir) = (WalReader { visit: Some(visit), ..WalReader::default() }, Path::new("member/wal"));
     let segments: Vec<_> = files.iter().filter(|(name, _)| reader.check_name(name)).collect();
     for (number, (name, file)) in (1..).zip(&segments) {
@@ -169,7 +88,7 @@ struct PaddedRecord {
 /// Reads the segments of a WAL one after the other, and collects their contents.
 #[derive(Default)]
 struct WalReader<'a> {
-    visit: Option<&'a mut dyn FnMut(&RaftEntry)>,
+    visit: Option<&'a mut dyn FnMut(WalEvent<'_>)>,
     wal: WalSummary,
     segment_name: String,
     /// True if the current segment is the newest one of the WAL. etcd repairs only the newest segment.
@@ -219,6 +138,12 @@ impl WalReader<'_> {
         is_valid
     }
 
+    fn emit(&mut self, event: WalEvent<'_>) {
+        if let Some(visit) = &mut self.visit {
+            visit(event);
+        }
+    }
+
     fn push_defect(&mut self, defect: Defect) {
         if self.wal.defects.len() < MAX_DEFECTS {
             self.wal.defects.push(defect);
@@ -236,6 +161,7 @@ impl WalReader<'_> {
     /// Records an interrupted (torn) write at byte `offset` of the current segment. If the current segment is not the
     /// newest one, the damage is recorded as a defect instead, because etcd repairs only the newest segment.
     fn report_torn(&mut self, offset: u64, (code, message): BareDefect) {
+        self.emit(WalEvent::Damage);
         if !self.is_newest_segment {
             self.report_damage(offset, (code, message));
         } else if self.wal.torn_write.is_none() {
@@ -291,8 +217,7 @@ impl WalReader<'_> {
 
     /// Reads the frames of a segment from `input`, up to the size `segment_len` that `file` had when it was opened.
     ///
-    /// Returns [`WalSegmentInfo::complete_len`]. Reading stops at a damaged length word, but continues after a
-    /// damaged record.
+    /// Returns [`WalSegmentInfo::complete_len`]. After an unreadable frame, the others are searched.
     fn read_frames(&mut self, input: &mut dyn Read, file: &File, segment_len: u64) -> io::Result<u64> {
         let (mut offset, mut complete_len) = (0, 0);
         loop {
@@ -314,7 +239,11 @@ impl WalReader<'_> {
                 self.report_damage(offset, ("wal-padding", "the padding of a record is not zero".to_owned()));
             }
             let may_be_torn = self.is_newest_segment && has_zeroed_sector(offset + LENGTH_WORD_SIZE, &bytes);
-            self.check_record(offset, record, may_be_torn);
+            if !self.check_record(offset, record, may_be_torn) {
+                // The length word may be the damaged part.
+                let word = WalFrameLength::for_record(record_len as u64).to_word();
+                return self.search_frames(file, offset, word, segment_len).map(|()| complete_len);
+            }
             offset += LENGTH_WORD_SIZE + bytes.len() as u64;
             if self.wal.torn_write.is_none() {
                 complete_len = offset;
@@ -348,12 +277,13 @@ impl WalReader<'_> {
             if let Some(nonzero_offset) = find_nonzero(file, offset + LENGTH_WORD_SIZE, segment_len)? {
                 let message = "the unused part of the segment is not zero".to_owned();
                 self.report_torn(nonzero_offset, ("wal-tail", message));
-                self.search_proof(file, offset, word, segment_len)?;
+                self.search_frames(file, offset, word, segment_len)?;
             }
             return Ok(None);
         }
         let Some(length) = WalFrameLength::from_word(word) else {
             self.report_damage(offset, ("wal-frame-length", format!("invalid length word {word:016x}")));
+            self.search_frames(file, offset, word, segment_len)?;
             return Ok(None);
         };
         let padded_len = length.padded_len();
@@ -362,10 +292,10 @@ impl WalReader<'_> {
                 format!("incomplete record: {padded_len} bytes, but only {available} bytes are left in the segment");
             if padded_len < MAX_REPAIRED_RECORD_BYTES {
                 self.report_torn(offset, ("wal-torn-frame", message));
-                self.search_proof(file, offset, word, segment_len)?;
             } else {
                 self.report_damage(offset, ("wal-torn-frame", message));
             }
+            self.search_frames(file, offset, word, segment_len)?;
             return Ok(None);
         }
         let (true, Ok(buffer_len), Ok(record_len)) =
@@ -374,6 +304,7 @@ impl WalReader<'_> {
             let message =
                 format!("a record of {padded_len} bytes is larger than the limit of {MAX_RECORD_BYTES} bytes");
             self.report_damage(offset, ("wal-record-too-large", message));
+            self.search_frames(file, offset, word, segment_len)?;
             return Ok(None);
         };
         let mut bytes = vec![0; buffer_len];
@@ -382,24 +313,31 @@ impl WalReader<'_> {
     }
 
     /// Checks a record and adds its data to the contents of the WAL. If `may_be_torn` is true, a damaged record is
-    /// reported as an interrupted write and not as a defect.
-    fn check_record(&mut self, offset: u64, record_bytes: &[u8], may_be_torn: bool) {
-        let record = match decode_record(record_bytes) {
-            Ok(record) => record,
-            Err(error) => {
-                self.crc = None;
-                if may_be_torn {
-                    let message = format!("incomplete record of {} bytes: {error}", record_bytes.len());
-                    return self.report_torn(offset, ("wal-torn-record", message));
-                }
-                return self.report_damage(offset, ("wal-record", error));
+    /// reported as an interrupted write and not as a defect. Returns false if the bytes are no record.
+    fn check_record(&mut self, offset: u64, record_bytes: &[u8], may_be_torn: bool) -> bool {
+        match decode_record(record_bytes) {
+            Ok(record) => {
+                self.check_crc(offset, &record, may_be_torn);
+                return true;
             }
-        };
+            Err(error) if may_be_torn => {
+                let message = format!("incomplete record of {} bytes: {error}", record_bytes.len());
+                self.report_torn(offset, ("wal-torn-record", message));
+            }
+            Err(error) => self.report_damage(offset, ("wal-record", error)),
+        }
+        false
+    }
+
+    fn check_crc(&mut self, offset: u64, record: &WalRecord, may_be_torn: bool) {
         let data = record.data.as_deref().unwrap_or_default();
         let computed = self.crc.and_then(|crc| Some(u64::from(crc32c::crc32c_append(u32::try_from(crc).ok()?, data))));
         // The CRC of the next record is computed from the CRC that is stored in this record. So damaged data in one
         // record causes only one defect.
         self.crc = Some(record.crc);
+        if self.visit.is_some() {
+            self.emit_record(record, computed.map_or(record.record_type == WalRecord::CRC, |crc| crc == record.crc));
+        }
         if self.wal.torn_write.is_some() {
             if computed == Some(record.crc) {
                 self.count_proof(record.record_type);
@@ -408,7 +346,7 @@ impl WalReader<'_> {
         }
         if let Some(computed) = computed.filter(|computed| *computed != record.crc) {
             if may_be_torn && record.record_type != WalRecord::CRC {
-                let message = format!("incomplete record of {} bytes", record_bytes.len());
+                let message = format!("incomplete record of {} bytes", record.encoded_len());
                 self.report_torn(offset, ("wal-torn-record", message));
                 return self.count_proof(record.record_type);
             }
@@ -425,6 +363,25 @@ impl WalReader<'_> {
         }
     }
 
+    fn emit_record(&mut self, record: &WalRecord, has_right_crc: bool) {
+        let data = record.data.as_deref().unwrap_or_default();
+        match (record.record_type, has_right_crc) {
+            (WalRecord::ENTRY, false) => self.emit(WalEvent::DamagedEntry),
+            (WalRecord::ENTRY, true) => {
+                let is_valid = |entry: &RaftEntry| entry.index > 0 && entry.entry_type <= RaftEntry::CONF_CHANGE;
+                self.emit(
+                    RaftEntry::decode(data).ok().filter(is_valid).as_ref().map_or(WalEvent::Damage, WalEvent::Entry),
+                );
+            }
+            (WalRecord::STATE, true) => {
+                self.emit(HardState::decode(data).map_or(WalEvent::Damage, |state| WalEvent::Commit(state.commit)));
+            }
+            (WalRecord::CRC, true) if data.is_empty() => {}
+            (WalRecord::METADATA | WalRecord::SNAPSHOT, true) => {}
+            _ => self.emit(WalEvent::Damage),
+        }
+    }
+
     /// Counts a record if it has the next type in [`SYNC_PROOF`]. If all types are found, the damage is not an
     /// interrupted write. Called for the damaged record and for each record after it.
     fn count_proof(&mut self, record_type: u64) {
@@ -432,17 +389,17 @@ impl WalReader<'_> {
         self.disproving_records += usize::from(is_next);
     }
 
-    /// Searches the bytes after an apparently interrupted write for complete records, which can prove that the write
-    /// was not interrupted (see [`SYNC_PROOF`]). Does nothing if no interrupted write was found. `length_word` is the
-    /// unusable length word at byte `offset`: zero or too large.
-    fn search_proof(&mut self, file: &File, offset: u64, length_word: u64, segment_len: u64) -> io::Result<()> {
+    /// Reads the frames after the unreadable one at byte `offset`, which begins with `length_word`. After an apparently
+    /// interrupted write, they can prove that it was not interrupted (see [`SYNC_PROOF`]).
+    fn search_frames(&mut self, file: &File, offset: u64, length_word: u64, segment_len: u64) -> io::Result<()> {
+        self.skip_damage();
         // If the length word has changed since it was first read, a running etcd has appended records, and nothing is
         // damaged. The first check saves the memory for the rest of the segment.
         let has_grown = || {
             let mut word = [0; 8];
             file.read_exact_at(&mut word, offset).map(|()| u64::from_le_bytes(word) != length_word)
         };
-        if self.wal.torn_write.is_none() || has_grown()? {
+        if has_grown()? {
             return Ok(());
         }
         let mut bytes = vec![0; usize::try_from((segment_len - offset).min(MAX_RECORD_BYTES)).unwrap_or_default()];
@@ -450,19 +407,31 @@ impl WalReader<'_> {
         if has_grown()? {
             return Ok(());
         }
-        // The CRC of the first record that is found can't be checked, because the record before it is missing.
-        self.crc = None;
-        let mut rest = bytes.as_slice();
-        while let Some((_, after_word)) = rest.split_first_chunk::<8>() {
+        let mut rest = bytes.get(size_of::<u64>()..).unwrap_or_default();
+        while let Some((word, after_word)) = rest.split_first_chunk::<8>() {
+            let at = offset + (bytes.len() - rest.len()) as u64;
             rest = match split_record(rest) {
                 Some((record, after_frame)) => {
-                    self.check_record(offset, record, false);
+                    if !self.check_record(at, record, false) {
+                        self.skip_damage();
+                    }
                     after_frame
                 }
-                None => after_word,
+                // Zeros are the unused space. If they have replaced records, the next CRC is wrong.
+                None if *word == [0; 8] => rest.strip_prefix(&[0; 4096]).unwrap_or(after_word),
+                None => {
+                    self.skip_damage();
+                    after_word
+                }
             };
         }
         Ok(())
+    }
+
+    /// Passes over unreadable bytes. The CRC of the next record can't be checked, because it continues theirs.
+    fn skip_damage(&mut self) {
+        self.crc = None;
+        self.emit(WalEvent::Damage);
     }
 
     fn add_record(&mut self, record_type: u64, data: Option<&[u8]>) -> std::result::Result<(), BareDefect> {
@@ -501,13 +470,11 @@ impl WalReader<'_> {
         if entry.index == 0 {
             return Err(("wal-entry", "a raft entry has index 0".to_owned()));
         }
-        if let Some(visit) = &mut self.visit {
-            visit(entry);
-        }
         let previous_index = wal.end_index;
         // In raft, a new entry replaces all earlier entries with the same or a higher index.
         wal.conf_changes.truncate(wal.conf_changes.partition_point(|change| change.index < entry.index));
         wal.update_writes(entry);
+        wal.update_terms(entry);
         if wal.entries == 0 || entry.index < wal.first_index {
             wal.first_index = entry.index;
         }

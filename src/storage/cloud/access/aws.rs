@@ -9,7 +9,7 @@ use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
 
 use super::aws_keys::{self, Role, Sts};
 use super::aws_profile::{Keys, Profile, Profiles};
-use super::ini::IniFile;
+use super::ini::{self, IniFile};
 use super::provider::{Provider, explained, named};
 use super::service::Service;
 use super::{Options, Origin, RETRIES, incomplete, unsupported};
@@ -26,7 +26,7 @@ const MAX_CHAIN_LEN: usize = 8;
 pub(super) fn connect(bucket: &str) -> Result<(Arc<dyn ObjectStore>, Origin)> {
     let mut options = Options::from_env("AWS_")?;
     options.fill(Key::Token, Setting::var("AWS_SECURITY_TOKEN"));
-    let name = Setting::first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"]);
+    let name = Profiles::selected();
     let paths = Profiles::paths();
     // Complete credentials in the environment work whatever is wrong with the files.
     let has = |key| options.get(key).is_some();
@@ -44,8 +44,8 @@ pub(super) fn connect(bucket: &str) -> Result<(Arc<dyn ObjectStore>, Origin)> {
         (Some(profiles), None) => profiles.find("default"),
         (None, _) => None,
     };
-    let mut settings = Settings { options, profile, paths: &paths };
-    settings.complete()?;
+    let mut settings = Settings { options, profiles: profiles.as_ref(), profile, paths: &paths };
+    settings.complete(bucket)?;
 
     let client = HttpsClient::new(settings.get("AWS_CA_BUNDLE", "ca_bundle"))?;
     let (provider, origin) = settings.credentials(&client)?;
@@ -61,6 +61,7 @@ pub(super) fn connect(bucket: &str) -> Result<(Arc<dyn ObjectStore>, Origin)> {
 /// The variables, and the profile that they select.
 struct Settings<'a> {
     options: Options<Key>,
+    profiles: Option<&'a Profiles>,
     profile: Option<Profile<'a>>,
     paths: &'a [PathBuf; 2],
 }
@@ -79,6 +80,24 @@ impl Settings<'_> {
         self.get(variable, key).as_ref().map_or(Ok(false), Setting::flag)
     }
 
+    /// Returns a switch if it is on. The AWS tools take every value but `true` as off.
+    fn switch(&self, variable: &str, key: &str) -> Option<Setting> {
+        self.get(variable, key).filter(|switch| switch.is("true"))
+    }
+
+    fn ignoring_endpoints(&self) -> Option<Setting> {
+        self.switch("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls")
+    }
+
+    /// Returns the domain of the servers in the region.
+    fn domain(&self) -> &'static str {
+        match self.region().split('-').next() {
+            Some("cn") => "amazonaws.com.cn",
+            Some("eusc") => "amazonaws.eu",
+            _ => "amazonaws.com",
+        }
+    }
+
     fn region(&self) -> &str {
         self.options.get(Key::Region).map_or("us-east-1", |region| &region.text)
     }
@@ -87,17 +106,18 @@ impl Settings<'_> {
     fn endpoint(&self, key: Key, service: &str) -> Result<Option<Setting>> {
         match (self.options.get(key).or(self.options.get(Key::Endpoint)), &self.profile) {
             (Some(endpoint), _) => Ok(Some(endpoint.clone())),
-            (None, Some(profile))
-                if !self.is_on("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls")? =>
-            {
-                profile.endpoint(service)
-            }
+            (None, Some(profile)) if self.ignoring_endpoints().is_none() => profile.endpoint(service),
             _ => Ok(None),
         }
     }
 
     /// Adds the options in the profile, and checks all values that become part of a request.
-    fn complete(&mut self) -> Result<()> {
+    fn complete(&mut self, bucket: &str) -> Result<()> {
+        if let Some(switch) = self.ignoring_endpoints() {
+            for (_, url) in self.options.0.extract_if(.., |(_, url)| url.name.starts_with("AWS_ENDPOINT_URL")) {
+                url.warn(&format!("is not used, because {} is true; unset one of them", switch.name));
+            }
+        }
         let endpoint = self.endpoint(Key::S3Endpoint, "s3")?;
         let region = self.get("AWS_DEFAULT_REGION", "region");
         self.options.fill(Key::Region, region);
@@ -106,7 +126,49 @@ impl Settings<'_> {
         self.options.check(&[Key::Region], if is_other { Setting::ascii } else { Setting::label })?;
         self.options.fill(Key::S3Endpoint, endpoint);
         self.options.check(&[Key::S3Endpoint], Setting::base_url)?;
+        self.warn_about_addressing(bucket)?;
+        // The crate `object_store` has only one domain.
+        if self.domain() != "amazonaws.com" && !self.options.is_on(Key::S3Express)? {
+            let is_virtual = self.options.is_on(Key::VirtualHostedStyleRequest)?;
+            let bucket = if is_virtual { format!("{bucket}.") } else { String::new() };
+            let url = format!("https://{bucket}s3.{}.{}", self.region(), self.domain());
+            self.options.fill(Key::S3Endpoint, Setting::new("the region", url));
+        }
         self.complete_encryption()
+    }
+
+    /// Names the settings with which the AWS tools would use another host. The same bucket is reached without them.
+    fn warn_about_addressing(&self, bucket: &str) -> Result<()> {
+        let in_block = |key| self.profile.as_ref()?.s3(key);
+        let fips = self.switch("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint");
+        let dual = in_block("use_dualstack_endpoint");
+        let dual = dual.or(self.get("AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint")).filter(|on| on.is("true"));
+        let accelerate = in_block("use_accelerate_endpoint").filter(|on| on.is("true"));
+        let is_virtual = self.options.is_on(Key::VirtualHostedStyleRequest)?;
+        let mut ignored = vec![in_block("addressing_style").filter(|style| style.is("virtual") && !is_virtual)];
+        let url = if let Some(endpoint) = self.options.get(Key::S3Endpoint) {
+            // With an IP address, the AWS tools put the bucket into the path too.
+            let Some(url) = reqwest::Url::parse(&endpoint.text).ok().filter(|url| url.domain().is_some()) else {
+                return Ok(());
+            };
+            url.origin().ascii_serialization().replacen("://", &format!("://{bucket}."), 1)
+        } else {
+            let stack = if dual.is_some() { ".dualstack" } else { "" };
+            let host = match (&fips, &accelerate) {
+                (Some(_), _) => format!("s3-fips{stack}.{}", self.region()),
+                (None, Some(_)) => format!("s3-accelerate{stack}"),
+                (None, None) => format!("s3{stack}.{}", self.region()),
+            };
+            ignored.extend([fips, dual, accelerate]);
+            format!("https://{bucket}.{host}.{}", self.domain())
+        };
+        for setting in ignored.into_iter().flatten() {
+            setting.warn(&format!(
+                "is not supported, and has no effect; set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true and \
+                 AWS_ENDPOINT_URL_S3={url}"
+            ));
+        }
+        Ok(())
     }
 
     /// The crate `object_store` ignores a key that does not fit the kind of encryption.
@@ -147,7 +209,10 @@ impl Settings<'_> {
             return Ok(found);
         }
         let is_role = self.in_profile("role_arn").is_some() && self.in_profile("web_identity_token_file").is_none();
-        if let Some(file) = self.options.get(Key::WebIdentityTokenFile).filter(|_| !is_role) {
+        // The token and the role can each be in a variable or in the profile.
+        let has_role = self.get("AWS_ROLE_ARN", "role_arn").is_some();
+        let in_profile = self.in_profile("web_identity_token_file").filter(|_| has_role);
+        if let Some(file) = self.options.get(Key::WebIdentityTokenFile).or(in_profile.as_ref()).filter(|_| !is_role) {
             let arn = self.get("AWS_ROLE_ARN", "role_arn").ok_or_else(|| incomplete(file, "AWS_ROLE_ARN"))?;
             let role = Role::new(&arn, self.get("AWS_ROLE_SESSION_NAME", "role_session_name"));
             return Ok(with_origin(aws_keys::web_identity(self.sts(client)?, role, file.clone()), &file.name));
@@ -160,12 +225,13 @@ impl Settings<'_> {
         if let Some(file) = Setting::var("AWS_CREDENTIAL_FILE") {
             return Err(unsupported(&file.name, "unset it, and enter its keys with 'aws configure'"));
         }
-        if let Some(found) = boto_keys()? {
+        if let Some(found) = ini::search(&ini::boto_paths(), boto_keys)? {
             return Ok(found);
         }
         if let Some(arn) = self.options.get(Key::RoleArn) {
-            log::warn!("{} has no effect without AWS_WEB_IDENTITY_TOKEN_FILE, as in the AWS tools", arn.name);
+            arn.warn("has no effect without AWS_WEB_IDENTITY_TOKEN_FILE, as in the AWS tools; set both or none");
         }
+        self.profiles.map_or(Ok(()), Profiles::check_unused)?;
         self.container()?.map_or_else(|| self.machine(), Ok)
     }
 
@@ -195,6 +261,11 @@ impl Settings<'_> {
             );
             Err(unsupported(&setting.name, &advice))
         };
+        let token_file = profile.get("web_identity_token_file");
+        if let (Some(file), Some(arn)) = (&token_file, profile.get("role_arn")) {
+            let role = Role::new(&arn, profile.get("role_session_name"));
+            return Ok(Some(with_origin(aws_keys::web_identity(self.sts(client)?, role, file.clone()), &file.name)));
+        }
         // The keys of a source come before its own role, so a profile can be its own source.
         let is_source = depth > 0 && profile.keys().is_some();
         if let Some(arn) = profile.get("role_arn").filter(|_| !is_source) {
@@ -214,6 +285,9 @@ impl Settings<'_> {
             }
         }
         let Some((keys, file)) = file_keys(profile)? else {
+            if let Some(file) = token_file {
+                return Err(incomplete(&file, "role_arn"));
+            }
             let sso = profile.get("sso_session").or(profile.get("sso_start_url"));
             return sso.map_or(Ok(None), refuse);
         };
@@ -225,9 +299,6 @@ impl Settings<'_> {
 
     fn role(&self, profile: &Profile<'_>, arn: &Setting, client: &HttpsClient, depth: usize) -> Result<Found> {
         let mut role = Role::new(arn, profile.get("role_session_name"));
-        if let Some(file) = profile.get("web_identity_token_file") {
-            return Ok(with_origin(aws_keys::web_identity(self.sts(client)?, role, file.clone()), &file.name));
-        }
         role.add("ExternalId", profile.get("external_id"));
         role.add("DurationSeconds", profile.get("duration_seconds"));
         let (source, _) = match (profile.get("source_profile"), profile.get("credential_source")) {
@@ -255,8 +326,7 @@ impl Settings<'_> {
             Some(url) => Some(url.clone()),
             None => self.endpoint(Key::StsEndpoint, "sts")?.filter(|url| !is_only_s3(url)),
         };
-        let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
-        let url = url.map_or_else(|| Ok(format!("https://sts.{region}.amazonaws.com{suffix}/")), |url| url.url())?;
+        let url = url.map_or_else(|| Ok(format!("https://sts.{region}.{}/", self.domain())), |url| url.url())?;
         Ok(Sts { service: Service::remote(client), url, region })
     }
 
@@ -279,9 +349,11 @@ impl Settings<'_> {
     fn machine(&self) -> Result<Found> {
         let endpoint = self.get("AWS_EC2_METADATA_SERVICE_ENDPOINT", "ec2_metadata_service_endpoint");
         let mode = self.get("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "ec2_metadata_service_endpoint_mode");
+        let is_ipv6 =
+            mode.map_or_else(|| self.switch("AWS_IMDS_USE_IPV6", "imds_use_ipv6").is_some(), |mode| mode.is("ipv6"));
         let url = match self.options.get(Key::MetadataEndpoint).or(endpoint.as_ref()) {
             Some(endpoint) => endpoint.base_url()?,
-            None if mode.is_some_and(|mode| mode.text.eq_ignore_ascii_case("ipv6")) => "http://[fd00:ec2::254]".into(),
+            None if is_ipv6 => "http://[fd00:ec2::254]".into(),
             None => "http://169.254.169.254".into(),
         };
         let is_disabled = Setting::var("AWS_EC2_METADATA_DISABLED").as_ref().map_or(Ok(false), Setting::flag)?;
@@ -315,8 +387,8 @@ fn with_origin(provider: Provider<AwsCredential>, name: &str) -> Found {
     (named(provider, &origin), origin)
 }
 
-fn boto_keys() -> Result<Option<Found>> {
-    let (file, names) = (IniFile::boto()?, ["aws_access_key_id", "aws_secret_access_key"]);
+fn boto_keys(file: &IniFile) -> Result<Option<Found>> {
+    let names = ["aws_access_key_id", "aws_secret_access_key"];
     let [id, secret] = names.map(|name| file.get("Credentials", name));
     let Some(keys) = check_keys((id, secret, None), names)? else { return Ok(None) };
     Ok(Some((Arc::new(StaticCredentialProvider::new(keys)), Origin::new(file.path.display().to_string()))))

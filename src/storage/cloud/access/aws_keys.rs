@@ -13,7 +13,7 @@ use super::read_token;
 use super::service::{Failure, Service, form, parse_json, printable, request};
 use crate::base::error::Result;
 use crate::storage::cloud::failure::xml_text;
-use crate::storage::cloud::setting::Setting;
+use crate::storage::cloud::setting::{Setting, split_words};
 
 /// Keys as a metadata service, STS or a `credential_process` returns them.
 #[derive(Deserialize)]
@@ -21,8 +21,9 @@ use crate::storage::cloud::setting::Setting;
 struct Answer {
     access_key_id: String,
     secret_access_key: String,
-    #[serde(alias = "Token")]
     session_token: Option<String>,
+    /// The name of the session token in the answer of a metadata service.
+    token: Option<String>,
     expiration: Option<String>,
 }
 
@@ -36,12 +37,13 @@ impl Answer {
         let get = |name| Some(quick_xml::escape::unescape(xml_text(&xml, name)?).ok()?.into_owned());
         let keys = get("AccessKeyId").zip(get("SecretAccessKey"));
         let (access_key_id, secret_access_key) = keys.ok_or(NoCredentials("the answer has no keys".to_owned()))?;
-        Self { access_key_id, secret_access_key, session_token: get("SessionToken"), expiration: get("Expiration") }
-            .into_lease()
+        let (session_token, expiration) = (get("SessionToken"), get("Expiration"));
+        Self { access_key_id, secret_access_key, session_token, token: None, expiration }.into_lease()
     }
 
     fn into_lease(self) -> Fetched<AwsCredential> {
-        let token = self.session_token.as_deref().filter(|token| !token.is_empty()).map(printable).transpose()?;
+        let token = self.session_token.or(self.token);
+        let token = token.as_deref().filter(|token| !token.is_empty()).map(printable).transpose()?;
         let keys = AwsCredential { key_id: printable(&self.access_key_id)?, secret_key: self.secret_access_key, token };
         Ok(Lease { value: Arc::new(keys), end: self.expiration.as_deref().map(parse_end).transpose()? })
     }
@@ -68,8 +70,8 @@ pub(super) fn missing(reason: &'static str) -> Provider<AwsCredential> {
 
 /// Returns the keys that a `credential_process` prints.
 pub(super) fn process(command: &Setting) -> Result<Provider<AwsCredential>> {
-    let words = shlex::split(&command.raw.to_string_lossy())
-        .ok_or_else(|| command.invalid("has a quote that is not closed"))?;
+    let words =
+        split_words(&command.raw.to_string_lossy()).ok_or_else(|| command.invalid("has a quote that is not closed"))?;
     Ok(renewing(words, async |words| {
         tokio::task::spawn_blocking(move || run(&words)).await.map_err(|error| NoCredentials(error.to_string()))?
     }))

@@ -1,10 +1,23 @@
 //! The profiles in `~/.aws/credentials` and `~/.aws/config`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use super::ini::IniFile;
+use super::ini::{INHERITED, IniFile};
 use crate::base::error::{Error, Result};
-use crate::storage::cloud::setting::{Setting, home_path};
+use crate::storage::cloud::setting::{Setting, home_path, split_words};
+
+/// The variables that name the files.
+const FILE_VARIABLES: [&str; 2] = ["AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"];
+
+/// The keys with which a section selects credentials.
+const IDENTITY_KEYS: [&str; 6] = [
+    "aws_access_key_id",
+    "role_arn",
+    "web_identity_token_file",
+    "credential_process",
+    "sso_account_id",
+    "login_session",
+];
 
 /// Both files. A file that does not exist is empty, as in the AWS tools.
 pub(super) struct Profiles {
@@ -15,14 +28,37 @@ pub(super) struct Profiles {
 impl Profiles {
     /// Returns the paths of both files.
     pub(super) fn paths() -> [PathBuf; 2] {
-        let path = |variable, default| {
-            let Some(setting) = Setting::var(variable) else { return home_path(default) };
-            if !setting.path().exists() {
-                log::warn!("{variable} names {}, which does not exist", setting.text);
+        let path = |variable, default| Setting::var(variable).map_or_else(|| home_path(default), |file| file.path());
+        let [credentials, config] = FILE_VARIABLES;
+        [path(credentials, ".aws/credentials"), path(config, ".aws/config")]
+    }
+
+    /// Returns the name of the profile that the variables select.
+    pub(super) fn selected() -> Option<Setting> {
+        let name = Setting::first(&["AWS_DEFAULT_PROFILE", "AWS_PROFILE"])?;
+        if let Some(other) = Setting::var("AWS_PROFILE").filter(|other| other.text != name.text) {
+            other.warn("is not used, because AWS_DEFAULT_PROFILE comes first, as in botocore; unset one of them");
+        }
+        Some(name)
+    }
+
+    /// Reports settings that were meant to give credentials, before those of the machine are used.
+    pub(super) fn check_unused(&self) -> Result<()> {
+        for file in FILE_VARIABLES.into_iter().filter_map(Setting::var) {
+            let path = file.path();
+            if path.to_string_lossy().starts_with('~') {
+                return Err(file.invalid("begins with ~USER, which is not supported; write the whole path"));
             }
-            setting.path()
-        };
-        [path("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), path("AWS_CONFIG_FILE", ".aws/config")]
+            if !path.is_file() && path != Path::new("/dev/null") {
+                file.warn(&format!("names {}, which is not a file that can be read; correct or unset it", file.text));
+            }
+        }
+        for file in [&self.credentials, &self.config] {
+            if let Some(key) = file.get(INHERITED, "aws_access_key_id") {
+                key.warn("is not used, because the file lacks the profile; write [default] in lower case");
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn read([credentials, config]: &[PathBuf; 2]) -> Result<Self> {
@@ -32,7 +68,16 @@ impl Profiles {
     /// Returns a profile, or `None` if neither file has it.
     pub(super) fn find<'a>(&'a self, name: &'a str) -> Option<Profile<'a>> {
         let sections = self.sections().filter(|(profile, ..)| profile == name);
-        let sections: Vec<_> = sections.map(|(_, file, section)| (file, section)).collect();
+        let mut sections: Vec<_> = sections.map(|(_, file, section)| (file, section)).collect();
+        // `[default]` and `[profile default]` are one profile, and the later section replaces the earlier one. The
+        // earlier one is kept if the machine's credentials would be used without it.
+        let has_identity = |(file, section): &(&IniFile, &str)| {
+            std::ptr::eq(*file, &raw const self.config)
+                && IDENTITY_KEYS.iter().any(|key| file.get(section, key).is_some())
+        };
+        if let Some(index) = sections.iter().position(has_identity) {
+            sections.truncate(index + 1);
+        }
         (!sections.is_empty()).then_some(Profile { name, profiles: self, sections })
     }
 
@@ -57,7 +102,7 @@ impl Profiles {
     /// Returns the profile, the file and the title of each section, by precedence.
     fn sections(&self) -> impl Iterator<Item = (String, &IniFile, &str)> {
         let credentials = self.credentials.sections().map(|title| (title.to_owned(), &self.credentials, title));
-        let config = self.config.sections().filter_map(|title| {
+        let config = self.config.sections().rev().filter_map(|title| {
             let name = if title == "default" { title.to_owned() } else { titled("profile", title)? };
             Some((name, &self.config, title))
         });
@@ -67,7 +112,7 @@ impl Profiles {
 
 /// Returns the name in a title such as `profile "night shift"`.
 fn titled(kind: &str, title: &str) -> Option<String> {
-    let [first, name] = <[String; 2]>::try_from(shlex::split(title)?).ok()?;
+    let [first, name] = <[String; 2]>::try_from(split_words(title)?).ok()?;
     (first == kind).then_some(name)
 }
 

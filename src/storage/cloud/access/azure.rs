@@ -1,11 +1,13 @@
 //! The settings for Azure Blob Storage: those of the crate `object_store`, of `az`, of `azcopy` and of the SDKs.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use object_store::azure::AzureConfigKey as Key;
 use object_store::azure::{AzureAccessKey, AzureCredential, MicrosoftAzureBuilder, split_sas};
 use object_store::{ObjectStore, RetryConfig};
+use serde_json::Value;
 
 use super::ini::IniFile;
 use super::provider::{Lease, Provider, explained, named, parse_end, renewing};
@@ -14,6 +16,7 @@ use super::{Options, Origin, RETRIES, incomplete, unsupported};
 use crate::base::error::{Error, Result};
 use crate::storage::cloud::http::HttpsClient;
 use crate::storage::cloud::setting::{Setting, home_path};
+use crate::storage::cloud::tags::TagReader;
 
 /// Variables of other tools that mean the same as an option.
 const ALIASES: [(&str, Key); 8] = [
@@ -60,13 +63,17 @@ pub(super) fn connect(container: &str) -> Result<(Arc<dyn ObjectStore>, Origin)>
 
     let client = HttpsClient::new(None)?;
     let mut builder = MicrosoftAzureBuilder::new().with_container_name(container).with_credential_type(kind.as_str());
-    if !options.is_on(Key::UseEmulator)? {
+    if options.is_on(Key::UseEmulator)? {
+        builder = builder.with_http_connector(client);
+    } else {
         let provider = credentials(&mut options, &builder, &kind, &client)?;
         let provider =
             if kind == MANAGED_IDENTITY { explained(provider, no_credentials) } else { named(provider, &origin) };
-        builder = builder.with_credentials(provider);
+        let account = options.get(Key::AccountName).map(|name| name.text.clone()).unwrap_or_default();
+        let reader = TagReader { client, credentials: Arc::clone(&provider), account };
+        builder = builder.with_credentials(provider).with_http_connector(reader);
     }
-    let builder = builder.with_http_connector(client).with_retry(RETRIES);
+    let builder = builder.with_retry(RETRIES);
     Ok((Arc::new(options.build(&builder, MicrosoftAzureBuilder::with_config, MicrosoftAzureBuilder::build)?), origin))
 }
 
@@ -122,15 +129,25 @@ fn complete(options: &mut Options<Key>) -> Result<(String, Origin)> {
     let has_own_name = options.get(Key::AccountName).is_some();
     let mut from_env = Vec::from_iter(Account::parse(Setting::var("AZURE_STORAGE_CONNECTION_STRING"))?);
     from_env.push(Account::read(|key| Setting::var(&format!("AZURE_STORAGE_{}", key.to_ascii_uppercase()))));
-    let path = Setting::var("AZURE_CONFIG_DIR").map_or_else(|| home_path(".azure"), |dir| dir.path()).join("config");
-    let from_file = Account::from_file(&path).or_else(|error| {
-        log::warn!("the settings of 'az' are not used: {error}");
-        if has_own_name || from_env.iter().any(|account| account.name.is_some()) { Ok(Vec::new()) } else { Err(error) }
-    })?;
+    let dir = Setting::var("AZURE_CONFIG_DIR").map_or_else(|| home_path(".azure"), |dir| dir.path());
+    let read = IniFile::read(&dir.join("config")).and_then(|file| Ok((Account::from_file(&file)?, file)));
+    let (from_file, file) = match read {
+        Ok((accounts, file)) => (accounts, Ok(file)),
+        Err(error) if has_own_name || from_env.iter().any(|account| account.name.is_some()) => {
+            log::warn!("the settings of 'az' are not used: {error}");
+            (Vec::new(), Err(error))
+        }
+        Err(error) => return Err(error),
+    };
+    let get = |section: &str, key: &str| {
+        let variable = format!("AZURE_{section}_{key}").to_ascii_uppercase();
+        Setting::var(&variable).or_else(|| file.as_ref().ok()?.get(section, key))
+    };
+    let (mode, cloud) = (get("storage", "auth_mode"), get("cloud", "name"));
 
     let mut secret_in =
         |accounts: Vec<Account>| accounts.into_iter().fold(None, |found, account| found.or(account.add_to(options)));
-    let (env_secret, file_secret) = (secret_in(from_env), secret_in(from_file));
+    let (mut env_secret, file_secret) = (secret_in(from_env), secret_in(from_file));
     if options.is_on(Key::UseEmulator)? {
         check_raw("AZURITE_BLOB_STORAGE_URL", |url| url.with_text(url.text.trim()).url())?;
         options.0.extend(env_secret.filter(|(key, _)| *key == Key::AccessKey && options.get(*key).is_none()));
@@ -140,6 +157,12 @@ fn complete(options: &mut Options<Key>) -> Result<(String, Origin)> {
         let message = "the storage account is missing; set AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING";
         return Err(Error::invalid_argument(message));
     }
+    if let Some(cloud) = cloud.filter(|cloud| !cloud.is("AzureCloud") && options.get(Key::Endpoint).is_none()) {
+        cloud.warn(
+            "is not supported, so the public cloud is used; set AZURE_STORAGE_ENDPOINT to the address of the account, \
+             such as https://ACCOUNT.blob.core.usgovcloudapi.net",
+        );
+    }
     if options.is_on(Key::SkipSignature)? {
         return Ok(("auto".to_owned(), Origin::new("AZURE_SKIP_SIGNATURE (none)")));
     }
@@ -148,14 +171,26 @@ fn complete(options: &mut Options<Key>) -> Result<(String, Origin)> {
         return Ok((kind.text, Origin::new(kind.name)));
     }
     options.0.retain(|(key, _)| *key != Key::CredentialType);
+    // In the mode `login`, `az` ignores its keys and tokens.
+    if let Some(mode) = mode.as_ref().filter(|mode| mode.is("login")) {
+        options.0.retain(|(_, setting)| has_own_name || setting.name != "AZURE_STORAGE_SAS_TOKEN");
+        if let (Some((_, secret)), None) = (env_secret.take(), own_kind(options)?) {
+            secret.warn(&format!(
+                "is not used, because {} is login; to use it, set AZURE_STORAGE_AUTH_MODE=key",
+                mode.name
+            ));
+        }
+    }
     let own = own_kind(options)?;
     let secret = match (own, env_secret) {
         (Some(own), secret) if has_own_name || secret.is_none() => return Ok(own),
         (_, Some(secret)) => secret,
-        (_, None) => match (login_kind(options)?, file_secret) {
+        (_, None) => match (login_kind(options, mode.as_ref())?, file_secret) {
             (Some(login), _) => return Ok(login),
             (None, Some(secret)) => secret,
             (None, None) => {
+                file?;
+                check_unused(mode.as_ref(), &dir)?;
                 return Ok((MANAGED_IDENTITY.to_owned(), Origin::new("the managed identity of this machine")));
             }
         },
@@ -163,6 +198,29 @@ fn complete(options: &mut Options<Key>) -> Result<(String, Origin)> {
     let found = secret_kind(secret.0, &secret.1);
     options.0.push(secret);
     Ok(found)
+}
+
+/// Reports the credentials that `az` would use in place of the managed identity. Without a key, it gets one with its
+/// login.
+fn check_unused(mode: Option<&Setting>, dir: &Path) -> Result<()> {
+    match mode {
+        Some(mode) if mode.is("key") => return Err(incomplete(mode, "AZURE_STORAGE_KEY")),
+        Some(mode) => return Err(mode.invalid("must be key or login")),
+        None => {}
+    }
+    let Some(file) = Setting::new("the login of 'az'", dir.join("azureProfile.json")) else { return Ok(()) };
+    let profile: Value =
+        super::read_text(&file).ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let mut subscriptions = profile.get("subscriptions").and_then(Value::as_array).into_iter().flatten();
+    let active = subscriptions.find(|one| one.get("isDefault") == Some(&Value::Bool(true)));
+    let user = active.and_then(|one| one.pointer("/user/name")?.as_str());
+    if let Some(user) = user.filter(|user| !user.ends_with("AssignedIdentity")) {
+        file.warn(&format!(
+            "as {user} is not used; set AZURE_STORAGE_AUTH_MODE=login to use it, or \
+             AZURE_CREDENTIAL_TYPE={MANAGED_IDENTITY} to keep the identity of this machine"
+        ));
+    }
+    Ok(())
 }
 
 fn secret_kind(key: Key, secret: &Setting) -> (String, Origin) {
@@ -203,7 +261,12 @@ fn own_kind(options: &Options<Key>) -> Result<Option<(String, Origin)>> {
 }
 
 /// Returns the login that variables of other tools ask for. Fails for one that is incomplete or not supported.
-fn login_kind(options: &Options<Key>) -> Result<Option<(String, Origin)>> {
+fn login_kind(options: &Options<Key>, az_mode: Option<&Setting>) -> Result<Option<(String, Origin)>> {
+    let cli = |mode: &Setting| Ok(Some(("azure_cli".to_owned(), Origin::new(format!("'az' ({})", mode.name)))));
+    let azcopy_mode = Setting::var("AZCOPY_AUTO_LOGIN_TYPE");
+    if let Some(mode) = az_mode.filter(|mode| mode.is("login") && azcopy_mode.is_none()) {
+        return cli(mode);
+    }
     if let Some(given) = options.get(Key::FederatedTokenFile).or(options.get(Key::ClientSecret)) {
         let has_id = options.get(Key::ClientId).is_some();
         return Err(incomplete(given, if has_id { "AZURE_TENANT_ID" } else { "AZURE_CLIENT_ID" }));
@@ -211,9 +274,9 @@ fn login_kind(options: &Options<Key>) -> Result<Option<(String, Origin)>> {
     if let Some(login) = Setting::first(&OTHER_LOGINS) {
         return Err(unsupported(&format!("the login with {}", login.name), CLI_ADVICE));
     }
-    let Some(mode) = Setting::first(&["AZCOPY_AUTO_LOGIN_TYPE", "AZURE_STORAGE_AUTH_MODE"]) else { return Ok(None) };
+    let Some(mode) = azcopy_mode.or(Setting::var("AZURE_STORAGE_AUTH_MODE")) else { return Ok(None) };
     match mode.text.to_ascii_lowercase().as_str() {
-        "azcli" | "login" => Ok(Some(("azure_cli".to_owned(), Origin::new(format!("'az' ({})", mode.name))))),
+        "azcli" | "login" => cli(&mode),
         "msi" => Ok(Some((MANAGED_IDENTITY.to_owned(), Origin::new("the managed identity of this machine")))),
         "key" => Ok(None),
         "spn" => Err(incomplete(&mode, "AZCOPY_SPA_CLIENT_SECRET")),
@@ -233,16 +296,16 @@ struct Account {
 impl Account {
     /// Reads the keys of the section `[storage]`, which are also the ends of the names of the variables.
     fn read(get: impl Fn(&str) -> Option<Setting>) -> Self {
+        let url = get("account_url");
         Self {
-            name: get("account"),
-            endpoint: get("service_endpoint"),
+            name: get("account").or(url.as_ref().map(|url| url.with_text(account_at(url.text.trim_end_matches('/'))))),
+            endpoint: get("service_endpoint").or(url),
             secret: either(get("key"), get("sas_token")),
             emulator: None,
         }
     }
 
-    fn from_file(path: &std::path::Path) -> Result<Vec<Self>> {
-        let file = IniFile::read(path)?;
+    fn from_file(file: &IniFile) -> Result<Vec<Self>> {
         let parsed = Self::parse(file.get("storage", "connection_string"))?;
         Ok(parsed.into_iter().chain([Self::read(|key| file.get("storage", key))]).collect())
     }

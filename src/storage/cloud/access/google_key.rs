@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
-use http::Method;
+use http::{HeaderName, HeaderValue, Method};
 use object_store::client::HttpRequest;
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
 use serde::Deserialize;
@@ -107,11 +107,15 @@ impl KeyFile {
             fields.extend([("client_id", id.as_str()), ("client_secret", secret.as_str())]);
         }
         let mut request = form(&url, &fields).map_err(|error| Error::invalid_argument(error.0))?;
-        let basic = format!("Basic {}", base64::prelude::BASE64_STANDARD.encode(format!("{id}:{secret}")));
-        request
-            .headers_mut()
-            .extend(basic.parse().ok().filter(|_| is_external).map(|basic| (http::header::AUTHORIZATION, basic)));
+        request.headers_mut().extend(self.client_header().filter(|_| is_external));
         Ok(renewing((service, request), async |state| fetch_token(&state.0, state.1.clone()).await))
+    }
+
+    /// Returns the header with which the client logs in at the token service, if the file names a client.
+    fn client_header(&self) -> Option<(HeaderName, HeaderValue)> {
+        let secret = self.get("/client_secret").map(|secret| secret.text).unwrap_or_default();
+        let basic = base64::prelude::BASE64_STANDARD.encode(format!("{}:{secret}", self.get("/client_id")?.text));
+        Some((http::header::AUTHORIZATION, format!("Basic {basic}").parse().ok()?))
     }
 
     /// Exchanges the token of another identity provider, such as Kubernetes, for one of Google.
@@ -125,11 +129,13 @@ impl KeyFile {
             ("audience", self.require("/audience")?.text),
             ("subject_token_type", self.require("/subject_token_type")?.text),
         ];
-        let project = self.get("/workforce_pool_user_project");
+        let header = self.client_header();
+        // A client belongs to a project.
+        let project = self.get("/workforce_pool_user_project").filter(|_| header.is_none());
         fields.extend(project.map(|project| ("options", json!({"userProject": project.text}).to_string())));
         let url = self.require("/token_url")?.url()?;
-        Ok(renewing((Service::remote(client), url, fields, subject, field), async |state| {
-            let (service, url, fields, subject, field) = &*state;
+        Ok(renewing((Service::remote(client), url, fields, subject, field, header), async |state| {
+            let (service, url, fields, subject, field, header) = &*state;
             let mut token = match subject {
                 Subject::File(file) => read_text(file)?,
                 Subject::Url(service, request) => {
@@ -142,7 +148,8 @@ impl KeyFile {
             }
             let token = printable(&token)?;
             let fields = fields.iter().map(|(name, value)| (*name, value.as_str()));
-            let request = form(url, &fields.chain([("subject_token", token.as_str())]).collect::<Vec<_>>())?;
+            let mut request = form(url, &fields.chain([("subject_token", token.as_str())]).collect::<Vec<_>>())?;
+            request.headers_mut().extend(header.clone());
             fetch_token(service, request).await
         }))
     }
@@ -222,16 +229,30 @@ pub(super) fn token_file(file: Setting) -> Provider<GcpCredential> {
 }
 
 /// Returns the tokens of the service account of this machine, from the first of `urls` that has one.
-pub(super) fn machine(service: Service, urls: Vec<String>) -> Provider<GcpCredential> {
-    renewing((service, urls), async |state| {
+/// With `account`, the machine must have this account.
+pub(super) fn machine(service: Service, urls: Vec<String>, account: Option<String>) -> Provider<GcpCredential> {
+    renewing((service, urls, account), async |state| {
+        let (service, urls, account) = &*state;
         let mut reasons = Vec::new();
-        for url in &state.1 {
-            let url = format!("{url}/computeMetadata/v1/instance/service-accounts/default/token");
-            match fetch_token(&state.0, request(Method::GET, &url, &[("metadata-flavor", "Google")])?).await {
+        for url in urls {
+            match machine_token(service, url, account.as_deref()).await {
                 Ok(lease) => return Ok(lease),
                 Err(NoCredentials(reason)) => reasons.push(reason),
             }
         }
         Err(NoCredentials(reasons.join("; ")))
     })
+}
+
+async fn machine_token(service: &Service, url: &str, account: Option<&str>) -> Fetched<GcpCredential> {
+    let get = |name: &str| {
+        let url = format!("{url}/computeMetadata/v1/instance/service-accounts/default/{name}");
+        request(Method::GET, &url, &[("metadata-flavor", "Google")])
+    };
+    if let Some(account) = account
+        && !service.fetch(get("email")?).await?.trim_ascii().eq_ignore_ascii_case(account.as_bytes())
+    {
+        return Err(NoCredentials("it is another one".to_owned()));
+    }
+    fetch_token(service, get("token")?).await
 }

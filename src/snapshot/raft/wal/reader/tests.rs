@@ -67,3 +67,14 @@ fn forgets_writes_that_a_later_entry_replaces() {
     assert_eq!([add(1, &put), add(2, &[]), add(3, &put), add(4, &put), add(5, &put)], [1, 1, 2, 3, 4]);
     assert_eq!([add(4, &[]), add(5, &put), add(2, &put), add(1, &[])], [2, 3, 2, 0]);
 }
+
+#[test]
+fn finds_the_term_of_an_entry_after_a_later_leader_has_replaced_it() {
+    let mut wal = WalSummary::default();
+    for (term, index) in [(1, 1), (2, 2), (2, 3), (3, 4), (3, 5), (4, 3)] {
+        wal.update_terms(&RaftEntry { entry_type: RaftEntry::NORMAL, term, index, data: Vec::new() });
+        wal.last_index = index;
+    }
+
+    assert_eq!([0, 1, 2, 3, 4].map(|index| wal.term_at(index)), [None, Some(1), Some(2), Some(4), None]);
+}

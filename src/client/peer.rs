@@ -1,0 +1,93 @@
+//! Asks a member at its peer URL, as another member would.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response};
+use serde::{Deserialize, Serialize};
+
+use super::access::TlsOptions;
+use super::certificate::PEER_ADVICE;
+use super::tls::load_config;
+use crate::base::error::{Error, Result, root_cause};
+use crate::base::trust::explain_refusal;
+
+/// The largest list of members that is read, in bytes.
+const MAX_ANSWER_LEN: usize = 1 << 20;
+
+/// How far a request has got.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Reach {
+    /// The name is unknown, there is no route, or the packets are dropped.
+    #[default]
+    Unreachable,
+    /// The machine answers, but nothing listens on the port.
+    Closed,
+    /// The port is open, but has not answered in time. etcd opens it long before it serves.
+    Silent,
+    /// One side has ended the connection, for example because of a certificate.
+    Rejected,
+    /// The request was answered.
+    Answered,
+}
+
+/// The answer at a peer URL.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct PeerProbe {
+    /// How far the request has got.
+    pub reach: Reach,
+    /// Why there is no answer.
+    pub error: Option<String>,
+    /// Id of the member's cluster, in hexadecimal.
+    pub cluster_id: Option<String>,
+    /// Number of voting members in the member's list.
+    pub voters: Option<usize>,
+}
+
+#[derive(Deserialize)]
+struct ListedMember {
+    #[serde(default, rename = "isLearner")]
+    is_learner: bool,
+}
+
+/// Requests the list of members from a peer URL, without a proxy.
+///
+/// # Errors
+/// The files in `tls` can't be used. A member that is down or refuses the request is not an error.
+pub async fn probe_peer(url: &str, tls: &TlsOptions, timeout: Duration) -> Result<PeerProbe> {
+    let client = Client::builder().no_proxy().redirect(Policy::none()).tls_backend_preconfigured(load_config(tls)?);
+    let client = client.timeout(timeout).build().map_err(|error| Error::invalid_argument(root_cause(&error)))?;
+    let failed = |reach, error| Ok(PeerProbe { reach, error: Some(error), ..PeerProbe::default() });
+    // The errors of the HTTP client don't show whether the port was open.
+    if let Err(error) = open_port(url, timeout).await {
+        let reach = if error.kind() == ErrorKind::ConnectionRefused { Reach::Closed } else { Reach::Unreachable };
+        return failed(reach, root_cause(&error));
+    }
+    match client.get(format!("{url}/members")).send().await {
+        Ok(response) => Ok(read_answer(response).await),
+        Err(error) if error.is_timeout() => failed(Reach::Silent, "no answer".to_owned()),
+        Err(error) => {
+            failed(Reach::Rejected, explain_refusal(&error, &PEER_ADVICE).unwrap_or_else(|| root_cause(&error)))
+        }
+    }
+}
+
+async fn open_port(url: &str, timeout: Duration) -> std::io::Result<()> {
+    let address = url.split_once("://").map_or(url, |(_, address)| address);
+    tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address)).await?.map(drop)
+}
+
+async fn read_answer(mut response: Response) -> PeerProbe {
+    let cluster_id = response.headers().get("X-Etcd-Cluster-ID").and_then(|id| id.to_str().ok()).map(str::to_owned);
+    let mut body = Vec::new();
+    while body.len() <= MAX_ANSWER_LEN
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        body.extend(chunk);
+    }
+    let members = serde_json::from_slice::<Vec<ListedMember>>(&body).ok();
+    let voters = members.map(|members| members.iter().filter(|member| !member.is_learner).count());
+    PeerProbe { reach: Reach::Answered, error: None, cluster_id, voters }
+}

@@ -1,0 +1,49 @@
+//! Notices that the cluster is behind a backup in its repository, and leaves a mark for later commands.
+
+use std::path::Path;
+
+use crate::base::clock::now_seconds;
+use crate::base::error::Result;
+use crate::base::progress::NoProgress;
+use crate::client::Connection;
+use crate::repository::marks::MarkKind;
+use crate::repository::timeline::Timeline;
+use crate::repository::{Admission, Repository, Survey, backup_name};
+use crate::storage::encryption::Identities;
+
+/// What is known about resets before a backup is saved.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct ResetCheck {
+    is_behind: bool,
+    has_fall: bool,
+}
+
+impl ResetCheck {
+    /// Compares the `revision` of a new backup with the repository.
+    pub(super) async fn new(admission: &Admission, revision: i64, connection: &Connection) -> Self {
+        let is_lower = |revision| (1..admission.last_revision).contains(&revision);
+        // Another machine may have saved a later revision since this one was read. After a linearizable read, the member
+        // has all revisions of that backup, unless the cluster has lost them.
+        let is_behind = is_lower(revision) && !admission.has_new_id && {
+            let _ = connection.check_health(true).await;
+            connection.status().await.is_ok_and(|status| is_lower(status.revision))
+        };
+        Self { is_behind, has_fall: admission.has_fall || is_lower(revision) }
+    }
+
+    /// Returns a warning if the saved backup follows a reset.
+    pub(super) fn finish(self, repository: &Repository, archive: &Path) -> Option<String> {
+        let explain = || -> Result<_> {
+            if self.is_behind {
+                repository.add_mark(&backup_name(archive), MarkKind::Reset)?;
+            }
+            Survey::of_own(repository, &Identities::default(), now_seconds(), &NoProgress)?.ask(Timeline::reset_alarm)
+        };
+        self.has_fall.then(explain)?.unwrap_or_else(|error| {
+            Some(format!(
+                "can't check whether the cluster has lost its data, although its revision has gone back: {error}; run \
+                 'dcos-etcdctl check'"
+            ))
+        })
+    }
+}

@@ -1,0 +1,243 @@
+//! Finds resets: a cluster has gone back to a lower revision, for example because it has started without its data.
+//!
+//! The backups after a reset are newer, but begin a new history that may be worthless. So a reset is reported, and the
+//! last backup before it is kept, until an operator accepts it.
+
+use super::bases::Fit;
+use super::recording::Recording;
+use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
+use crate::base::clock::format_rfc3339;
+use crate::base::text::shell_word;
+use crate::repository::catalog::parse_backup_name;
+use crate::repository::changes::GapReason;
+use crate::repository::cluster_check::may_overlap;
+use crate::repository::foreign::{TimeSource, Tool};
+use crate::repository::marks::{Mark, MarkKind};
+
+/// Number of earlier backups among which the id of a cluster is searched.
+const MAX_EARLIER: usize = 16;
+
+/// Factor by which a file of another tool must be smaller than the one before it, so that their revisions are read.
+const MIN_SHRINKING: u64 = 4;
+
+/// A fall of the revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reset {
+    /// Position of the last backup before it.
+    pub before: usize,
+    /// Position of the first backup after it.
+    pub after: usize,
+    /// The highest revision that the cluster is known to have had.
+    pub revision: i64,
+}
+
+impl Timeline {
+    /// Adds the marks of the repository.
+    pub fn add_marks(&mut self, marks: Vec<Mark>) {
+        self.marks = marks;
+    }
+
+    /// Returns the marks that have no backup before them.
+    pub fn unneeded_marks(&self) -> impl Iterator<Item = &Mark> {
+        self.marks.iter().filter(|mark| self.backups.first().is_some_and(|oldest| mark.place < oldest.stored.place()))
+    }
+
+    /// Returns whether the reset before the backup with this name was accepted.
+    #[must_use]
+    pub fn is_accepted(&self, name: &str) -> bool {
+        self.marks.iter().any(|mark| mark.kind == MarkKind::Accepted && Some(mark.place) == parse_backup_name(name))
+    }
+
+    /// Returns the resets that were not accepted, oldest first.
+    #[must_use]
+    pub fn resets(&self) -> Vec<Reset> {
+        if self.is_foreign() {
+            return self.foreign_resets();
+        }
+        let is_dated = |backup: &usize| self.stored(*backup).revision > 0 && !self.is_future(self.time(*backup));
+        let backups: Vec<_> = self.positions().filter(is_dated).collect();
+        let recorded = self.recordings.iter().filter_map(|recording| self.reset_after(recording, &backups));
+        let pairs = backups.iter().zip(backups.iter().skip(1));
+        let mut resets: Vec<_> = pairs.filter_map(|(a, b)| self.reset_between(*a, *b)).chain(recorded).collect();
+        resets.sort_by_key(|reset| (reset.after, -reset.revision));
+        resets.dedup_by_key(|reset| reset.after);
+        resets
+    }
+
+    /// Returns the last good backup before a reset.
+    #[must_use]
+    pub fn last_before(&self, reset: Reset) -> Option<usize> {
+        let is_own = |backup: &usize| !differ(self.backup_cluster(*backup), self.backup_cluster(reset.before));
+        (0..=reset.before).rev().filter(is_own).find(|backup| self.problem(*backup).is_none())
+    }
+
+    /// Returns a message if the newest data follows a reset.
+    #[must_use]
+    pub fn reset_alarm(&self) -> Option<String> {
+        let newest = self.positions().rfind(|backup| !self.is_future(self.time(*backup)))?;
+        self.explain_gardener_reset(None).or_else(|| self.explain_resets(newest, "pass"))
+    }
+
+    /// Returns a warning if the data of a plan follows a reset. `verb` begins the advice.
+    #[must_use]
+    pub fn warn_about_reset(&self, plan: &Plan, verb: &str) -> Option<String> {
+        // The user has chosen the history with the path of a backup.
+        (!self.names_repository).then(|| self.explain_resets(plan.backup, verb))?
+    }
+
+    fn time(&self, backup: usize) -> u64 {
+        self.stored(backup).created_at
+    }
+
+    fn has_mark(&self, kind: MarkKind, reset: Reset) -> bool {
+        let (start, end) = (self.stored(reset.before).place(), self.stored(reset.after).place());
+        self.marks.iter().any(|mark| mark.kind == kind && start < mark.place && mark.place <= end)
+    }
+
+    fn reset_between(&self, before: usize, after: usize) -> Option<Reset> {
+        let reset = Reset { before, after, revision: self.stored(before).revision };
+        if self.stored(after).revision >= reset.revision || self.has_mark(MarkKind::Accepted, reset) {
+            return None;
+        }
+        // Both are wanted at once.
+        self.manifest(before).zip(self.manifest(after))?;
+        // A manifest that can't be read may have the same id.
+        let has_no_id = |backup| self.manifest_file(backup).is_some() && self.backup_cluster(backup).is_none();
+        let is_reset = if has_no_id(after) || differ(self.backup_cluster(before), self.backup_cluster(after)) {
+            self.has_started_empty(reset)
+        } else {
+            self.is_certain(reset, self.time(before))
+                || (self.is_restored(after) && self.raft_index(after) < self.raft_index(before).map(|index| index / 2))
+        };
+        is_reset.then_some(reset)
+    }
+
+    /// Finds a reset that only recorded changes show, because the last backup before it has a low revision.
+    fn reset_after(&self, recording: &Recording, backups: &[usize]) -> Option<Reset> {
+        let (end, revision) = (recording.last.last_arrival, recording.last.last_revision);
+        let count = backups.partition_point(|backup| self.time(*backup) < end);
+        // A backup in the last second of the recording can be on either side.
+        let later = backups.get(count..)?.iter().copied();
+        let mut later = later.enumerate().take_while(|(number, one)| *number == 0 || self.time(one - 1) <= end);
+        let is_own = |backup: usize| self.fit(backup, recording) >= Fit::Equal;
+        let (_, after) = later.find(|(_, backup)| self.stored(*backup).revision < revision && !is_own(*backup))?;
+        if self.manifest(after).is_none()
+            || self.awaits_cluster(recording)
+            || differ(self.backup_cluster(after), self.cluster(recording))
+        {
+            return None;
+        }
+        let before = self.backups_within(recording).into_iter().rfind(|one| *one < after && is_own(*one))?;
+        let reset = Reset { before, after, revision };
+        let is_witness = |next: &Recording| {
+            next.reason == GapReason::ClusterRestored
+                && next.first.first_arrival >= end
+                && self.fit(after, next) == Fit::Timely
+        };
+        (!self.has_mark(MarkKind::Accepted, reset)
+            && (self.is_certain(reset, end) || self.recordings.iter().any(is_witness)))
+        .then_some(reset)
+    }
+
+    /// Returns whether a fall from a revision of the time `since` is more than the disorder of several machines that
+    /// back up at once, with clocks that differ a little.
+    fn is_certain(&self, reset: Reset, since: u64) -> bool {
+        self.time(reset.after) > since + MAX_CLOCK_DIFFERENCE
+            || self.stored(reset.after).revision < reset.revision / 2
+            || self.has_mark(MarkKind::Reset, reset)
+    }
+
+    /// Returns whether a cluster has inherited revisions. Each revision of its own needs an entry in its raft log.
+    fn is_restored(&self, backup: usize) -> bool {
+        self.raft_index(backup).is_some_and(|index| index < self.stored(backup).revision.unsigned_abs())
+    }
+
+    /// Returns whether a cluster with a new id is the old one without its data. A restore changes the id, and a start
+    /// without data changes it back to the one that the settings give.
+    fn has_started_empty(&self, Reset { before, after, revision: highest }: Reset) -> bool {
+        let (revision, members) = (self.stored(after).revision, |one| Some(&self.manifest_file(one)?.members));
+        let has_no_source = || (0..after).all(|other| revision < self.stored(other).revision);
+        let has_old_id = || {
+            let mut earlier = (0..before).rev().take(MAX_EARLIER);
+            let last = earlier.find(|other| self.backup_cluster(*other) == self.backup_cluster(after));
+            last.is_some_and(|last| revision < self.stored(last).revision)
+        };
+        revision < highest / 2
+            && self.raft_index(after).is_some()
+            && !self.is_restored(after)
+            && members(before).zip(members(after)).is_some_and(|(a, b)| may_overlap(a, b))
+            && (has_no_source() || has_old_id())
+    }
+
+    /// Finds resets among the backups of other tools. Their revisions must be unpacked, so only the last file that is
+    /// much smaller than the one before it is read for this.
+    fn foreign_resets(&self) -> Vec<Reset> {
+        let is_dated = |backup: &usize| {
+            let stored = self.stored(*backup);
+            stored.tool != Some(Tool::Gardener)
+                && stored.time_source != TimeSource::Modified
+                && self.backups[*backup].flaw.is_none()
+        };
+        let with_previous = |after: usize| {
+            let is_same_job = |other: &usize| self.stored(*other).series == self.stored(after).series;
+            Some(((0..after).rev().filter(is_dated).find(is_same_job)?, after))
+        };
+        let pairs: Vec<_> = self.positions().filter(is_dated).filter_map(with_previous).collect();
+        if let Some((before, after)) =
+            pairs.iter().rfind(|(a, b)| self.stored(*b).size < self.stored(*a).size / MIN_SHRINKING)
+        {
+            let _wanted = (self.contents(*before), self.contents(*after));
+        }
+        let find = |(before, after): (usize, usize)| {
+            let [old, new] = [before, after].map(|one| self.backups[one].contents.as_ref()?.as_ref().ok());
+            let (old, new) = old.zip(new)?;
+            // A restore with another token gives the members new ids.
+            let is_same = old.members.iter().any(|a| new.members.iter().any(|b| a.id == b.id));
+            let reset = Reset { before, after, revision: old.revision };
+            (is_same && new.revision < old.revision && self.is_certain(reset, self.time(before))).then_some(reset)
+        };
+        pairs.into_iter().filter_map(find).collect()
+    }
+
+    /// Returns whether the cluster of `backup` was restored after a reset, with at least the old revision.
+    fn is_repaired(&self, reset: Reset, backup: usize) -> bool {
+        let has_reached = |one: &usize| self.stored(*one).revision >= self.stored(reset.before).revision;
+        let is_replaced = |one| differ(self.backup_cluster(one), self.backup_cluster(reset.after));
+        (reset.after..=backup).find(has_reached).is_some_and(|first| self.is_restored(first))
+            || (has_reached(&backup) && is_replaced(backup))
+    }
+
+    /// Describes the reset before a backup that has lost the highest revision.
+    fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
+        let mut resets = self.resets();
+        resets.retain(|reset| reset.after <= backup && !self.is_repaired(*reset, backup));
+        let reset = *resets.iter().max_by_key(|reset| reset.revision)?;
+        Some(self.describe_reset(reset, self.last_before(reset), resets.len(), verb))
+    }
+
+    /// Describes one of `count` resets. `last` is the last good backup before it.
+    pub(super) fn describe_reset(&self, reset: Reset, last: Option<usize>, count: usize, verb: &str) -> String {
+        let after = self.stored(reset.after);
+        let way_back = last.map_or_else(
+            || "There is no good backup from before that".to_owned(),
+            |last| {
+                let advice = self.advise_fixed(&self.plan_end(last), verb);
+                format!("The last backup before that is {}. For the old data, {advice}", self.stored(last).name)
+            },
+        );
+        let end = if self.is_foreign() {
+            "move the older backups to another directory".to_owned()
+        } else {
+            let repository = shell_word(&self.repository.to_string());
+            format!("run: dcos-etcdctl check {repository} --accept-reset {}", after.name)
+        };
+        let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };
+        format!(
+            "the cluster may have lost its data: it has gone back from revision {} to {} before the backup of {}.{more} \
+             {way_back}. If the reset was intended, {end}",
+            reset.revision,
+            after.revision,
+            format_rfc3339(after.created_at)
+        )
+    }
+}

@@ -1,0 +1,118 @@
+//! The contents and defects of a WAL, as etcd sees them at its start.
+
+use std::ops::Range;
+
+use bbolt::Defect;
+
+use crate::snapshot::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalSnapshotRecord};
+
+/// Sequence number of a WAL segment file, and the sizes of the file and of its complete frames.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WalSegmentInfo {
+    /// Sequence number of the segment, from its file name.
+    pub sequence: u64,
+    /// Size of the file in bytes.
+    pub len: u64,
+    /// Total size in bytes of the complete frames at the start of the segment, including frames with a wrong CRC.
+    /// Frames after an unreadable one or after an interrupted write are not counted.
+    pub complete_len: u64,
+}
+
+/// A raft entry that adds, changes or removes a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfChangeEntry {
+    /// Raft index of the entry.
+    pub index: u64,
+    /// Raft term of the entry.
+    pub term: u64,
+    /// The membership change.
+    pub change: ConfChange,
+}
+
+/// The contents and defects of a WAL directory.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WalSummary {
+    /// Segments, sorted by sequence number.
+    pub segments: Vec<WalSegmentInfo>,
+    /// Ids of the member and the cluster that wrote the WAL.
+    pub metadata: Option<WalMetadata>,
+    /// Raft index of the first entry; 0 if there are no entries.
+    pub first_index: u64,
+    /// Raft index of the last entry; 0 if there are no entries.
+    pub last_index: u64,
+    /// Last raft index of the WAL: the index of the last entry, or the index of a snapshot record if it is higher.
+    pub end_index: u64,
+    /// Number of entry records in the WAL. The number includes entries that were replaced by a later record.
+    pub entries: u64,
+    /// Entries that change the membership, sorted by index. Entries that were replaced by a later record are not
+    /// included.
+    pub conf_changes: Vec<ConfChangeEntry>,
+    /// Raft indexes of the writes of clients ([`RaftEntry::is_write`]), as sorted ranges. Entries that were replaced by
+    /// a later record are not included.
+    pub writes: Vec<Range<u64>>,
+    /// The terms of the entries, as pairs of the first raft index of a term and the term, sorted by index.
+    pub terms: Vec<(u64, u64)>,
+    /// The last hard state in the log.
+    pub hard_state: Option<HardState>,
+    /// Snapshot records in the order in which they were written.
+    pub snapshots: Vec<WalSnapshotRecord>,
+    /// Position of an interrupted (torn) write at the end of the newest segment, for example after a power failure.
+    ///
+    /// An interrupted write is not a defect, because etcd removes it at its next start (see `isTornEntry`, `Repair` and
+    /// the end of `ReadAll` in etcd). All other fields of [`WalSummary`] describe only the log before this position.
+    pub torn_write: Option<Defect>,
+    /// Defects of the WAL, at most 1,000. Each message starts with the file name of a segment. The offset of a defect
+    /// is a position in this segment.
+    pub defects: Vec<Defect>,
+}
+
+impl WalSummary {
+    /// Returns the number of writes of clients with a raft index above `index`.
+    #[must_use]
+    pub fn writes_after(&self, index: u64) -> u64 {
+        self.writes.iter().map(|range| range.end.saturating_sub(range.start.max(index.saturating_add(1)))).sum()
+    }
+
+    /// Returns the raft index of the last write of a client.
+    #[must_use]
+    pub fn last_write_index(&self) -> Option<u64> {
+        self.writes.last().map(|range| range.end.saturating_sub(1))
+    }
+
+    /// Returns the term of the entry with a raft index, also if a snapshot has replaced it.
+    #[must_use]
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        let of_snapshot = self.snapshots.iter().rfind(|one| one.index == index && index > 0).map(|one| one.term);
+        let of_entry = self.terms.iter().rfind(|(first, _)| *first <= index).map(|(_, term)| *term);
+        of_snapshot.or(of_entry.filter(|_| index <= self.last_index))
+    }
+
+    /// Records the term of an entry, and forgets the terms of the entries that it replaces.
+    pub(super) fn update_terms(&mut self, entry: &RaftEntry) {
+        self.terms.truncate(self.terms.partition_point(|(first, _)| *first < entry.index));
+        if self.terms.last().is_none_or(|(_, term)| *term != entry.term) {
+            self.terms.push((entry.index, entry.term));
+        }
+    }
+
+    /// Records whether an entry is a write, and forgets the writes that the entry replaces.
+    pub(super) fn update_writes(&mut self, entry: &RaftEntry) {
+        self.writes.truncate(self.writes.partition_point(|range| range.start < entry.index));
+        let end = entry.index.saturating_add(entry.is_write().into());
+        match self.writes.last_mut() {
+            Some(last) if last.end >= entry.index => last.end = end,
+            _ if end > entry.index => self.writes.push(entry.index..end),
+            _ => {}
+        }
+    }
+
+    /// Returns the snapshot records that etcd can start from. Their raft index is not higher than the commit index in
+    /// the last hard state.
+    ///
+    /// etcd's `ValidSnapshotEntries` selects the same records.
+    #[must_use]
+    pub fn valid_snapshots(&self) -> impl DoubleEndedIterator<Item = &WalSnapshotRecord> {
+        let commit = self.hard_state.map_or(0, |state| state.commit);
+        self.snapshots.iter().filter(move |snapshot| snapshot.index <= commit)
+    }
+}
