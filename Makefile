@@ -1,5 +1,5 @@
 # All tools are installed in the virtual environment .venv in the checkout. Outside of it, only the caches of cargo and
-# Go, and the cache of `make etcd-binaries` are used.
+# Go, and those of `make etcd-binaries` and `make machines` are used.
 
 PYTHON ?= python3
 VENV := .venv
@@ -27,12 +27,14 @@ export PROPTEST_RNG_SEED ?= 1
 export PYTHONHASHSEED ?= 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
+# Number of rounds of `make campaign`.
+ROUNDS ?= 150
 
 # The build of etcd-client needs protoc, which a Python package provides.
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
+.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -92,6 +94,7 @@ rust-test: $(TOOLS) ## Run the Rust tests
 	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0 -- --test-threads=$(WORKERS)
 
 py-test: $(MODULE) target/old-pytest ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
+	@tools/machine_images.sh || echo "The tests that need machines are skipped"
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
 
 # The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
@@ -99,6 +102,12 @@ target/old-pytest: | $(TOOLS)
 	rm -rf $@.new
 	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target $@.new pytest==6.2.5 pluggy==0.13.1
 	mv $@.new $@
+
+machines: ## Build the Debian systems of the test machines in ~/.cache/dcos-etcd. Needs root
+	tools/machine_images.sh
+
+campaign: $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries with two faults each. Needs root
+	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
 
 soak: $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options
 	PYTHONPATH=tests $(BIN)/python -m record.soak $(ARGS)
@@ -215,8 +224,7 @@ bench-changes: $(MODULE) etcd-binaries ## Measure `record` and restores of recor
 bench-log: $(MODULE) etcd-binaries ## Measure `log` with a million recorded revisions
 	$(BENCH) benches/find_change.py $(ARGS)
 
-bench-recovery: $(MODULE) etcd-binaries ## Measure the time without service during `recover`. Needs root
-	tools/unpack_sshd.sh
+bench-recovery: $(MODULE) etcd-binaries machines ## Measure the time without service during `recover`. Needs root
 	$(BENCH) benches/recovery.py $(ARGS)
 
 bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE

@@ -29,6 +29,7 @@ from dcos.machines.hosts import BUNDLE, TEMPORARY
 from fill import key_name
 from report import Run, format_comparisons, format_mib, format_table
 from runner import HERE, Benchmark, MeasurementError, create_parser, open_benchmark, print_progress
+from support.etcd_machines import ManagedMachine, ManagedMachines
 from support.gateway import Gateway, GatewayError, put_op
 from support.waiting import wait_until
 
@@ -57,6 +58,10 @@ USAGE = "/var/log/usage"
 
 RECOVER, RESTART, DCOS_STEPS = "`recover`", "plain restart", "DC/OS steps"
 COMMAND = "`recover`, whole command"
+RECOVER_START, BY_HAND = "start in `recover`, with kubespray's settings", "start by hand"
+
+START_PAUSE = 1.5
+"""Seconds between two starts by hand. Members that start together wait 15 s for each other."""
 
 
 class Client:
@@ -89,7 +94,7 @@ class Client:
                 gateway = Gateway(self.host.machine.open_connection(master.client_url, timeout=PUT_TIMEOUT))
                 while not self.ended.is_set():
                     gateway.call("kv/txn", {"success": [put_op(b"/bench/client", b"value")]}, retries=0)
-                    self.successes.append(time.monotonic_ns())
+                    self.successes.append(time.time_ns())
                     time.sleep(PUT_PAUSE)
 
     def wait_for_success(self) -> None:
@@ -215,19 +220,54 @@ def read_peaks(master: Master) -> list[int]:
     return peaks if len(peaks) == lines.count("started") else []
 
 
+def compare_starts(bench: Benchmark) -> str:
+    """Measure the start with kubespray's settings, in which each member compares its hash with those of the others."""
+    settings: dict[str, str | None] = {"election-timeout": "5000", "heartbeat-interval": "250"}
+    with ManagedMachines(bench.directory / "kubespray", "systemd", "m", "3.6", settings, layout="kubespray") as cluster:
+        cluster.enable_ssh()
+        first = cluster.machines[0]
+
+        def start_by_hand() -> None:
+            for machine in sorted(cluster.machines, key=ManagedMachine.is_leader):
+                machine.systemctl("stop", "etcd")
+            for machine in cluster.machines:
+                machine.systemctl("start", "--no-block", "etcd")
+                time.sleep(START_PAUSE)
+
+        def read_times(name: str) -> list[float]:
+            words = ("show", "--value", f"--property={name}TimestampMonotonic", "etcd")
+            return [int(machine.systemctl(*words)) / 1e6 for machine in cluster.machines]
+
+        def measure(title: str, procedure: Callable[[], object]) -> None:
+            procedure()
+            cluster.run("systemctl start etcd")
+            bench.record(title, Run(max(read_times("ActiveEnter")) - min(read_times("InactiveExit"))))
+
+        start_by_hand()
+        cluster.wait()
+        first.run(f"dcos-etcdctl backup {ARCHIVE}")
+        procedures: dict[str, Callable[[], object]] = {
+            RECOVER_START: partial(first.run, f"dcos-etcdctl recover {ARCHIVE} --yes"),
+            BY_HAND: start_by_hand,
+        }
+        bench.repeat([partial(measure, *procedure) for procedure in procedures.items()])
+    return format_comparisons([(bench[RECOVER_START], bench[BY_HAND])])
+
+
 def main() -> None:
     """Run the measurements and print the tables."""
     parser = create_parser(__doc__)
     parser.set_defaults(keys=KEYS)
     try:
         with open_benchmark(parser, gib=14) as bench, DcosTestBed(bench.directory / "bed") as bed:
+            starts = compare_starts(bench)
             cluster = RecoveryBenchmark(bench, bed)
             cluster.prepare()
             procedures = {RECOVER: cluster.recover, RESTART: cluster.restart, DCOS_STEPS: cluster.restore_like_dcos}
             bench.repeat([partial(cluster.measure, *procedure) for procedure in procedures.items()])
             size = format_mib(bed.leader.path(f"{DATA_DIR}/member/snap/db").stat().st_size)
             print(f"three members with a database of {size} MiB, etcd {bed.release.version}", end="\n\n")
-            print(cluster.report())
+            print(cluster.report(), starts, sep="\n")
     except pytest.skip.Exception as missing:
         parser.exit(1, f"{missing}\n")
 

@@ -58,7 +58,7 @@ _MODULE_OF_NAME = {
     "log": "change_log",
     "compare": "comparing",
     "discover_member": "discovery",
-    **dict.fromkeys(("RecoveryPlan", "plan_recovery", "resume_recovery", "undo_recovery"), "recovering"),
+    **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
     "Repository": "repository",
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }

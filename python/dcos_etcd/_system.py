@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import grp
 import ipaddress
+import json
 import os
 import pwd
 import subprocess
@@ -40,9 +41,29 @@ def unit_state(root: Path, unit: str) -> str | None:
     return state if state in RUNNING | STOPPED else None
 
 
-def _run(root: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
-    # `systemctl` is not searched in PATH, because PATH may contain a directory that other users can write to.
-    places = (root / "usr/bin/systemctl", root / "bin/systemctl")
+def read_unit_log(unit: str, since: float, count: int) -> list[tuple[int, str]]:
+    """Return the last lines that the programs of a unit have logged since a Unix time, with their priorities."""
+    words = (f"--unit={unit}", f"--since=@{int(since)}", f"--lines={count}", "--output=json", "--all", "--no-pager")
+    try:
+        entries = [json.loads(line) for line in _run(Path("/"), words, "journalctl").stdout.split("\n") if line]
+        return [(int(one.get("PRIORITY", 6)), str(one.get("MESSAGE"))) for one in entries if one.get("_PID") != "1"]
+    except (DiscoveryError, ValueError, TypeError):
+        return []
+
+
+def can_access(path: Path, test: str, user: int, groups: list[int]) -> bool:
+    """Return whether `test -r` or `test -w` succeeds for another user. The caller must be root."""
+    command = ["/bin/sh", "-c", 'test "$0" "$1"', test, str(path)]
+    try:
+        done = subprocess.run(command, user=user, group=groups[0], extra_groups=groups, env={}, cwd="/", check=False)  # noqa: S603
+    except OSError:
+        return True  # a container may forbid the change of the user
+    return done.returncode != 1
+
+
+def _run(root: Path, words: tuple[str, ...], name: str = "systemctl") -> subprocess.CompletedProcess[str]:
+    # The program is not searched in PATH, because PATH may contain a directory that other users can write to.
+    places = (root / "usr/bin" / name, root / "bin" / name)
     program = next((place for place in places if place.exists()), None)
     if program is None:
         raise DiscoveryError(f"{places[0]} does not exist")
@@ -57,7 +78,7 @@ def _run(root: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise DiscoveryError(f"'systemctl {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
+        raise DiscoveryError(f"'{name} {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
     except OSError as error:
         raise DiscoveryError(f"{program} could not be run: {error.strerror}") from None
 

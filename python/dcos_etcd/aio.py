@@ -58,6 +58,7 @@ __all__ = [
     "member_list",
     "plan_put_back",
     "plan_recovery",
+    "plan_undo",
     "put_back",
     "restore",
     "resume_recovery",
@@ -135,6 +136,7 @@ compare: Final = _make_async(comparing.compare)
 put_back: Final = _make_async(putting_back.put_back)
 plan_put_back: Final = _make_async(putting_back.plan_put_back)
 plan_recovery: Final = _make_async_job(recovering.plan_recovery)
+plan_undo: Final = _make_async_job(recovering.plan_undo)
 resume_recovery: Final = _make_async_job(recovering.resume_recovery)
 undo_recovery: Final = _make_async_job(recovering.undo_recovery)
 

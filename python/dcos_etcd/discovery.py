@@ -41,6 +41,12 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
     if name:
         return systemd.read_named(machine, name)
     members = _list_members(machine)
+    if not members and (moved := pods.find_misplaced(machine)):
+        raise DiscoveryError(
+            f"the manifest of etcd was moved to {moved.manifest}; move it to {pods.PARKED}/etcd.yaml, where etcd stays "
+            f"stopped until 'recover' starts it, or back to {pods.MANIFESTS}",
+            is_absent=True,
+        )
     if not members:
         where = "on this machine" if machine.is_local else f"in {machine.root}"
         raise DiscoveryError(
@@ -68,7 +74,7 @@ def _list_members(machine: Machine) -> list[MemberSetup]:
     found = [] if any(one.kind in ("openshift", "kops") for one in managed) else pods.find_pods(machine)
     with_data = [one for one in managed if machine.owner(one.data_dir / "member")]
     # A package that was installed for its etcdctl leaves an unused unit on a Kubernetes node.
-    found += systemd.find_units(machine, only_running=bool(found or with_data))
+    found += systemd.find_units(machine, only_running=bool(found or with_data or pods.find_misplaced(machine)))
     # A distribution without data uses another database, such as the etcd of a unit.
     members = with_data + found or managed
     if len({one.kind for one in members}) > 1:

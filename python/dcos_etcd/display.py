@@ -312,7 +312,8 @@ def _recovery(report: models.RecoveryReport) -> PrintableReport:
     label = "recovered data" if is_undone else "old data"
     kept = [(label, f"{member.host}:{member.kept}") for member in report.members if member.kept]
     result = FieldList([*kept, (report.outcome, report.proof)], highlight="good")
-    blocks = (FieldList(pairs[:1] if is_undone else pairs), recovery_table(report.members), result)
+    lost = lost_field(report.lost_revisions, report.replaced, is_exact=False)
+    blocks = (FieldList([*(pairs[:1] if is_undone else pairs), lost]), recovery_table(report.members), result)
     return PrintableReport("Recovery", blocks, report.warnings)
 
 
@@ -326,6 +327,13 @@ def recovery_fields(
         ("time", "unknown" if time is None else to_json_value(time)),
         ("revision", f"{revision}, raised to {new_revision}"),
     ]
+
+
+def lost_field(revisions: int | None, replaced: str | None, *, is_exact: bool) -> tuple[str, object]:
+    """Return the field with the loss of a recovery."""
+    if revisions is None:
+        return "lost revisions", f"unknown; other data replaces {replaced}" if replaced else "unknown"
+    return "lost revisions", revisions if is_exact or not revisions else f"at most {revisions}"
 
 
 def recovery_table(members: Iterable[models.RecoveryMember]) -> ReportTable:

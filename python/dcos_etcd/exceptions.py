@@ -540,10 +540,11 @@ class RecoveryError(EtcdError, RuntimeError):
 
     Attributes:
         outcome: `unchanged` if etcd was not touched, and `undone` if the members have their old data again. After
-            `unfinished`, call `resume_recovery` or `undo_recovery`.
+            `unfinished`, call `resume_recovery` or `undo_recovery`. `recovered` if the recovery has ended, but a member
+            has lost its new data, and must be replaced.
     """
 
-    outcome: Literal["unchanged", "undone", "unfinished"] = "unchanged"
+    outcome: Literal["unchanged", "undone", "unfinished", "recovered"] = "unchanged"
 
 
 class DiscoveryError(EtcdError, RuntimeError):

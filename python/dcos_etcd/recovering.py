@@ -28,14 +28,14 @@ from __future__ import annotations
 
 import weakref
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import display
 from dcos_etcd._calls.arguments import encode_keys, to_list, to_seconds
 from dcos_etcd._output.printable import FieldList, PrintableReport
-from dcos_etcd._recovery import coordinator
+from dcos_etcd._recovery import coordinator, loss
 from dcos_etcd._recovery.forward import warn_about_left_out
 from dcos_etcd._recovery.hosts import Access, Fleet
 from dcos_etcd._recovery.job import Job, make_blocking
@@ -56,9 +56,9 @@ if TYPE_CHECKING:
     from dcos_etcd._recovery.journal import Recovery
     from dcos_etcd._recovery.progress import ProgressArgument
     from dcos_etcd._recovery.survey import Survey
-    from dcos_etcd.models import RecoveryMember, RecoveryReport
+    from dcos_etcd.models import RecoveryMember, RecoveryReport, RecoveryRisk
 
-__all__ = ["RecoveryPlan", "plan_recovery", "resume_recovery", "undo_recovery"]
+__all__ = ["RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"]
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
 TIMEOUT = 360.0
@@ -69,17 +69,20 @@ class RecoveryPlan(ReportDisplay):
     """A recovery for which all members were checked. The plan holds its data, so `apply` restores exactly this data.
 
     Attributes:
-        action: `recover` for a new recovery. The command line also shows plans to `resume` or `undo` one.
+        action: `recover` for a new recovery, and `undo` for `plan_undo`. The command line also shows plans to `resume`.
         summary: What `apply` does, as text.
         id: The id of the recovery.
         source: The backup, the repository or the member from which the data comes.
         revision: The revision of the data.
         time: When the cluster had this data, or `None` if this is unknown.
         lost_revisions: The number of revisions that the members have after `revision`. It is an upper limit if their
-            etcd does not answer, and `None` if no member has readable data. Writes after the plan are lost too.
+            etcd does not answer, and `None` if no member has readable data, or if the data has another history. Writes
+            after the plan are lost too; the report counts them.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
         members: The members of the new cluster.
-        warnings: The warnings. Read them before you apply the plan.
+        warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
+        risks: The choices that are dangerous, but can be intended. `apply` does not ask about them.
+        replaced: The members and the cluster whose other history is replaced, as text, or `None`.
     """
 
     action: Literal["recover", "resume", "undo"]
@@ -92,6 +95,8 @@ class RecoveryPlan(ReportDisplay):
     new_revision: int
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
+    risks: tuple[RecoveryRisk, ...] = ()
+    replaced: str | None = None
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @make_blocking
@@ -106,16 +111,20 @@ class RecoveryPlan(ReportDisplay):
         """
         return Job(self._work, progress)
 
-    def _printable(self) -> PrintableReport:
+    def _printable(self, *, is_complete: bool = True) -> PrintableReport:
+        """Return the report. The command line prints the messages of the risks itself, as warnings."""
         is_exact = all(member.state in ("serving", "no quorum", "no data") for member in self.members)
-        lost = self.lost_revisions
         fields = display.recovery_fields(self.id, self.source, self.revision, self.time, self.new_revision)
+        stopping = [(f"stops on {one.host}", ", ".join(("etcd", *one.dependents))) for one in self.members]
         pairs = [
+            *(("risk", risk.message if is_complete else risk.code) for risk in self.risks),
             *([fields[0], ("was from", self.source)] if self.action == "undo" else fields),
-            ("lost revisions", "unknown" if lost is None else lost if is_exact or not lost else f"at most {lost}"),
+            display.lost_field(self.lost_revisions, self.replaced, is_exact=is_exact),
             ("plan", self.summary),
+            *(stopping if any(member.dependents for member in self.members) else ()),
         ]
-        return PrintableReport("Recovery plan", (FieldList(pairs), display.recovery_table(self.members)), self.warnings)
+        blocks = (FieldList(pairs), display.recovery_table(self.members))
+        return PrintableReport("Recovery plan", blocks, self.warnings[len(self.risks) :])
 
 
 @make_blocking
@@ -135,6 +144,7 @@ def plan_recovery(
     disable_auth: bool = False,
     drop_leases: bool = False,
     unit: str | None = None,
+    skip_peer_check: bool = False,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
     user: tuple[str, str] | None = None,
@@ -158,6 +168,7 @@ def plan_recovery(
         disable_auth: As in `restore`.
         drop_leases: As in `restore`.
         unit: The systemd unit of etcd, if the machines have several.
+        skip_peer_check: Do not check that the members can listen, and can reach each other with their certificates.
         ssh: See `dcos_etcd.recovering`.
         remote_command: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
@@ -188,6 +199,7 @@ def plan_recovery(
         unit=unit,
         choice=choice,
         changes=changes,
+        skip_peer_check=skip_peer_check,
     )
     return Job(partial(_plan_new, _check_access(ssh, remote_command, user, timeout), request), progress)
 
@@ -238,6 +250,27 @@ def undo_recovery(
     """
     plan = _prepare(hosts, without, recovery_id, _check_access(ssh, remote_command, user, timeout), is_undo=True)
     return Job(lambda caller: plan(caller)._work(caller), progress)
+
+
+@make_blocking
+def plan_undo(
+    hosts: str | Iterable[str] | None = None,
+    *,
+    without: str | Iterable[str] = (),
+    recovery_id: str | None = None,
+    ssh: str | Sequence[str] | None = None,
+    remote_command: str | Sequence[str] | None = None,
+    user: tuple[str, str] | None = None,
+    timeout: Duration = TIMEOUT,
+) -> Job[RecoveryPlan]:
+    """Return the plan that `undo_recovery` would carry out with these arguments. Nothing is changed.
+
+    Raises:
+        RecoveryError: A host can't be reached, or the old data was deleted.
+    """
+    return Job(
+        _prepare(hosts, without, recovery_id, _check_access(ssh, remote_command, user, timeout), is_undo=True), None
+    )
 
 
 def _plan_rest(
@@ -292,8 +325,9 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)
     summary = "send the data to all members while etcd runs; then stop etcd, exchange the data, and start it"
-    warnings = [*draft.warnings, *warn_about_left_out(draft.recovery)]
-    return _build_plan("recover", summary, draft.recovery, draft.surveys, warnings, work)
+    warnings = [*draft.warnings, *warn_about_left_out(draft.recovery, draft.surveys)]
+    plan = _build_plan("recover", summary, draft.recovery, draft.surveys, warnings, work)
+    return replace(plan, risks=tuple(draft.risks), warnings=(*(risk.message for risk in draft.risks), *warnings))
 
 
 def _prepare(
@@ -311,9 +345,12 @@ def _prepare(
     def plan(caller: Caller) -> RecoveryPlan:
         with _planning(access, caller) as fleet:
             pending = find_pending(fleet, listed, skipped, recovery_id, unit, is_undo=is_undo)
-        work, warnings = partial(coordinator.go_on, access, pending), warn_about_absent(pending.absent)
+        work, warnings = partial(coordinator.go_on, access, pending), [*pending.warnings]
+        warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
         action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"
-        return _build_plan(action, pending.summarize(), pending.recovery, pending.surveys, warnings, work)
+        return _build_plan(
+            action, pending.summarize(), pending.recovery, pending.surveys or pending.released, warnings, work
+        )
 
     return plan
 
@@ -326,7 +363,7 @@ def _build_plan(
     warnings: Iterable[str],
     work: Callable[[Caller], RecoveryReport],
 ) -> RecoveryPlan:
-    counts = (survey.count_lost(recovery, is_undo=action == "undo") for survey in surveys.values())
+    lost = loss.count_planned(recovery, surveys, is_undo=action == "undo")
     return RecoveryPlan(
         action=action,
         summary=summary,
@@ -334,7 +371,8 @@ def _build_plan(
         source=recovery.source,
         revision=recovery.revision,
         time=recovery.time,
-        lost_revisions=max((count for count in counts if count is not None), default=None),
+        lost_revisions=lost.revisions,
+        replaced=lost.replaced,
         new_revision=recovery.new_revision,
         members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
         warnings=tuple(warnings),

@@ -61,7 +61,8 @@ def test_an_event_and_the_end_of_the_cleanup_wake_the_loop(loop, member: Cluster
     assert list_names(tmp_path) == []
 
 
-def test_an_idle_call_wakes_the_loop_only_at_its_end(loop, selector, silent_server: SilentServer) -> None:
+def test_an_idle_call_wakes_the_loop_only_at_its_end(loop, selector, silent_server: SilentServer, caplog) -> None:
+    caplog.set_level("ERROR", "dcos_etcd")  # the warning about the endpoint would wake the loop too
     with pytest.raises(dcos_etcd.EtcdError):
         loop.run_until_complete(aio.member_list(silent_server.url, dial_timeout=0.5, command_timeout=0.5))
 

@@ -54,7 +54,7 @@ def read_commands(unit: str, repository: Path) -> list[list[str]]:
 def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> None:
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
-    for name in ("20200101T000000Z-r1-4f2a9c", "20200101T010000Z-r2-4f2a9c"):
+    for name in ("20200101T000000Z-r1-4f2a9c", "20200101T010000Z-r1-4f2a9c"):
         (snapshots / f"{name}.tar.zst").touch()
         (snapshots / f"{name}.json").write_text('{"archive_size": 0}')
     with Cluster(1, tls=True) as cluster:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,10 +18,11 @@ GUIDE = ROOT / "docs" / "guide"
 EMERGENCY = group_code_blocks(GUIDE / "emergency.md")
 KUBERNETES = group_code_blocks(GUIDE / "kubernetes.md")
 RESTORE = group_code_blocks(GUIDE / "restore.md")
+SCHEDULE = group_code_blocks(GUIDE / "schedule.md")
 RECORD = group_code_blocks(GUIDE / "record.md")
 
 DIAGNOSTIC, STOP_EMPTY, START = EMERGENCY["etcd is down: what now?"]
-EXPORTS = "\n".join(re.findall(r"^export .*", EMERGENCY["One member is lost"][0].text, re.MULTILINE)) + "\n"
+EXPORTS = "\n".join(re.findall(r"^export .*", EMERGENCY["One member is lost"][1].text, re.MULTILINE)) + "\n"
 KUBERNETES_EXPORTS = """
 export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/kubernetes/pki/etcd/ca.crt
 export ETCDCTL_CERT=/etc/kubernetes/pki/etcd/server.crt ETCDCTL_KEY=/etc/kubernetes/pki/etcd/server.key
@@ -30,10 +32,15 @@ BACKUP = "/root/etcd.tar.zst"
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[ManagedMachines]:
+def layout() -> str:
+    return "systemd"
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, layout: str) -> Iterator[ManagedMachines]:
     """Three running members with one key."""
-    with ManagedMachines(tmp_path / "machines", "systemd", "m") as machines:
-        machines.run("systemctl start etcd")
+    with ManagedMachines(tmp_path / "machines", "systemd", "m", layout=layout) as machines:
+        machines.run("systemctl start --no-block etcd")
         machines.wait()
         machines.machines[0].run(f"{EXPORTS} etcdctl put /app/owner alice")
         read_key_on(machines.machines)
@@ -91,14 +98,18 @@ def check_cluster(machines: ManagedMachines) -> None:
     run_step(machines, DIAGNOSTIC)
 
 
+@pytest.mark.parametrize("layout", ["debian", "kubespray", "hardway", "rhel"])
 def test_replace_a_lost_member(cluster: ManagedMachines) -> None:
     *others, lost = cluster.machines
-    lost.run("systemctl stop etcd; truncate -s 1000 /var/lib/etcd/member/snap/db")
+    lost.run(f"systemctl stop etcd; truncate -s 1000 {lost.data_dir}/member/snap/db")
+    places = f"data={lost.data_dir} settings={cluster.layout.file.format(name=lost.name)}"
 
     for block in EMERGENCY["One member is lost"]:
         # The lost member may have been the leader. The new member exits if another member does not list it yet.
         read_key_on(others)
-        run_step(cluster, block)
+        text = re.sub(r"(?m)^data=.*", places, block.text)
+        text = text.replace("https://10.0.0.3:2380", lost.settings["initial-advertise-peer-urls"])
+        run_step(cluster, replace(block, text=text), EXPORTS)
 
     check_cluster(cluster)
 
@@ -119,16 +130,43 @@ def test_recover_after_two_members_have_formed_an_empty_cluster(cluster: Managed
 def test_recover_from_a_repository(cluster: ManagedMachines) -> None:
     cluster.enable_ssh()
     first = cluster.machines[0]
-    repository = "/var/lib/backups/"  # the machines share /var/backups with the host
+    repository = "/var/backups/etcd/"
     first.run(f"dcos-etcdctl backup {repository}")
     [plans] = RECORD["Restore the cluster"]
     first.run(plans.text.replace("s3://backups/etcd/", repository).replace("2026-12-17T05:59:59Z", "now"))
     reinstall(cluster, cluster.machines)
 
     [recover] = EMERGENCY["Restore from a backup"]
-    first.run(recover.text.replace("/var/backups/etcd/", repository))
+    first.run(recover.text)
 
     check_cluster(cluster)
+
+
+def test_units_in_deploy_back_up_and_record_through_a_reboot_and_a_recovery(cluster: ManagedMachines) -> None:
+    cluster.enable_ssh()
+    first = cluster.machines[0]
+    settings = "--env-file /etc/backup-etcd.env"
+    first.run(f"cd {ROOT}/deploy; cp *.service *.timer /etc/systemd/system; cp backup-etcd.env /etc")
+    first.run("mkdir /var/lib/node_exporter")
+    assert first.machine.run("sh", "-c", "systemd-analyze verify /etc/systemd/system/*-etcd.* 2>&1").stdout == ""
+    first.run(SCHEDULE["Back up every hour"][-1].text)
+    assert "backup-etcd.timer" in first.systemctl("list-timers")
+    assert "dcos_etcd" in first.host_path("/var/lib/node_exporter/etcd.prom").read_text()
+    first.run("systemctl enable etcd record-etcd; rm /etc/systemd/system/backup-etcd.*")
+    first.power_off()
+    first.power_on()
+    first.run(f"{EXPORTS} etcdctl put /app/later alice")
+    wait_until(
+        lambda: (
+            "alice" in first.machine.run("sh", "-c", f"dcos-etcdctl get {settings} /app/later --revision latest").stdout
+        )
+    )
+    reinstall(cluster, cluster.machines)
+
+    first.run(f"dcos-etcdctl recover {settings} --yes")
+
+    read_key_on(cluster.machines, key="/app/later")
+    assert first.systemctl("is-active", "record-etcd") == "active\n"
 
 
 def test_restore_after_quorum_loss(cluster: ManagedMachines) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 pytest.register_assert_rewrite("recover.sites")
 
+from dcos.machines.namespaces import SUITE  # noqa: E402
 from recover.sites import Site  # noqa: E402 - its assertions must show their values
 
 
@@ -28,9 +29,9 @@ def spare_sites() -> Iterator[list[Site]]:
 @pytest.fixture
 def own_site(site_name: str, spare_sites: list[Site], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """A site that the test may leave in any state."""
-    wanted = (*site_name.split("-"), "3.6")[:2]
+    wanted = (*site_name.split("-"), *("3.6", SUITE)[site_name.count("-") :])
     site = spare_sites.pop() if spare_sites else None
-    if site and (site.kind, site.release) != wanted:
+    if site and (site.kind, site.release, site.group.suite) != wanted:
         site.group.close()
         site = None
     site = site or Site(tmp_path_factory.mktemp("site"), *wanted)
@@ -40,6 +41,14 @@ def own_site(site_name: str, spare_sites: list[Site], tmp_path_factory: pytest.T
     finally:
         if site not in spare_sites:
             site.group.close()
+
+
+@pytest.fixture
+def new_site(spare_sites: list[Site], request: pytest.FixtureRequest) -> Site:
+    """An `own_site` that still has the ids of its backup."""
+    while spare_sites:
+        spare_sites.pop().group.close()
+    return request.getfixturevalue("own_site")
 
 
 @pytest.fixture

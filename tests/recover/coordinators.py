@@ -99,6 +99,8 @@ class Coordinator:
                     step = Step(*lines.readline().split() or ("", "", ""))
                     self.steps.append(step)
                     if self._holds(step):
+                        if cut := self._held.get(step):
+                            cut.close()
                         self._held[step] = relay
                     else:
                         _answer(relay)
@@ -159,6 +161,7 @@ class Coordinator:
             self.send_signal(signal.SIGKILL)
             self._process.wait()
         with self._lock:
+            self._point = None
             for relay in self._held.values():
                 relay.close()
             self._held.clear()

@@ -15,6 +15,7 @@ import pytest
 
 from dcos.machines.bed import DCOS_SHELL, Certificates, DcosTestBed, Master
 from dcos.machines.hosts import OWNER, TEMPORARY, Host, as_operator
+from dcos.machines.namespaces import SUITE
 from support.diagnosing import LONG_TIMEOUT_FLAGS, run_until_accepted
 from support.etcd_machines import CONTROL_PLANE, MANIFESTS, PKI, ManagedMachine, ManagedMachines
 from support.etcd_releases import LINES
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from subprocess import CompletedProcess
 
-Kind = Literal["systemd", "kubeadm", "dcos", "enterprise"]
+Kind = Literal["systemd", "debian", "kubespray", "hardway", "rhel", "kubeadm", "dcos", "enterprise"]
 Member = ManagedMachine | Master
 
 BACKUP = f"{TEMPORARY}/etcd.tar.zst"
@@ -43,7 +44,7 @@ SETTINGS = {"pre-vote": "true", "bcrypt-cost": "4"}
 
 
 def on_sites(*names: str) -> pytest.MarkDecorator:
-    """Mark a test that runs on sites such as `kubeadm` or `systemd-3.4`. The default is `systemd`, with etcd 3.6."""
+    """Mark a test that runs on sites such as `kubeadm` or `rhel-3.7-trixie`. The default is `systemd-3.6`."""
     return pytest.mark.parametrize("site_name", names)
 
 
@@ -99,8 +100,15 @@ def list_sides(member: Member) -> list[Path]:
 
 def lose_data(member: Member) -> None:
     """Kill etcd, which then stays stopped, and empty its data directory."""
-    member.systemctl("crash", member.unit)
+    member.crash(member.unit)
     member.machine.run_checked("find", member.data_dir, "-mindepth", "1", "-delete")
+
+
+def age_journals(site: Site) -> None:
+    for member in site.members:
+        journal = json.loads(member.host_path(JOURNAL).read_text())
+        journal["recovery"]["planned_at"] = "2020-01-01T00:00:00Z"
+        member.host_path(JOURNAL).write_text(json.dumps(journal))
 
 
 def is_stopped(member: Member) -> bool:
@@ -111,7 +119,7 @@ def is_stopped(member: Member) -> bool:
 class Site:
     """Three members with a backup of `SAVED`. `old` is what they serve before the recovery of a test."""
 
-    def __init__(self, directory: Path, kind: Kind, release: str) -> None:
+    def __init__(self, directory: Path, kind: Kind, release: str = "3.6", suite: str = SUITE) -> None:
         self.kind, self.release = kind, release
         self.group: DcosTestBed | ManagedMachines
         if kind in {"dcos", "enterprise"}:
@@ -119,7 +127,7 @@ class Site:
         elif kind == "kubeadm":
             self.group = ManagedMachines(directory, "kubelet", "cp", release, SETTINGS)
         else:
-            self.group = ManagedMachines(directory, "systemd", "m", release, SETTINGS)
+            self.group = ManagedMachines(directory, "systemd", "m", release, SETTINGS, layout=kind, suite=suite)
         self.members: Sequence[Member] = self.group.machines
         try:
             self.workstation = self.group.enable_ssh()

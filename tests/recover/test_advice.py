@@ -55,7 +55,7 @@ def restore_by_hand(site: Site, members: Sequence[Member], *flags: str) -> None:
         member.systemctl("start", "--no-block", member.unit)
 
     for member in site.members:
-        member.systemctl("crash", member.unit)
+        member.crash(member.unit)
     site.group.run_on_each(restore, members)
     site.wait(members)
 
@@ -87,7 +87,7 @@ def test_advice_for_a_lost_quorum_uses_the_survivor(site: Site) -> None:
 @on_sites("dcos", "systemd")
 def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(site: Site) -> None:
     survivor, *reinstalled = site.members
-    survivor.systemctl("crash", survivor.unit)
+    survivor.crash(survivor.unit)
     for member in reinstalled:
         lose_data(member)
         if site.kind == "dcos":

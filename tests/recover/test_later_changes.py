@@ -2,17 +2,8 @@
 
 from __future__ import annotations
 
-import json
-
 from recover.coordinators import Coordinator, Point, kill_at
-from recover.sites import BACKUP, BUMP, JOURNAL, Site, check_error, lose_data, wait_for_view
-
-
-def age_journals(site: Site) -> None:
-    for member in site.members:
-        journal = json.loads(member.host_path(JOURNAL).read_text())
-        journal["recovery"]["planned_at"] = "2020-01-01T00:00:00Z"
-        member.host_path(JOURNAL).write_text(json.dumps(journal))
+from recover.sites import BACKUP, BUMP, JOURNAL, Site, age_journals, check_error, lose_data, wait_for_view
 
 
 def test_failed_recovery_leaves_the_undo_of_the_one_before(site: Site) -> None:

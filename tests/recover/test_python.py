@@ -71,6 +71,8 @@ def test_functions_resume_and_undo(site: Site) -> None:
     cluster_id = run_python(site, "import dcos_etcd\nresult = dcos_etcd.resume_recovery(['m3']).cluster_id")
     assert cluster_id == site.check_new().cluster_id
 
+    site.members[0].connect().put(b"after the recovery", b"")
+    assert run_python(site, "import dcos_etcd\nresult = dcos_etcd.plan_undo('m1').lost_revisions") == 1
     assert run_python(site, "import dcos_etcd\nresult = dcos_etcd.undo_recovery('m1').outcome") == "undone"
     site.check_old()
 

@@ -12,7 +12,8 @@ from support.etcd_machines import CONTROL_PLANE
 from support.waiting import wait_until
 
 
-def test_plan_says_what_is_lost_and_changes_nothing(site: Site) -> None:
+def test_plan_says_what_is_lost_and_changes_nothing(new_site: Site) -> None:
+    site = new_site
     lost = site.old.revision - site.saved_revision
     with site.untouched():
         plan = site.succeed(BACKUP)["plan"]
@@ -56,7 +57,7 @@ def test_recovers_and_undoes(site: Site) -> None:
 
 def test_recovers_on_a_mount_point(own_site: Site) -> None:
     site, member = own_site, own_site.members[2]
-    member.systemctl("crash", "etcd")
+    member.crash("etcd")
     member.mount_data_dir("400m")
     member.systemctl("start", "etcd")
 
@@ -159,7 +160,7 @@ def test_enterprise_master_needs_no_flags(own_site: Site) -> None:
 
 def test_refuses_k3s_and_names_its_tool(own_site: Site) -> None:
     site, member = own_site, own_site.members[2]
-    member.systemctl("crash", "etcd")
+    member.crash("etcd")
     member.host_path("/etc/systemd/system/etcd.service").unlink()
     member.write("/var/lib/rancher/k3s/server/db/etcd/name", member.name)
     member.host_path("/var/lib/etcd/member").rename(member.host_path("/var/lib/rancher/k3s/server/db/etcd/member"))

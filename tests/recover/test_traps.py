@@ -25,7 +25,7 @@ from support.waiting import wait_until
 
 def test_survivor_wins_over_an_empty_cluster_with_the_old_id(site: Site) -> None:
     survivor, *reinstalled = site.members
-    survivor.systemctl("crash", "etcd")
+    survivor.crash("etcd")
     for member in reinstalled:
         lose_data(member)
     for member in reinstalled:
@@ -77,14 +77,14 @@ def test_revision_never_goes_back_at_a_later_recovery(site: Site) -> None:
 def test_survivor_keeps_the_writes_that_are_only_in_its_wal(site: Site) -> None:
     survivor, *lost = site.members
     database = survivor.host_path(f"{survivor.data_dir}/member/snap/db")
-    survivor.systemctl("crash", "etcd")
+    survivor.crash("etcd")
     old_database = database.read_bytes()
     survivor.systemctl("start", "etcd")
     wait_for_view(survivor)
     late = {b"late%d" % number: b"acknowledged" for number in range(5)}
     for key, value in late.items():
         survivor.connect().put(key, value)
-    survivor.systemctl("crash", "etcd")
+    survivor.crash("etcd")
     database.write_bytes(old_database)
     for member in lost:
         lose_data(member)
@@ -100,7 +100,7 @@ def test_survivor_that_has_restarted_without_a_quorum(site: Site) -> None:
     survivor, *lost = site.members
     for member in lost:
         lose_data(member)
-    survivor.systemctl("crash", "etcd")
+    survivor.crash("etcd")
     survivor.systemctl("start", "--no-block", "etcd")
     wait_until(lambda: "SubState=start\n" in survivor.systemctl("show", "etcd"))
 
@@ -210,10 +210,12 @@ def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> No
     site.back_up(backup, "--user=root:secret")
     gateway.user = ("root", "secret")
     gateway.put(b"marker", b"after the backup")
+    gateway.call("auth/user/changepw", {"name": "root", "password": "changed"})
 
     with site.untouched():
         check_error(site.recover(backup, "--yes"), "--user")
-        check_error(site.recover(backup, "--yes", "--user=root:wrong"), "--user")
+        check_error(site.recover(backup, "--yes", "--user=root:changed"), "has another password", "--user")
+        check_error(site.recover(backup, "--yes", "--user=admin:secret"), "has no such user")
     done = site.recover(backup, "--yes", "--user=root:secret")
 
     assert done.returncode == 0, done.stderr
@@ -222,6 +224,7 @@ def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> No
         gateway.user = ("root", "secret")
         assert gateway.read_keys()[b"marker"].value == b"live"
         assert "secret" not in member.host_path("/var/lib/dcos-etcd/recovery.json").read_text()
+    assert site.succeed("--undo", "--yes", site.hosts)["report"]["cluster_id"] == site.old.cluster_id
 
 
 @on_sites("kubeadm")

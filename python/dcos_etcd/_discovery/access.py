@@ -15,7 +15,7 @@ from dcos_etcd._discovery.launch import UNKNOWN
 from dcos_etcd._discovery.shell import read_script
 from dcos_etcd._system import is_loopback
 from dcos_etcd.exceptions import DiscoveryError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import PeerSetup, Tls
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -66,6 +66,33 @@ def choose_access(machine: Machine, settings: Settings, data_dir: Path) -> tuple
     if certificate and tls:
         return sockets[0], replace(tls, server_name=_find_name(certificate, hosts)), None
     return str((*urls, *sockets)[0]), *_pin(settings, data_dir / _AUTO_CERTIFICATE, hosts)
+
+
+def describe_peer(machine: Machine, settings: Settings) -> PeerSetup:
+    """Return how the member listens, and connects to the others."""
+
+    def find(name: str) -> str | None:
+        return _find_file(machine, settings, settings[f"peer-{name}-file"])
+
+    listening = (*settings.urls("listen-peer-urls"), *settings.urls("listen-client-urls"))
+    gates = settings["feature-gates"].replace(" ", "").lower()
+    switches = ("initial-corrupt-check", "experimental-initial-corrupt-check")
+    peer = PeerSetup(
+        listen_urls=tuple(url for url in listening if settings.launch.host_network and UNKNOWN not in url),
+        initial_urls=tuple(one.partition("=")[2] for one in settings.urls("initial-cluster") if UNKNOWN not in one),
+        compares_hashes="initialcorruptcheck=true" in gates or any(map(settings.is_on, switches)),
+    )
+    cert, key, authority = find("cert"), find("key"), find("trusted-ca")
+    # With a list from DNS, etcd expects the domain in the certificates, and not the host.
+    if not cert or not key or settings["discovery-srv"] or UNKNOWN in settings["peer-trusted-ca-file"]:
+        return peer
+    tls = Tls(cacert=authority, cert=find("client-cert") or cert, key=find("client-key") or key)
+    return replace(peer, cert=cert, tls=tls, checks_clients=bool(authority) or settings.is_on("peer-client-cert-auth"))
+
+
+def leads_here(urls: Iterable[str], peer: PeerSetup) -> bool:
+    """Return whether the member of this machine listens at one of the URLs."""
+    return any(_leads_to(url, _parse(peer.listen_urls)) for url in _parse(urls))
 
 
 def current_tls(tls: Tls | None) -> Tls | None:

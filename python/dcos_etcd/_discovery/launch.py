@@ -22,6 +22,7 @@ class Launch:
         host_network: False if the process has its own network addresses.
         user: The name or number of its user. Empty for root, or for the user of an image.
         group: The name or number of its group. Empty for the group of the user.
+        is_dynamic_user: True if systemd chooses the id of the user at each start.
         files: The files from which the settings come.
     """
 
@@ -33,6 +34,7 @@ class Launch:
     host_network: bool = True
     user: str = ""
     group: str = ""
+    is_dynamic_user: bool = False
     files: tuple[str, ...] = ()
 
     def absolute(self, path: str) -> str:

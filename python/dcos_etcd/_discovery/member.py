@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _system
-from dcos_etcd._discovery.access import choose_access
+from dcos_etcd._discovery.access import choose_access, describe_peer
 from dcos_etcd._discovery.launch import UNKNOWN
 from dcos_etcd._discovery.settings import DEFAULTS, PEER_URLS
 from dcos_etcd.models import MemberSetup
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from dcos_etcd._discovery.launch import Launch
     from dcos_etcd._discovery.machine import Machine
@@ -31,7 +32,7 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
     inner = launch.absolute(settings["data-dir"])
     data_dir = machine.path(_printable(launch.host_path(inner) or inner))
     url, tls, unusable = choose_access(machine, settings, data_dir)
-    owner = _choose_owner(machine, launch, machine.owner(data_dir))
+    owner = _choose_owner(machine, launch, data_dir)
     reasons = [*_find_obstacles(settings), unusable]
     if owner is None:
         reasons.append(f"runs as the user {launch.user}, which does not exist; create this user")
@@ -46,6 +47,7 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
         owner=owner or (0, 0),
         obstacles=tuple(_printable(f"the etcd of {source} {reason}") for reason in reasons if reason),
         warnings=tuple(f"the etcd of {source} {reason}" for reason in _find_warnings(settings)),
+        peer=describe_peer(machine, settings),
     )
 
 
@@ -53,8 +55,12 @@ def _printable(text: str) -> str:
     return text.replace(UNKNOWN, "...")
 
 
-def _choose_owner(machine: Machine, launch: Launch, present: tuple[int, int] | None) -> tuple[int, int] | None:
+def _choose_owner(machine: Machine, launch: Launch, data_dir: Path) -> tuple[int, int] | None:
     """Return the owner of the present data, unless etcd runs as another user and could not use such files."""
+    present = machine.owner(data_dir)
+    if launch.is_dynamic_user:
+        # systemd maps the owner of the state directory to the user, or changes the owner of all files in it.
+        return present or next(filter(None, map(machine.owner, data_dir.parents)), (0, 0))
     if launch.user in ("", "root", "0"):
         return present or (0, 0)
     # The names of a container's users are in its image.

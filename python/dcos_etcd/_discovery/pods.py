@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -11,10 +12,11 @@ from dcos_etcd._discovery import process, units
 from dcos_etcd._discovery.launch import UNKNOWN, Launch
 from dcos_etcd._discovery.machine import dig, dig_list
 from dcos_etcd._discovery.member import BY_HAND, describe
-from dcos_etcd._discovery.settings import read_settings
+from dcos_etcd._discovery.settings import parse_flags, read_settings
 from dcos_etcd._discovery.wrappers import find_etcd
 from dcos_etcd._system import STOPPED
 from dcos_etcd.exceptions import DiscoveryError
+from dcos_etcd.models import Tls
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,6 +28,9 @@ MANIFESTS = "/etc/kubernetes/manifests"
 PARKED = "/etc/kubernetes/stopped"
 """Where manifests are kept while their pods must not run."""
 
+CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+"""The programs that must not keep what they have read from the etcd before a recovery."""
+
 _KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
 
 
@@ -35,6 +40,40 @@ def find_pods(machine: Machine) -> list[MemberSetup]:
     members = _read_directory(machine, watched) or _read_directory(machine, PARKED)
     obstacles = tuple(_check_kubelet(machine, watched)) if members else ()
     return [replace(member, obstacles=member.obstacles + obstacles) for member in members]
+
+
+def find_misplaced(machine: Machine) -> MemberSetup | None:
+    """Return the member of a manifest that was moved out of the kubelet's directory by hand."""
+    try:
+        found = _read_manifest(machine, posixpath.dirname(MANIFESTS), "etcd.yaml")
+    except DiscoveryError:
+        return None
+    return found[0] if found else None
+
+
+def list_control_plane(machine: Machine, directory: str) -> dict[str, Launch]:
+    """Return the manifests of API servers, controller managers and schedulers by their names. Copies count too."""
+    found = {}
+    for name in (one for one in machine.names(directory) if not one.startswith(".")):
+        with suppress(DiscoveryError):
+            pod = machine.read_yaml(f"{directory}/{name}")
+            for launch in (_to_launch(pod, one) for one in dig_list(pod, "spec", "containers")):
+                if launch.words and posixpath.basename(launch.words[0]) in CONTROL_PLANE:
+                    found[name] = launch
+    return found
+
+
+def find_external(machine: Machine) -> tuple[str, list[str], Tls | None] | None:
+    """Return the manifest of this machine's API server, with the endpoints and the certificates of its etcd."""
+    directory = _find_watched(machine)
+    for name, launch in list_control_plane(machine, directory).items():
+        flags, _ = parse_flags(list(launch.words[1:]))
+        if endpoints := [url for url in flags.get("etcd-servers", "").split(",") if url]:
+            paths = (flags.get(f"etcd-{kind}file") for kind in ("ca", "cert", "key"))
+            cacert, cert, key = (path and str(machine.path(launch.host_path(path) or path)) for path in paths)
+            tls = Tls(cacert=cacert or None, cert=cert or None, key=key or None) if cacert or cert else None
+            return str(machine.path(f"{directory}/{name}")), endpoints, tls
+    return None
 
 
 def _find_watched(machine: Machine) -> str:

@@ -65,7 +65,7 @@ def compare(setup: MemberSetup, settings: Settings | None, main_pid: int = 0) ->
     if differences:
         yield (
             f"etcd (pid {pid}) runs with other settings than those of {setup.source}: {', '.join(differences)}; "
-            "correct the settings, or restart etcd if they are right"
+            "correct the settings, or stop etcd if they are right"
         )
 
 

@@ -62,7 +62,7 @@ class Settings:
 
 def read_settings(machine: Machine, launch: Launch) -> Settings:
     """Return the settings with which etcd starts. With a configuration file, it ignores all flags and variables."""
-    flags, stray = _parse_flags(list(launch.words[1:]))
+    flags, stray = parse_flags(list(launch.words[1:]))
     variables = {name: value for name, value in launch.variables.items() if value and name.startswith("ETCD_")}
     from_variables = {name[5:].lower().replace("_", "-"): value for name, value in variables.items() if name.isupper()}
     values = from_variables | flags
@@ -88,7 +88,7 @@ def flatten_config(document: dict[str, Any]) -> dict[str, str]:
     return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in scalars.items()}
 
 
-def _parse_flags(words: list[str]) -> tuple[dict[str, str], str | None]:
+def parse_flags(words: list[str]) -> tuple[dict[str, str], str | None]:
     """Parse flags as Go does: with one or two dashes, and up to the first other word, which is returned too."""
     flags: dict[str, str] = {}
     while words and (found := re.fullmatch(r"--?([^-=][^=]*)(?:=(.*))?", words[0], re.DOTALL)):

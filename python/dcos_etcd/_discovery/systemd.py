@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _system
 from dcos_etcd._discovery import process, units
 from dcos_etcd._discovery.member import BY_HAND, describe
 from dcos_etcd._discovery.settings import read_settings
@@ -12,12 +14,13 @@ from dcos_etcd._discovery.wrappers import find_etcd
 from dcos_etcd._system import RUNNING, STOPPED
 from dcos_etcd.dcos import _local_master
 from dcos_etcd.exceptions import DcosError, DiscoveryError
-from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup, PeerSetup
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dcos_etcd._discovery.machine import Machine
+    from dcos_etcd._discovery.settings import Settings
 
 DCOS_UNIT = f"{_local_master.UNIT}.service"
 
@@ -67,6 +70,7 @@ def read_dcos(machine: Machine) -> MemberSetup:
         tls=tls and replace(tls, cacert=str(tls.cacert), cert=str(tls.cert), key=str(tls.key)),
         owner=owner,
         unit=DCOS_UNIT,
+        peer=PeerSetup(listen_urls=(_local_master.peer_url(master.address),)),
     )
     unit = units.read_unit(machine, DCOS_UNIT)
     masked = [_masked(unit)] if unit and unit.is_masked else []
@@ -92,6 +96,7 @@ def _read_member(machine: Machine, unit: units.Unit, *, is_named: bool) -> Membe
     obstacles += _check_state(machine, unit, setup)
     if launch is not None:
         obstacles += [*setup.obstacles, *process.compare(setup, settings, unit.pid)]
+        obstacles += _check_access(machine, unit, settings, setup)
     elif unit.commands or not unit.is_masked:
         command = " and ".join(words[0] for words in unit.commands) or "no program"
         obstacles.append(
@@ -113,6 +118,29 @@ def _check_state(machine: Machine, unit: units.Unit, setup: MemberSetup) -> Iter
         )
     if unit.state in STOPPED and (pid := process.find_holder(setup.data_dir)) and process.read_process(pid):
         yield f"etcd (pid {pid}) uses {setup.data_dir}, but {unit.name} is {unit.state}; stop this process"
+
+
+def _check_access(machine: Machine, unit: units.Unit, settings: Settings, setup: MemberSetup) -> Iterator[str]:
+    """Yield the files that the user of the unit can't use, unless something may change this at the start."""
+    launch, values = settings.launch, unit.values
+    user = _system.find_user(machine.root, launch.user) if machine.is_local and os.geteuid() == 0 else None
+    is_changing = launch.is_dynamic_user or values.get("ExecStartPre") or values.get("AmbientCapabilities")
+    if user is None or user[0] == 0 or launch.in_container or is_changing:
+        return
+    named = (_system.find_group(machine.root, name) for name in values.get("SupplementaryGroups", "").split())
+    group = _system.find_group(machine.root, launch.group) if launch.group else None
+    groups = os.getgrouplist(launch.user, user[1] if group is None else group)
+    groups += [one for one in named if one is not None]
+    names = (f"{side}{kind}-file" for side in ("", "peer-") for kind in ("cert", "key", "trusted-ca"))
+    wanted = {settings[name]: "-r" for name in names if settings[name]}
+    if not values.get("StateDirectory"):
+        wanted[settings["data-dir"]] = "-w"
+    for name, test in wanted.items():
+        path = launch.absolute(name)
+        is_direct = launch.host_path(path) == path and machine.exists(path)
+        if is_direct and not _system.can_access(machine.path(path), test, user[0], groups):
+            verb = "read" if test == "-r" else "write to"
+            yield f"{setup.source} runs etcd as {launch.user}, who can't {verb} {path}; correct its owner or mode"
 
 
 def _masked(unit: units.Unit) -> str:

@@ -16,6 +16,7 @@ from dcos_etcd.exceptions import DiscoveryError
 
 if TYPE_CHECKING:
     from dcos_etcd._discovery.machine import Machine
+    from dcos_etcd.models import Tls
 
 # The first directory with a file wins.
 _DIRECTORIES = (
@@ -28,6 +29,8 @@ _DIRECTORIES = (
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 )
+_CREDENTIALS = "/run/credentials"
+_CREDENTIAL_STORES = ("/etc/credstore", "/run/credstore", "/usr/lib/credstore")
 _PATTERN = "*etcd*.service"
 _SHOWN_COMMAND = re.compile(r"\{ path=(.*?) ; argv\[\]=(.*?) ; (?:ignore_errors|flags)=", re.DOTALL)
 
@@ -42,6 +45,7 @@ class Unit:
         commands: The words of each `ExecStart=`.
         variables: The values of `Environment=`.
         env_files: The patterns of `EnvironmentFile=`. A leading `-` marks an optional file.
+        credentials: The values of `LoadCredential=`, which only the files show.
         values: The other settings, such as `User`.
         state: The state, such as `active`. `None` if the unit was read from its files.
         pid: The main process, or 0.
@@ -53,6 +57,7 @@ class Unit:
     commands: list[list[str]] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict)
     env_files: list[str] = field(default_factory=list)
+    credentials: list[str] = field(default_factory=list)
     values: dict[str, str] = field(default_factory=dict)
     state: str | None = None
     pid: int = 0
@@ -100,6 +105,7 @@ def read_unit(machine: Machine, name: str) -> Unit | None:
     with contextlib.suppress(DiscoveryError):
         in_files = _read_files(machine, unit.name)
         exact = {" ".join(words[1:]): words[1:] for words in in_files.commands} if in_files else {}
+        unit.credentials = in_files.credentials if in_files else []
     for program, line in _SHOWN_COMMAND.findall("\n".join(shown.get("ExecStart", []))):
         arguments = line.partition(" ")[2]
         guess = arguments.split(" ", 1) if re.match(r"-[a-z]*c ", arguments) else arguments.split()
@@ -138,9 +144,28 @@ def to_launch(machine: Machine, unit: Unit) -> tuple[Launch, list[str]]:
         mounts={"/": unit.values.get("RootDirectory") or "/"} | {[*one, one[0]][1]: one[0] for one in binds},
         user=unit.values.get("User", ""),
         group=unit.values.get("Group", ""),
+        is_dynamic_user=unit.values.get("DynamicUser", "").lower() in ("1", "yes", "true", "on"),
         files=tuple(files),
     )
-    return launch, obstacles
+    return replace(launch, mounts=launch.mounts | _find_credentials(machine, unit)), obstacles
+
+
+def is_absent_credential(tls: Tls | None) -> bool:
+    """Return whether a file is missing that systemd provides only while the unit runs."""
+    paths = map(str, (tls.cacert, tls.cert, tls.key) if tls else ())
+    return any(path.startswith(f"{_CREDENTIALS}/") and not posixpath.exists(path) for path in paths)
+
+
+def _find_credentials(machine: Machine, unit: Unit) -> dict[str, str]:
+    """Return the source of each file that `LoadCredential=` copies for the time in which the unit runs."""
+    sources: dict[str, str] = {}
+    for line in unit.credentials:
+        name, _, source = line.partition(":")
+        places = [source] if source.startswith("/") else [f"{store}/{source or name}" for store in _CREDENTIAL_STORES]
+        for place in [one for one in places if machine.exists(one)][:1]:
+            inner = f"{_CREDENTIALS}/{unit.name}/{name}"
+            sources |= {f"{inner}_{file}": f"{place}/{file}" for file in machine.names(place)} or {inner: place}
+    return sources
 
 
 def _own_variables(unit: Unit) -> dict[str, str]:
@@ -149,7 +174,7 @@ def _own_variables(unit: Unit) -> dict[str, str]:
     for kind, base in (("State", "/var/lib"), ("Runtime", "/run"), ("Configuration", "/etc")):
         if names := unit.values.get(f"{kind}Directory", "").split():
             variables[f"{kind.upper()}_DIRECTORY"] = ":".join(f"{base}/{name.partition(':')[0]}" for name in names)
-    return variables | {"CREDENTIALS_DIRECTORY": f"/run/credentials/{unit.name}"}
+    return variables | {"CREDENTIALS_DIRECTORY": f"{_CREDENTIALS}/{unit.name}"}
 
 
 def _show(machine: Machine, name: str) -> dict[str, list[str]]:
@@ -210,6 +235,8 @@ def _apply(machine: Machine, unit: Unit, key: str, value: str) -> None:
         unit.env_files = unit.env_files + [text] * text.startswith(("/", "-/")) if value else []
     elif key == "ExecStart":
         unit.commands = [*unit.commands, _strip_prefixes(words)] if words else []
+    elif key == "LoadCredential":
+        unit.credentials = [*unit.credentials, text] if value else []
     elif key in ("BindPaths", "UnsetEnvironment") and value:
         unit.values[key] = f"{unit.values.get(key, '')} {text}"
     else:
@@ -229,6 +256,7 @@ def _specify(machine: Machine, unit: Unit, text: str) -> str:
     fixed = {"%": "%", "n": unit.name, "N": stem, "p": prefix, "i": instance, "j": prefix.rpartition("-")[2]}
     fixed |= {letter.upper(): quoting.unescape(fixed[letter].replace("-", "/")) for letter in "pij"}
     fixed |= {"t": "/run", "S": "/var/lib", "C": "/var/cache", "L": "/var/log", "E": "/etc", "h": "/root", "u": "root"}
+    fixed["d"] = f"{_CREDENTIALS}/{unit.name}"
 
     def replace(found: re.Match[str]) -> str:
         if found[1] in "Hl":

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import queue
-import socket
 import tempfile
 import threading
 import time
@@ -15,17 +14,25 @@ import traceback
 import warnings
 from contextlib import ExitStack, closing, suppress
 from typing import IO, TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_quietly, run_task
-from dcos_etcd._recovery import lock
+from dcos_etcd._recovery import lock, peers
 from dcos_etcd._recovery.export import export_member
 from dcos_etcd._recovery.journal import Recovery, read_journal
 from dcos_etcd._recovery.member import LocalMember
-from dcos_etcd._recovery.survey import check_setup, local_access, nearest_dir, request_status, take_survey
+from dcos_etcd._recovery.survey import (
+    check_setup,
+    inspect,
+    local_access,
+    nearest_dir,
+    request_status,
+    take_survey,
+    to_log,
+)
 from dcos_etcd._recovery.wire import (
     CHUNK_SIZE,
+    LEVEL,
     PROTOCOL,
     SILENCE,
     Channel,
@@ -43,12 +50,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dcos_etcd._recovery.export import Export
-    from dcos_etcd._recovery.journal import Journal, Staged
+    from dcos_etcd._recovery.journal import Journal, Log, Staged
     from dcos_etcd._recovery.survey import Status, Survey
     from dcos_etcd.models import Progress
 
 _PAUSE = 0.02
-_PEER_TIMEOUT = 2.0
 
 
 def serve() -> None:
@@ -72,6 +78,7 @@ class Agent:
         self._file: IO[bytes] | None = None
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
+        self._level = 1
 
     def run(self) -> None:
         threading.Thread(target=self._read, daemon=True).start()
@@ -111,11 +118,12 @@ class Agent:
 
     # Calls that change nothing.
 
-    def on_hello(self, user: list[str] | None, timeout: float, **_newer: object) -> Message:
+    def on_hello(self, user: list[str] | None, timeout: float, level: int = 1, **_newer: object) -> Message:
+        self._level = level
         self._user = (user[0], user[1]) if user else None
         self._timeout = timeout
         self._channel.silence = choose_silence(timeout)
-        return {"protocol": PROTOCOL, "version": _core.__version__, "is_root": os.geteuid() == 0}
+        return {"protocol": PROTOCOL, "level": LEVEL, "version": _core.__version__, "is_root": os.geteuid() == 0}
 
     def on_journal(self, recovery_id: str | None) -> Journal | None:
         if self._lock is None:
@@ -133,15 +141,25 @@ class Agent:
 
     def on_reach(self, urls: list[str]) -> bool:
         """Return whether one of the peer URLs of another member accepts a connection."""
-        for url in map(urlsplit, urls):
-            with suppress(OSError, ValueError), socket.create_connection((url.hostname, url.port or 0), _PEER_TIMEOUT):
-                return True
-        return False
+        return peers.probe(None, urls).is_listening
+
+    def on_ask_peer(self, setup: Message, urls: list[str]) -> peers.Probe:
+        try:
+            return peers.probe(build_model(MemberSetup, setup).peer, urls)
+        except (EtcdError, OSError):  # the certificate of this member can't be used
+            return peers.probe(None, urls)
+
+    def on_chains(self, setup: Message) -> peers.Chains:
+        return peers.read_chains(build_model(MemberSetup, setup))
+
+    def on_check_peers(self, setup: Message, others: list[Message]) -> list[str]:
+        return peers.find_faults(build_model(MemberSetup, setup), [build_model(peers.Peer, one) for one in others])
 
     def on_export(self, setup: Message, changes: Message) -> Export:
         data_dir = build_model(MemberSetup, setup).data_dir
         target = self._create_file(data_dir)
-        return run_task(export_member(data_dir, target, changes=decode_changes(changes), progress=self._report))
+        options = decode_changes(changes)
+        return run_task(export_member(data_dir, target, user=self._user, changes=options, progress=self._report))
 
     def on_fetch(self, offset: int) -> bytes:
         return os.pread(self._current_file().fileno(), CHUNK_SIZE, offset)
@@ -183,7 +201,7 @@ class Agent:
     def on_begin(self, absent: list[str]) -> Message:
         status = self._status()
         self._own_member().begin(status, tuple(absent))
-        return {"is_leader": status.is_leader, "needs_exchange": self._own_member().needs_exchange()}
+        return self._describe_stop(is_leader=status.is_leader)
 
     def on_reverse(self, failure: str | None) -> Message | None:
         """Choose the way back. A member that never got the journal has nothing to undo, and returns `None`."""
@@ -191,8 +209,22 @@ class Agent:
             return None
         self._close_file()
         self._member.reverse(failure)
-        needs_exchange = self._member.needs_exchange()
-        return {"is_leader": needs_exchange and self._status().is_leader, "needs_exchange": needs_exchange}
+        return self._describe_stop(is_leader=self._member.needs_exchange() and self._status().is_leader)
+
+    def on_release(self) -> None:
+        self._own_member().release(self._status(), self._pause, self._timeout)
+
+    def on_stop_dependents(self) -> None:
+        self._own_member().stop_dependents(self._pause, self._timeout)
+
+    def on_log(self) -> Log | None:
+        return to_log(inspect(self._own_member().journal.setup.data_dir))
+
+    def on_wait_for_port(self) -> None:
+        self._own_member().wait_for_peer_port(self._pause)
+
+    def on_explain(self) -> str | None:
+        return self._own_member().find_cause()
 
     def on_discard(self, failure: str) -> None:
         if self._member is not None:
@@ -224,6 +256,11 @@ class Agent:
     def on_finish(self) -> None:
         self._own_member().finish()
 
+    def _describe_stop(self, *, is_leader: bool) -> Message:
+        member = self._own_member()
+        has_dependents = bool(member.journal.before and member.journal.before.dependents)
+        return {"is_leader": is_leader, "needs_exchange": member.needs_exchange(), "has_dependents": has_dependents}
+
     def _status(self) -> Status:
         return request_status(self._own_member().journal.setup, self._user)
 
@@ -235,6 +272,7 @@ class Agent:
     def _own_member(self) -> LocalMember:
         if self._member is None:
             raise RecoveryError("the machine has no journal of this recovery")
+        self._member.checks_survivor = self._level < LEVEL
         return self._member
 
     def _create_file(self, data_dir: Path) -> IO[bytes]:

@@ -8,15 +8,15 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, NoReturn
 
-from dcos_etcd._recovery.backward import discard, go_back
+from dcos_etcd._recovery.backward import add_warnings, discard, go_back
 from dcos_etcd._recovery.hosts import TakenOverError, announce, describe_failures
-from dcos_etcd._recovery.journal import Staged
+from dcos_etcd._recovery.journal import Log, Staged
 from dcos_etcd._recovery.planning import survey_hosts
 from dcos_etcd._recovery.proof import Proof, prove_hash, wait_for_quorum
-from dcos_etcd._recovery.run import exchange_steps
+from dcos_etcd._recovery.run import exchange_step, stop_steps
+from dcos_etcd._recovery.survey import LATE_WRITES
 from dcos_etcd._recovery.wire import CHUNK_SIZE, encode_changes
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from dcos_etcd._recovery.journal import Recovery
     from dcos_etcd._recovery.planning import Draft
     from dcos_etcd._recovery.run import Run
+    from dcos_etcd._recovery.survey import Survey
+    from dcos_etcd._recovery.wire import Message
     from dcos_etcd.models import HashKv, RecoveryReport
 
 _PATIENCE = 5.0
@@ -43,7 +45,7 @@ def stage(run: Run, draft: Draft) -> Staged:
             host.call("receive", os.pread(descriptor, CHUNK_SIZE, offset))
         host.report("staging")
         changes = encode_changes(draft.request.changes)
-        return build_model(Staged, host.call("stage", revision=draft.export.cut_revision, changes=changes))
+        return host.ask(Staged, "stage", revision=draft.export.cut_revision, changes=changes)
 
     try:
         run.set_outcome("unfinished")
@@ -74,24 +76,29 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
     run.set_outcome("unfinished")
     with fleet.caller.shield():
         answers, failures = fleet.attempt(run.hosts, lambda host: host.call("begin", absent=run.absent))
+        failures = failures or _find_late_writes(run)
         if failures:
             if may_undo:
                 discard(run, describe_failures(failures))
             raise RecoveryError(describe_failures(failures))
-        try:
-            for hosts, step in exchange_steps(answers):
-                fleet.run(hosts, step)
-        except RecoveryError as error:
-            if may_undo and not isinstance(error, TakenOverError):
-                _fail_back(run, str(error))
-            raise
-        started, failures = fleet.attempt(run.hosts, announce("starting", "start"))
+        _stop(run, answers, may_undo=may_undo)
+        exchanged, failures = fleet.attempt(run.hosts, exchange_step(answers))
+        if failures and not may_undo:
+            raise RecoveryError(describe_failures(failures))
+        # Somebody may have started the members that were exchanged.
+        if failures and _has_never_led(run):
+            _fail_back(run, describe_failures(failures))
+        failures |= run.start(exchanged)
+    started = [host for host in run.hosts if host not in failures]
     found = wait_for_quorum(fleet, started, staged.cluster_id, quorum, patience=_PATIENCE)
     if found.late:
         _confirm(run, found.ready, staged)
         found = wait_for_quorum(fleet, started, staged.cluster_id, quorum)
-    elif may_undo and not found.ready and not found.may_have_led and _has_never_led(run):
-        _fail_back(run, f"the new cluster did not start. {describe_failures(failures | found.failures)}")
+    elif may_undo and not found.ready and not found.may_have_led:
+        with fleet.caller.shield():
+            if _has_never_led(run):
+                _fail_back(run, f"the new cluster did not start. {describe_failures(failures | found.failures)}")
+            run.start(started)
     proof = _confirm(run, found.ready, staged)
     failures |= found.failures | proof.failures
     if failures or proof.key_space is None:
@@ -101,12 +108,58 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
     return _report(run, staged.cluster_id, proof.key_space)
 
 
-def warn_about_left_out(recovery: Recovery) -> list[str]:
+def warn_about_left_out(recovery: Recovery, surveys: Mapping[str, Survey]) -> list[str]:
     warning = (
         f"the new cluster is without {', '.join(recovery.left_out)}. etcd must never start there with its old data: it "
         "would serve outdated keys, or form a second cluster. Keep it off until its data is moved away"
     )
+    if any(survey.setup.kind == "dcos" for survey in surveys.values()):
+        warning += (
+            ". Before a new master joins, take each lost one out of ZooKeeper's list: run \"dcos-shell "
+            'etcd_discovery.py leave-cluster --node-ip ADDRESS" on a master'
+        )
     return [warning] if recovery.left_out else []
+
+
+def _stop(run: Run, answers: Mapping[str, Message], *, may_undo: bool) -> None:
+    """Stop the members that have old data, and compare them with the plan."""
+    try:
+        for hosts, step in stop_steps(answers):
+            run.fleet.run(hosts, step)
+        if failures := _find_late_writes(run):
+            raise RecoveryError(describe_failures(failures))  # noqa: TRY301
+    except RecoveryError as error:
+        if may_undo and not isinstance(error, TakenOverError):
+            _fail_back(run, str(error))
+        raise
+
+
+def _find_late_writes(run: Run) -> dict[str, str]:
+    """Return the members with writes that the plan has neither kept nor given up.
+
+    A plan that has seen a quorum gives up its writes until the stop, unless the data is to come from this quorum.
+    """
+    recovery, planned = run.recovery, run.planned
+    serving = {survey.setup.name for survey in planned.values() if survey.status.has_quorum}
+    has_led = any(survey.has_data_of(recovery) and survey.has_led for survey in planned.values())
+    if has_led or (serving and recovery.survivor not in serving):
+        return {}
+
+    def check(host: Host) -> None:
+        # Data that can't be read is no reason to stop: the staged copy may be all that is left of a survivor.
+        if not host.is_current or (answer := host.call("log")) is None:
+            return
+        log = host.read(Log, answer)
+        if planned[host.name].setup.name == recovery.survivor and recovery.lacks_write_of_survivor(log):
+            raise RecoveryError(LATE_WRITES)
+        ends = [one.log.end for one in planned.values() if one.log and one.log.cluster_id == log.cluster_id]
+        if log.write > max(ends, default=(0, 0)):
+            raise RecoveryError(
+                "etcd has got writes since the plan was made, and they would be lost; check the cluster with "
+                "'dcos-etcdctl diagnostic', and make a new plan if it still needs one"
+            )
+
+    return run.fleet.attempt((host for host, survey in planned.items() if not survey.has_data_of(recovery)), check)[1]
 
 
 def _confirm(run: Run, hosts: list[str], staged: Staged) -> Proof:
@@ -119,29 +172,25 @@ def _confirm(run: Run, hosts: list[str], staged: Staged) -> Proof:
 
 
 def _has_never_led(run: Run) -> bool:
-    """Stop the new members, and return whether no write can have reached them. Otherwise start them again."""
-    with run.fleet.caller.shield():
-        has_led, _ = run.fleet.attempt(run.hosts, announce("stopping", "halt"))
-        if len(has_led) >= run.recovery.quorum and not any(has_led.values()):
-            return True
-        run.fleet.attempt(run.hosts, announce("starting", "start"))
-    return False
+    """Stop the members, and return whether no write can have reached the new cluster. Each quorum must be asked."""
+    has_led, _ = run.fleet.attempt(run.hosts, announce("stopping", "halt"))
+    return len(has_led) > len(run.recovery.members) - run.recovery.quorum and not any(has_led.values())
 
 
 def _fail_back(run: Run, cause: str) -> NoReturn:
     """Undo the recovery, and raise the error that has caused this."""
     try:
-        go_back(run, cause)
+        report = go_back(run, cause)
     except TakenOverError:
         raise
     except RecoveryError as error:
         raise RecoveryError(f"{cause}. During the undo: {error}") from None
-    raise RecoveryError(cause)
+    raise RecoveryError(add_warnings(cause, report))
 
 
 def _report(run: Run, cluster_id: str, key_space: HashKv) -> RecoveryReport:
     recovery = run.recovery
-    warnings = warn_about_left_out(recovery)
+    warnings = warn_about_left_out(recovery, run.planned)
     who = "every member that was not skipped" if run.absent else "every member"
     proof = f"{who} answers with the new cluster id and the hash of the chosen data"
     if key_space.revision != recovery.new_revision:

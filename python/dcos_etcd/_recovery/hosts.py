@@ -16,10 +16,11 @@ from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._recovery.transport import SSH_FAILED
-from dcos_etcd._recovery.wire import PROTOCOL, Channel, ChannelLostError, choose_silence
+from dcos_etcd._recovery.transport import SSH_FAILED, is_refusal
+from dcos_etcd._recovery.wire import LEVEL, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -39,6 +40,8 @@ _MAX_LOSSES = 3
 """Number of times that one step is repeated."""
 _GREETING_TIME = 60.0
 _EXIT_TIME = 2.0
+
+_OTHER_VERSION = "its dcos-etcdctl is from another release; install the one of this machine there"
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -67,11 +70,13 @@ class Host:
     Attributes:
         name: The host, as `ssh` gets it.
         is_lost: True if `ssh` can't reach the machine. Later steps then fail at once.
+        is_refusing: True if the machine has answered, but `ssh` has not logged in.
+        is_current: False if the agent lacks the calls of this release.
     """
 
     def __init__(self, name: str, access: Access, caller: Caller) -> None:
         self.name = name
-        self.is_lost = False
+        self.is_lost = self.is_refusing = self.is_current = False
         self._access, self._caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
@@ -113,6 +118,20 @@ class Host:
                 return data or answer["result"]
             if "progress" in answer:
                 self.report(self._step, *answer["progress"])
+
+    def ask(self, model: type[R], name: str, **arguments: object) -> R:
+        """Return the result of a call as a model."""
+        return self.read(model, self.call(name, b"", **arguments))
+
+    def read(self, model: type[R], answer: object) -> R:
+        try:
+            return build_model(model, answer)
+        except (TypeError, ValueError, AttributeError):
+            raise RecoveryError(_OTHER_VERSION) from None
+
+    def require_current(self) -> None:
+        if not self.is_current:
+            raise RecoveryError(_OTHER_VERSION)
 
     def report(self, step: Step, done: int = 0, total: int | None = None) -> None:
         self._step = step
@@ -160,13 +179,14 @@ class Host:
         self._channel = channel = Channel(process.stdout.fileno(), process.stdin.fileno(), _GREETING_TIME)
         self._resources.callback(channel.close)
         try:
-            greeting = self.call("hello", user=self._access.user, timeout=self._access.timeout)
+            greeting = self.call("hello", user=self._access.user, timeout=self._access.timeout, level=LEVEL)
         except ChannelLostError as error:
             message = self._explain(error, process, errors)
             self.is_lost = process.returncode in (None, SSH_FAILED)
             raise RecoveryError(message) from None
-        self.is_lost = False
+        self.is_lost = self.is_refusing = False
         _check_greeting(greeting)
+        self.is_current = greeting.get("level", 1) >= LEVEL
         channel.silence = choose_silence(self._access.timeout)
 
     def _spawn(self) -> tuple[subprocess.Popen[bytes], IO[bytes]]:
@@ -192,7 +212,8 @@ class Host:
         said = " ".join([line.strip() for line in lines if line.strip()][-2:])
         cause = said or (str(error) if process.returncode is None else f"exit status {process.returncode}")
         problem = "can't log in" if process.returncode == SSH_FAILED else "can't run dcos-etcdctl"
-        return f"{problem} ({cause}); {self._access.transport.advise(self.name, process.returncode)}"
+        self.is_refusing = process.returncode == SSH_FAILED and is_refusal(" ".join(lines))
+        return f"{problem} ({cause}); {self._access.transport.advise(self.name, process.returncode, said)}"
 
 
 def _check_greeting(greeting: object) -> None:
@@ -230,6 +251,10 @@ class Fleet:
 
     def is_lost(self, name: str) -> bool:
         return name in self._hosts and self._hosts[name].is_lost
+
+    def is_silent(self, name: str) -> bool:
+        """Return whether a machine has not answered at all, so that it may be gone."""
+        return self.is_lost(name) and not self._hosts[name].is_refusing
 
     def attempt(self, names: Iterable[str], step: Callable[[Host], R]) -> tuple[dict[str, R], dict[str, str]]:
         """Run a step on several hosts at the same time. Returns the results and the error messages, by host."""

@@ -10,16 +10,16 @@
 | `undoing` | the way back was chosen | old or new |
 | `undone` | the member is as before | old |
 
-Which data is in place is never taken from the state, but from the inode of the new directory. So each step can be
-repeated, whenever it was interrupted.
+Which data is in place is never taken from the state, but from the inode of the directory, and the cluster id in it.
+So each step can be repeated, whenever it was interrupted.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Literal
 
@@ -32,18 +32,52 @@ from dcos_etcd.models._convert import build_model
 STATE_DIR = Path("/var/lib/dcos-etcd")
 PATH = STATE_DIR / "recovery.json"
 _EARLIER_PATH = STATE_DIR / "earlier-recovery.json"
+"""Where older releases keep the only earlier journal."""
 SIDE_PREFIX = "recovery-"
+
+GONE = 0
+"""The inode of data that no longer exists."""
 
 State = Literal["staging", "staged", "switching", "starting", "done", "undoing", "undone"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Target:
-    """A member of the new cluster."""
+    """A member of the new cluster.
+
+    Attributes:
+        cluster_id: The id in the member's old data.
+        base: The revision of that data after which its writes are lost. `None` if it has another history.
+    """
 
     host: str
     name: str
     peer_urls: tuple[str, ...]
+    cluster_id: str | None = None
+    base: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Log:
+    """How far the data in a `member` directory has got. A position is a term and an index, and compares as in raft.
+
+    Attributes:
+        revision: An upper limit for the revision.
+        end: The position of the last entry.
+        write: The position of the last write of a client.
+        committed: An index up to which all entries are committed.
+    """
+
+    cluster_id: str | None
+    member_id: str | None
+    revision: int
+    end: tuple[int, int] = (0, 0)
+    write: tuple[int, int] = (0, 0)
+    committed: int = 0
+
+    def is_overruled_by(self, other: Log) -> bool:
+        """Return whether a later leader may have replaced the last write of this log."""
+        return other.end[0] > self.end[0] and self.write[1] > self.committed and other.write != self.write
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -56,6 +90,9 @@ class Recovery:
         left_out: The members of the old cluster that are not in the new one.
         survivor: The name of the member whose data is used, or `None` for a backup.
         last_write_index: The raft index of the survivor's last write that the new data contains.
+        survivor_log: The survivor's log when it was copied.
+        source_ids: The ids of the cluster and of the members from which the new data comes.
+        former_ids: The ids that this cluster and its members have had before.
     """
 
     id: str
@@ -71,6 +108,17 @@ class Recovery:
     left_out: tuple[str, ...] = ()
     survivor: str | None = None
     last_write_index: int | None = None
+    survivor_log: Log | None = None
+    source_ids: tuple[str, ...] = ()
+    former_ids: tuple[str, ...] = ()
+
+    def lacks_write_of_survivor(self, log: Log) -> bool:
+        return log.write[1] > (self.last_write_index or 0)
+
+    @property
+    def is_old(self) -> bool:
+        """True if the cluster may have been in use for long. The operator may then mean another recovery."""
+        return datetime.now(timezone.utc) - self.planned_at > timedelta(days=1)
 
     @property
     def initial_cluster(self) -> str:
@@ -84,13 +132,19 @@ class Recovery:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Staged:
-    """The new data of a member before its first start. `last_index` is the end of its WAL."""
+    """The new data of a member before its first start.
+
+    Attributes:
+        last_index: The end of its WAL.
+        api_servers: The addresses of the Kubernetes API servers that have registered in this data.
+    """
 
     inode: int
     cluster_id: str
     sha256: str
     hash: int
     last_index: int
+    api_servers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -103,6 +157,7 @@ class Before:
     had_quorum: bool
     voters: int
     dependents: tuple[str, ...]
+    committed: int = 0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -153,21 +208,41 @@ class Journal:
     def is_finished(self) -> bool:
         return self.state in ("done", "undone")
 
+    def reconcile(self, inode: int | None, log: Log | None) -> Journal:
+        """Correct the inodes by the data in place. The member may have joined anew, and inodes are used again."""
+        staged, before = self.staged, self.before
+        if inode is None or log is None or log.cluster_id is None or staged is None:
+            return self
+        is_new = log.cluster_id == staged.cluster_id
+        if is_new or inode == staged.inode:
+            staged = replace(staged, inode=inode if is_new else GONE)
+        if before is not None and before.inode is not None:
+            # A cluster that has started empty has the old id too.
+            if log.cluster_id == before.cluster_id and log.end[1] >= before.committed:
+                before = replace(before, inode=inode)
+            elif inode == before.inode and (is_new or before.cluster_id is not None):
+                before = replace(before, inode=GONE)
+        return replace(self, staged=staged, before=before)
+
 
 def newest_journals(journals: Mapping[str, Journal | None]) -> dict[str, Journal]:
     """Return the journals of the last recovery that has reached one of these hosts."""
     found = {host: journal for host, journal in journals.items() if journal}
     last = max((one.recovery for one in found.values()), key=lambda one: (one.number, one.planned_at), default=None)
-    return {host: journal for host, journal in found.items() if journal.recovery == last}
+    return {host: journal for host, journal in found.items() if last and journal.recovery.id == last.id}
 
 
 def read_journal(recovery_id: str | None = None) -> Journal | None:
     """Return the last journal. After an undo, `recovery_id` can choose the one before."""
     journal = _read(PATH)
-    if journal and journal.state == "undone" and recovery_id not in (None, journal.recovery.id):
-        earlier = _read(_EARLIER_PATH)
+    if journal and journal.state == "undone" and recovery_id and recovery_id == journal.recovery.earlier:
+        earlier = _read(_archive_path(recovery_id)) or _read(_EARLIER_PATH)
         return earlier if earlier and earlier.recovery.id == recovery_id else journal
     return journal
+
+
+def _archive_path(recovery_id: str) -> Path:
+    return STATE_DIR / f"recovery-{recovery_id}.json"
 
 
 def _read(path: Path) -> Journal | None:
@@ -187,7 +262,7 @@ def _read(path: Path) -> Journal | None:
 def begin_journal(journal: Journal) -> None:
     """Write the journal of a new recovery, and keep that of the recovery whose data it replaces."""
     if (earlier := read_journal()) and earlier.recovery.id == journal.recovery.earlier:
-        write_journal(earlier, _EARLIER_PATH)
+        write_journal(earlier, _archive_path(earlier.recovery.id))
     write_journal(journal)
 
 

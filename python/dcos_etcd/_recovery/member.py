@@ -12,10 +12,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core, api, reader
-from dcos_etcd._recovery import start_files
-from dcos_etcd._recovery.journal import Before, Journal, Staged, begin_journal, write_journal
+from dcos_etcd._recovery import peers, server_log, start_files
+from dcos_etcd._recovery.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
 from dcos_etcd._recovery.services import find_service
-from dcos_etcd._recovery.survey import inspect
+from dcos_etcd._recovery.survey import LATE_WRITES, inspect, to_log
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -23,18 +23,32 @@ if TYPE_CHECKING:
 
     from dcos_etcd._recovery.journal import Recovery
     from dcos_etcd._recovery.survey import Status
-    from dcos_etcd.models import MemberSetup, Progress
+    from dcos_etcd.models import DataDirInspection, MemberSetup, Progress
 
+_API_SERVERS = b"/registry/masterleases/"
+"""The prefix below which each API server of Kubernetes has a key with its address."""
+_MAX_API_SERVERS = 20
+
+_DEPENDENTS_TIME = 100.0
+"""Seconds after which etcd is stopped although a dependent has not ended. systemd kills a unit after 90."""
+_PEER_TIME = 15.0
+"""Seconds after which the next member is started although this one does not answer the others yet."""
 _MAX_FAILURE_LENGTH = 2000
 _STOP_REPEAT = 2.0
 """Seconds after which the manager is told again to stop etcd, since somebody may have started it."""
 
 
 class LocalMember:
-    """The member on this machine, with its journal. The caller holds the lock."""
+    """The member on this machine, with its journal. The caller holds the lock.
+
+    Attributes:
+        checks_survivor: True for a coordinator of level 1, which does not compare the logs after the stop.
+    """
 
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
+        self.checks_survivor = False
+        self._started_at = time.time()
         self.service = find_service(journal.setup)
         self._data_dir = str(journal.setup.data_dir)
 
@@ -74,6 +88,8 @@ class LocalMember:
         sha256 = api.verify(database, skip_hash_check=True, progress=progress).sha256
         with reader.open(database, progress=progress) as restored:
             key_space = restored.hash_kv()
+            leases = restored.range(prefix=_API_SERVERS, limit=_MAX_API_SERVERS, keys_only=True)
+            api_servers = tuple(one.key.removeprefix(_API_SERVERS).decode(errors="replace")[:64] for one in leases)
         inode, data = _core.member_inode(str(journal.side_dir)), inspect(journal.side_dir)
         if inode is None or data is None or key_space.revision != recovery.new_revision:
             raise RecoveryError(f"{journal.side_dir} does not contain revision {recovery.new_revision}")
@@ -83,32 +99,37 @@ class LocalMember:
             sha256=sha256,
             hash=key_space.hash,
             last_index=data.last_index or 0,
+            api_servers=api_servers,
         )
         self._update(state="staged", staged=staged)
         return staged
 
     def begin(self, status: Status, absent: tuple[str, ...]) -> None:
         """Choose the way forward. Checks everything that could fail after the stop, and saves what an undo needs."""
-        journal = self.journal
+        data = self._reconcile()
+        journal, log = self.journal, to_log(data)
         if not self._is_new():
             self._check_staged()
             self._check_survivor()
         before = journal.before
         if before is None or journal.state == "undone":
-            data = inspect(journal.setup.data_dir)
             before = Before(
-                inode=self._inode(),
-                cluster_id=data.cluster_id if data else None,
+                inode=GONE if self._is_new() else self._inode(),
+                cluster_id=data.cluster_id if data and not self._is_new() else None,
                 was_started=self.service.is_started(),
                 had_quorum=status.has_quorum,
                 voters=sum(not member.is_learner for member in data.members_at_start) if data else 0,
-                dependents=self.service.dependents(),
+                dependents=(),
+                committed=min(log.committed, log.end[1]) if log else 0,
             )
-        state = journal.state if journal.state in ("starting", "done") else "switching"
+        state = journal.state if journal.state in ("starting", "done") and self._is_new() else "switching"
         self._update(state=state, before=before, absent=tuple(dict.fromkeys(journal.absent + absent)), failure=None)
+        self._add_dependents()
 
     def reverse(self, failure: str | None) -> None:
         """Choose the way back."""
+        self._reconcile()
+        self._add_dependents()
         state = "undone" if self.journal.state == "undone" else "undoing"
         self._update(state=state, absent=(), failure=failure and failure[:_MAX_FAILURE_LENGTH])
 
@@ -119,6 +140,20 @@ class LocalMember:
         self.reverse(failure)
         self._update(before=None)
         self.finish()
+
+    def release(self, status: Status, pause: Callable[[], None], timeout: float) -> None:
+        """End the journal of a member that can't get the wanted data. Its etcd stops, unless it is in a quorum."""
+        if not self.journal.is_finished:
+            if not status.has_quorum:
+                self.halt(pause, timeout)
+            self._update(state="undone" if self.journal.is_reversed else "done")
+
+    def stop_dependents(self, pause: Callable[[], None], timeout: float) -> None:
+        """Stop the dependents while they can still write to etcd, and wait for them."""
+        names, deadline = self.service.dependents(), time.monotonic() + min(timeout, _DEPENDENTS_TIME)
+        self.service.stop_dependents(names)
+        while self.service.are_stopping(names) and time.monotonic() < deadline:
+            pause()
 
     def stop(self, pause: Callable[[], None], timeout: float) -> None:
         """Stop etcd, unless the wanted data is in place."""
@@ -153,7 +188,8 @@ class LocalMember:
                 self.stop(pause, timeout)
             start_files.forbid_new_cluster(journal.setup)
             if not journal.is_reversed and (inode := self._inode()) not in (None, journal.before.inode):
-                self._update(before=replace(journal.before, inode=inode))
+                # etcd has run in between, and has made other data. An undo brings that back.
+                self._update(before=replace(journal.before, inode=inode, cluster_id=None, committed=0))
             wanted = journal.before.inode if journal.is_reversed else journal.staged.inode
             _core.place_member(self._data_dir, journal.side_name, wanted)
         if users := _core.find_users(str(journal.side_dir)):
@@ -164,12 +200,28 @@ class LocalMember:
             start_files.put_back(journal.start_files)
 
     def start(self) -> None:
-        """Start etcd. The way back starts only what ran before, and never a member without data."""
+        """Start etcd. A member without data is never started, and the way back starts only what ran before."""
+        if not self.journal.is_reversed and not self._is_new():
+            raise RecoveryError(f"the new data is no longer in {self._data_dir}")
         if self.journal.state == "switching":
             self._update(state="starting")
         before = self.journal.before
         if not self.journal.is_reversed or (self.journal.state == "undoing" and before and self._may_run(before)):
+            self._started_at = time.time()
             self.service.start()
+
+    def wait_for_peer_port(self, pause: Callable[[], None]) -> None:
+        """Wait until etcd answers the other members, for which it needs no quorum."""
+        setup, deadline = self.journal.setup, time.monotonic() + _PEER_TIME
+        urls = next(one.peer_urls for one in self.journal.recovery.members if one.name == setup.name)
+        while time.monotonic() < deadline and self.service.is_started():
+            if peers.probe(setup.peer, urls, timeout=1).reach not in ("closed", "silent"):
+                return
+            pause()
+
+    def find_cause(self) -> str | None:
+        """Return what etcd has logged about a failure since its last start by this agent."""
+        return server_log.find_cause(self.journal.setup, self._started_at)
 
     def finish(self) -> None:
         """Start the dependents, and end the journal. Data that etcd has never used is deleted on the way back."""
@@ -197,8 +249,21 @@ class LocalMember:
 
     def has_led(self) -> bool:
         """Return whether the WAL of the new data has grown, which needs a leader. etcd must be stopped."""
-        data, staged = inspect(self.journal.setup.data_dir), self.journal.staged
-        return data is None or staged is None or (data.last_index or 0) > staged.last_index
+        journal = self.journal
+        data, staged = inspect(journal.setup.data_dir if self._is_new() else journal.side_dir), journal.staged
+        return data is None or staged is None or not data.exists or (data.last_index or 0) > staged.last_index
+
+    def _reconcile(self) -> DataDirInspection | None:
+        data = inspect(self.journal.setup.data_dir)
+        found = self.journal.reconcile(self._inode(), to_log(data))
+        self._update(staged=found.staged, before=found.before)
+        return data
+
+    def _add_dependents(self) -> None:
+        """Remember the dependents that run now, so that they are started again."""
+        if (before := self.journal.before) is not None:
+            names = dict.fromkeys((*before.dependents, *self.service.dependents()))
+            self._update(before=replace(before, dependents=tuple(names)))
 
     def _remove_staged(self) -> None:
         journal = self.journal
@@ -230,14 +295,11 @@ class LocalMember:
 
     def _check_survivor(self) -> None:
         recovery = self.journal.recovery
-        if recovery.survivor != self.journal.setup.name or self._inode() is None:
+        if not self.checks_survivor or recovery.survivor != self.journal.setup.name or self._inode() is None:
             return
-        data = inspect(self.journal.setup.data_dir)
-        if data is None or (data.last_write_index or 0) > (recovery.last_write_index or 0):
-            raise RecoveryError(
-                "etcd has got writes since its data was copied, and they would be lost; before a new recovery, stop "
-                "its clients, or stop etcd on the other members"
-            )
+        log = to_log(inspect(self.journal.setup.data_dir))
+        if log is None or recovery.lacks_write_of_survivor(log):
+            raise RecoveryError(LATE_WRITES)
 
     def _update(self, **changes: Any) -> None:  # noqa: ANN401 - fields of the journal
         journal = replace(self.journal, **changes)

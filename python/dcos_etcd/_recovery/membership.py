@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
-from dataclasses import replace
-from itertools import combinations
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from dcos_etcd._recovery.survey import Survey
-    from dcos_etcd.models import Member
+    from dcos_etcd.models import DataDirInspection, Member, MemberSetup
 
 
 def find_masters(without: Collection[str]) -> list[str] | None:
@@ -35,25 +34,34 @@ def find_masters(without: Collection[str]) -> list[str] | None:
     return [host for host in found.addresses if host not in without and _local_master.member_name(host) not in without]
 
 
-def find_address(name: str, unit: str | None) -> str:
-    """Return the host of a member that the data of this machine lists by its name or id, or else the name itself."""
+def find_own_member(unit: str | None) -> tuple[MemberSetup | None, DataDirInspection | None]:
+    """Return the settings and the data of this machine's member, as far as it has one that this user can read."""
     from dcos_etcd.discovery import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
 
     try:
-        data = inspect(discover_member(unit=unit).data_dir)
+        setup = discover_member(unit=unit)
     except (EtcdError, OSError):
-        return name
+        return None, None
+    try:
+        return setup, inspect(setup.data_dir)
+    except EtcdError:
+        return setup, None
+
+
+def find_address(name: str, unit: str | None) -> str:
+    """Return the host of a member that the data of this machine lists by its name or id, or else the name itself."""
+    _, data = find_own_member(unit)
     return next((host_of(one) for one in (data.members_at_start if data else ()) if name in (one.name, one.id)), name)
 
 
 def host_of(member: Member) -> str:
     """Return the host in the first peer URL of a member."""
-    return next(iter(_url_hosts(member.peer_urls)), "")
+    return next(iter(url_hosts(member.peer_urls)), "")
 
 
 def is_named(member: Member, names: Collection[str]) -> bool:
     """Return whether one of the names is the member's name, its id, or the host of one of its peer URLs."""
-    return any(name in names for name in (member.name, member.id, *_url_hosts(member.peer_urls)))
+    return any(name in names for name in (member.name, member.id, *url_hosts(member.peer_urls)))
 
 
 def default_hosts(members: Iterable[Member], without: Collection[str], origin: str) -> list[str]:
@@ -68,20 +76,15 @@ def default_hosts(members: Iterable[Member], without: Collection[str], origin: s
     return [check_host(host, origin) for host in hosts]
 
 
-def refuse_strangers(surveys: Mapping[str, Survey]) -> None:
-    """Refuse hosts whose data has no member in common. An address in an old backup may have been given away."""
-    urls = {host: {url for member in one.members for url in member.peer_urls} for host, one in surveys.items()}
-    for first, second in combinations(filter(urls.get, urls), 2):
-        if surveys[first].cluster_id != surveys[second].cluster_id and urls[first].isdisjoint(urls[second]):
-            raise RecoveryError(
-                f"{first} and {second} are in different clusters; name the machines of the new cluster with --hosts"
-            )
-
-
 def choose_targets(surveys: Mapping[str, Survey]) -> tuple[Target, ...]:
     """Return the members of the new cluster, in the order of their names."""
     targets = [
-        Target(host=host, name=survey.setup.name, peer_urls=_peer_urls(survey, is_alone=len(surveys) == 1))
+        Target(
+            host=host,
+            name=survey.setup.name,
+            peer_urls=_peer_urls(survey, is_alone=len(surveys) == 1),
+            cluster_id=survey.cluster_id,
+        )
         for host, survey in surveys.items()
     ]
     for text, count in Counter(text for target in targets for text in {target.name, *target.peer_urls}).items():
@@ -110,55 +113,47 @@ def find_old_members(surveys: Mapping[str, Survey], in_backup: Sequence[Member])
 
 def is_covered(member: Member, surveys: Mapping[str, Survey]) -> bool:
     """Return whether a member of the old cluster runs on one of the hosts."""
-    return any(
-        member.id == one.member_id or member.name == one.setup.name or {*member.peer_urls} & {*one.setup.peer_urls}
-        for one in surveys.values()
-    )
+    return any(member.id == one.member_id or not one.peer_urls.isdisjoint(member.peer_urls) for one in surveys.values())
 
 
-def is_foreign(members: Iterable[Member], surveys: Mapping[str, Survey]) -> bool:
-    """Return whether none of the members runs on one of the hosts. Every machine has the URLs with `localhost`."""
-    named = (replace(one, id="", peer_urls=()) if is_loopback(host_of(one)) else one for one in members)
-    return not any(is_covered(member, surveys) for member in named)
-
-
-def find_left_out(old: Sequence[Member], surveys: Mapping[str, Survey], without: Collection[str]) -> list[Member]:
-    """Return the old members that are on no host. Each of them must be in `without`."""
-    missing = [member for member in old if not is_covered(member, surveys)]
+def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], without: Collection[str]) -> None:
+    """Refuse old members that are on no host, unless they are in `without`."""
     if forgotten := [member for member in missing if not is_named(member, without)]:
-        names = ",".join([*without, *(member.name or member.id for member in forgotten)])
+        taken = {survey.setup.name for survey in surveys.values()}
+        names = ",".join([*without, *(one.name if one.name and one.name not in taken else one.id for one in forgotten)])
         hosts = ",".join([*surveys, *map(host_of, forgotten)])
         listed = ", ".join(f"{member.name or member.id} ({', '.join(member.peer_urls)})" for member in forgotten)
+        way_on = "stop its etcd" if taken & {one.name for one in forgotten} else f"give --hosts {shlex.quote(hosts)}"
         raise RecoveryError(
-            f"the old cluster also has {listed}, which would keep the old data: give --hosts {hosts}, or --without "
-            f"{names} if it is gone for good"
+            f"the old cluster also has {listed}, which would keep the old data: {way_on}, or --without "
+            f"{shlex.quote(names)} if it is gone for good"
         )
-    return missing
 
 
 def find_empty_cluster(surveys: Mapping[str, Survey]) -> dict[str, str]:
     """Return the hosts that serve a cluster which began without data, each with a host that has the real data.
 
-    Such a cluster has the old id. It has never heard from a member that has applied more than its list of members.
+    Such a cluster has its first id. It has never heard from a member that has applied more than its list of members.
     """
     return {
         host: other
         for host, survey in surveys.items()
         for other, real in surveys.items()
-        if real.member_id in survey.unstarted and real.cluster_id == survey.cluster_id
         if not real.status.has_quorum and (real.applied_index or 0) > len(real.members)
+        if survey.cluster_id in (real.cluster_id, *(real.origin.former_ids if real.origin else ()))
+        if any(one.id in survey.unstarted and not real.peer_urls.isdisjoint(one.peer_urls) for one in survey.members)
     }
 
 
 def _peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
     """Return the configured peer URLs. etcd ignores them after its first start, so they may have been removed."""
-    urls = survey.setup.peer_urls
-    if is_alone or not all(map(is_loopback, _url_hosts(urls))):
+    urls = survey.moved_urls or survey.setup.peer_urls
+    if is_alone or not all(map(is_loopback, url_hosts(urls))):
         return urls
-    return next((member.peer_urls for member in survey.members if member.id == survey.member_id), urls)
+    return survey.own.peer_urls if survey.own else urls
 
 
-def _url_hosts(urls: Iterable[str]) -> list[str]:
+def url_hosts(urls: Iterable[str]) -> list[str]:
     try:
         return [host for url in urls if (host := urlsplit(url).hostname)]
     except ValueError:

@@ -4,34 +4,38 @@ from __future__ import annotations
 
 import os
 import secrets
+import shlex
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 from typing import IO, TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._output.formats import format_size
-from dcos_etcd._recovery import membership
+from dcos_etcd._recovery import identity, loss, membership, risks
 from dcos_etcd._recovery.export import Export, export_snapshot
 from dcos_etcd._recovery.hosts import describe_failures
 from dcos_etcd._recovery.journal import Journal, Recovery, newest_journals
+from dcos_etcd._recovery.peers import Chains, Peer, Probe
 from dcos_etcd._recovery.survey import Survey
 from dcos_etcd._recovery.transport import check_host
 from dcos_etcd._recovery.wire import encode_changes
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import RecoveryProgress
-from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._recovery.hosts import Fleet, Host
-    from dcos_etcd.models import Member, Progress
+    from dcos_etcd._recovery.journal import Target
+    from dcos_etcd.models import Member, Progress, RecoveryRisk
 
 _WAL_SPACE = 140 << 20
 """Bytes for the two first segments of a WAL, and for the small files of a member."""
+
+_SKIP_ADVICE = ". If etcd connects in a way that this check can't try, such as through a proxy, add --skip-peer-check"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -50,6 +54,7 @@ class Request:
     unit: str | None
     choice: Mapping[str, Any]
     changes: dict[str, Any]
+    skip_peer_check: bool
 
 
 @dataclass(kw_only=True, slots=True)
@@ -61,20 +66,31 @@ class Draft:
     export: Export
     file: IO[bytes]
     surveys: dict[str, Survey]
-    warnings: list[str] = field(default_factory=list[str])
+    risks: list[RecoveryRisk]
+    warnings: list[str]
 
 
 def survey_hosts(
     fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None
 ) -> tuple[dict[str, Survey], dict[str, str]]:
-    return fleet.attempt(
-        hosts, lambda host: build_model(Survey, host.call("survey", unit=unit, recovery_id=recovery_id))
-    )
+    def survey(host: Host) -> Survey:
+        if recovery_id is None:
+            host.require_current()
+        return host.ask(Survey, "survey", unit=unit, recovery_id=recovery_id)
+
+    return fleet.attempt(hosts, survey)
 
 
-def is_listening(fleet: Fleet, host: str, peer_urls: Sequence[str]) -> bool:
-    """Return whether a host reaches the peer port of another member."""
-    return fleet.run([host], lambda agent: bool(agent.call("reach", urls=peer_urls)))[host]
+def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[str]) -> Probe:
+    """Ask a member that has no agent at its peer URLs, from the first of the hosts."""
+    name, survey = next(iter(surveys.items()))
+
+    def ask(host: Host) -> Probe:
+        if host.is_current:
+            return host.ask(Probe, "ask_peer", setup=survey.setup, urls=peer_urls)
+        return Probe(reach="silent" if host.call("reach", urls=peer_urls) else "closed")
+
+    return fleet.run([name], ask)[name]
 
 
 def make_draft(fleet: Fleet, request: Request) -> Draft:
@@ -92,12 +108,13 @@ class _Planner:
         self._surveys: dict[str, Survey] = {}
         self._warnings: list[str] = []
         self._known_names: set[str] = {*(request.hosts or ())}
+        self._masters = membership.find_masters(request.without)
 
     def plan(self) -> Draft:
         request = self._request
         hosts = request.hosts
         if hosts is None:
-            hosts = membership.find_masters(request.without)
+            hosts = self._masters
         if hosts is not None:
             # The hosts come first, because reading a backup can take minutes.
             self._add_hosts(host for host in hosts if host not in request.without)
@@ -106,8 +123,6 @@ class _Planner:
             survivor, export = None, self._export_backup()
             if hosts is None:
                 self._add_hosts(membership.default_hosts(export.members, request.without, export.path))
-                # Masters of DC/OS belong together whatever their data says, so only these hosts are compared.
-                membership.refuse_strangers(self._surveys)
                 self._add_listed()
         else:
             survivor = self._find_survivor(request.survivor, has_hosts=hosts is not None)
@@ -116,7 +131,11 @@ class _Planner:
         self._surveys = {target.host: self._surveys[target.host] for target in targets}
         left_out = self._leave_out(export.members)
         self._check_members(export)
-        self._warn(export, survivor)
+        if not request.skip_peer_check:
+            self._check_peers(targets)
+        found = self._find_risks(export, survivor)
+        bases = {host: loss.find_base(host, self._surveys, export, is_backup=not survivor) for host in self._surveys}
+        targets = tuple(replace(one, base=bases[one.host]) for one in targets)
         seen = max(
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
         )
@@ -135,10 +154,19 @@ class _Planner:
             left_out=tuple(member.name or member.id for member in left_out),
             survivor=None if survivor is None else self._surveys[survivor].setup.name,
             last_write_index=export.last_write_index,
+            survivor_log=None if survivor is None else self._surveys[survivor].log,
+            source_ids=export.ids,
+            former_ids=identity.list_former_ids(export, self._surveys),
         )
-        warnings = [*export.warnings, *self._warnings]
+        warnings = [*(one for one in export.warnings if one != export.reset_warning), *self._warnings]
         return Draft(
-            request=request, recovery=recovery, export=export, file=self._file, surveys=self._surveys, warnings=warnings
+            request=request,
+            recovery=recovery,
+            export=export,
+            file=self._file,
+            surveys=self._surveys,
+            risks=found,
+            warnings=warnings,
         )
 
     def _add_hosts(self, hosts: Iterable[str]) -> None:
@@ -157,15 +185,18 @@ class _Planner:
             if not any(membership.is_named(member, [host.rpartition("@")[2]]) for member in gone)
         }
         if failures:
-            absent = [host for host in failures if self._fleet.is_lost(host)]
+            absent = [host for host in failures if self._fleet.is_silent(host)]
             is_some = 0 < len(absent) < len(hosts) or (absent and self._surveys)
-            way_on = (
-                f". Only for machines that are gone for good, add --without {','.join([*request.without, *absent])}"
-            )
-            other_hosts = ". These hosts are the default; --hosts names others" if request.hosts is None else ""
+            names = shlex.quote(",".join([*request.without, *absent]))
+            way_on = f". Only for machines that are gone for good, add --without {names}"
+            is_guess = request.hosts is None and any(map(self._fleet.is_lost, failures))
+            other_hosts = ". These hosts are the default; --hosts names others" if is_guess else ""
             raise RecoveryError(describe_failures(failures) + (way_on if is_some else other_hosts))
         if not self._surveys:
             raise InvalidArgumentError("--without leaves no member")
+        # The masters of DC/OS belong together whatever their data says.
+        if not {host.rpartition("@")[2] for host in self._surveys} <= set(self._masters or ()):
+            identity.refuse_strangers(self._surveys, are_named=request.hosts is not None)
         self._refuse_unfinished()
 
     def _add_listed(self) -> None:
@@ -174,15 +205,23 @@ class _Planner:
             return
         without = self._request.without
         old = (one for one in membership.find_old_members(self._surveys, ()) if not membership.is_named(one, without))
-        if others := [member for member in old if not membership.is_covered(member, self._surveys)]:
+        if others := [member for member in old if not self._has_host(member)]:
             self._add_hosts(membership.default_hosts(others, without, "the data of the members"))
+
+    def _has_host(self, member: Member) -> bool:
+        """Return whether an old member runs on one of the hosts, or is silent and has a successor with its name."""
+        if membership.is_covered(member, self._surveys):
+            return True
+        return any(one.setup.name == member.name for one in self._surveys.values()) and not self._answers(member)
 
     def _last_journals(self) -> dict[str, Journal]:
         return newest_journals({host: one.journal for host, one in self._surveys.items()})
 
     def _refuse_unfinished(self) -> None:
-        """Refuse to bury an unfinished recovery, as long as it can be taken back."""
+        """Refuse to bury an unfinished recovery, as long as it can be taken back, and has not lost its new data."""
         journals = self._last_journals()
+        if any(one.before and not self._surveys[host].has_staged for host, one in journals.items()):
+            return
         if not journals or any(
             one.is_finished or not self._surveys[host].can_go_back for host, one in journals.items()
         ):
@@ -200,7 +239,8 @@ class _Planner:
 
         request = self._request
         path = request.path or ""
-        return run_task(export_snapshot(path, self._file, changes=request.changes, progress=report, **request.choice))
+        options = {"user": self._fleet.access.user, "changes": request.changes, **request.choice}
+        return run_task(export_snapshot(path, self._file, progress=report, **options))
 
     def _find_survivor(self, name: str, *, has_hosts: bool) -> str:
         """Return the host of a member. Without a list of hosts, the others are those in its data."""
@@ -211,10 +251,8 @@ class _Planner:
             self._add_hosts([check_host(membership.find_address(name, request.unit), "--from-member")])
             self._add_listed()
         for host, survey in self._surveys.items():
-            own = [member for member in survey.members if member.id == survey.member_id]
-            if name in (host, host.rpartition("@")[2], survey.setup.name) or any(
-                membership.is_named(member, [name]) for member in own
-            ):
+            is_listed = survey.own is not None and membership.is_named(survey.own, [name])
+            if is_listed or name in (host, host.rpartition("@")[2], survey.setup.name):
                 break
         else:
             raise InvalidArgumentError(f"--from-member {name} is none of the hosts {', '.join(self._surveys)}")
@@ -231,7 +269,7 @@ class _Planner:
         def fetch(host: Host) -> Export:
             host.report("reading")
             changes = encode_changes(self._request.changes)
-            export = build_model(Export, host.call("export", setup=self._surveys[survivor].setup, changes=changes))
+            export = host.ask(Export, "export", setup=self._surveys[survivor].setup, changes=changes)
             self._file.seek(0)
             self._file.truncate()
             while chunk := host.call("fetch", offset=self._file.tell()):
@@ -240,13 +278,14 @@ class _Planner:
             return export
 
         export = self._fleet.run([survivor], fetch)[survivor]
-        others = [host for host, one in self._surveys.items() if host != survivor and (one.revision or 0) > 1]
+        self._add_hosts(list(self._surveys))  # the logs must not be older than the copy
+        others = [host for host, one in self._surveys.items() if host != survivor and one.has_keys]
         if export.revision <= 1 and others:
             raise RecoveryError(
                 f"{survivor} has never stored a key, so it may have started an empty cluster; use --from-member "
                 f"{others[0]}, or a backup"
             )
-        return export
+        return replace(export, cluster_id=self._surveys[survivor].cluster_id)
 
     def _leave_out(self, in_backup: Sequence[Member]) -> list[Member]:
         without = self._request.without
@@ -260,7 +299,7 @@ class _Planner:
             # A host that has started a cluster of its own no longer lists the others. Removed members don't answer.
             listed = {member.peer_urls for member in old}
             for member in in_backup:
-                if member.peer_urls in listed or membership.is_covered(member, self._surveys):
+                if member.peer_urls in listed or self._has_host(member):
                     continue
                 if membership.is_named(member, without) or self._answers(member):
                     old.append(member)
@@ -269,7 +308,14 @@ class _Planner:
                         f"the backup also lists {member.name}, which is on none of the hosts and does not answer. If "
                         "it still has data, its etcd must never start with it"
                     )
-        left_out = membership.find_left_out(old, self._surveys, without)
+        left_out = [member for member in old if not self._has_host(member)]
+        membership.refuse_forgotten(left_out, self._surveys, without)
+        self._warnings += (
+            f"{member.name} was at {', '.join(member.peer_urls)}, which does not answer. If that machine still has "
+            "data, its etcd must never start with it"
+            for member in old
+            if member not in left_out and not membership.is_covered(member, self._surveys)
+        )
         quorum = sum(not member.is_learner for member in old) // 2 + 1
         if sum(not member.is_learner for member in left_out) >= quorum:
             for member in left_out:
@@ -282,23 +328,28 @@ class _Planner:
         return left_out
 
     def _answers(self, member: Member) -> bool:
-        return is_listening(self._fleet, next(iter(self._surveys)), member.peer_urls)
+        return ask_peer(self._fleet, self._surveys, member.peer_urls).is_listening
 
     def _check_members(self, export: Export) -> None:
         """Refuse members that lack space, or credentials for the final proof."""
         is_rewritten = any(value for name, value in self._request.changes.items() if name != "disable_auth")
         copies = 2 if is_rewritten or export.cut_revision else 1
         needed = os.fstat(self._file.fileno()).st_size + copies * export.database_size + _WAL_SPACE
+        if export.login_error:
+            raise RecoveryError(
+                f"the result could not be checked, because {export.path} {export.login_error}; give --user with the "
+                "role root and the password from the time of this data, or restore with --disable-auth"
+            )
         failures: dict[str, str] = {}
         for host, survey in self._surveys.items():
             setup, status = survey.setup, survey.status
-            has_name = self._fleet.access.user is not None or (setup.tls is not None and setup.tls.cert is not None)
+            has_name = setup.tls is not None and setup.tls.cert is not None and not status.denied
             if survey.free_space is not None and survey.free_space < needed:
                 failures[host] = (
                     f"not enough free space in {setup.data_dir}: the new data needs {format_size(needed)} next to the "
                     f"old data, and {format_size(survey.free_space)} are free; free some space or enlarge the volume"
                 )
-            elif export.auth_enabled and (status.denied or not has_name):
+            elif export.auth_enabled and self._fleet.access.user is None and not has_name:
                 failures[host] = (
                     f"the result could not be checked, because {status.error if status.denied else 'etcd needs a user'}"
                     "; give --user with the role root, or restore with --disable-auth"
@@ -310,27 +361,34 @@ class _Planner:
         if failures:
             raise RecoveryError(describe_failures(failures))
 
-    def _warn(self, export: Export, survivor: str | None) -> None:
-        surveys, warnings = self._surveys, self._warnings
+    def _check_peers(self, targets: Sequence[Target]) -> None:
+        """Refuse members that could not listen, or could not talk to each other."""
+        fleet, surveys = self._fleet, self._surveys
+        chains = fleet.run(surveys, lambda host: host.ask(Chains, "chains", setup=surveys[host.name].setup))
+        peers = [
+            Peer(
+                host=one.host,
+                urls=one.peer_urls,
+                chains=chains[one.host],
+                is_running=surveys[one.host].status.answers,
+                cluster_id=surveys[one.host].status.cluster_id or surveys[one.host].cluster_id,
+            )
+            for one in targets
+        ]
+
+        def check(host: Host) -> str:
+            others = [peer for peer in peers if peer.host != host.name]
+            return ". ".join(host.call("check_peers", setup=surveys[host.name].setup, others=others)[:1])
+
+        if faults := {host: text for host, text in fleet.run(surveys, check).items() if text}:
+            way_on = "" if any("--skip-peer-check" in text for text in faults.values()) else _SKIP_ADVICE
+            raise RecoveryError(f"the new cluster could not start. {describe_failures(faults)}{way_on}")
+
+    def _find_risks(self, export: Export, survivor: str | None) -> list[RecoveryRisk]:
+        """Return the risks, and add the other warnings."""
+        request, surveys, warnings = self._request, self._surveys, self._warnings
         warnings += dict.fromkeys(warning for survey in surveys.values() for warning in survey.setup.warnings)
-        if empty := membership.find_empty_cluster(surveys):
-            warnings.append(
-                f"{', '.join(empty)} serve a cluster that was started without data; {next(iter(empty.values()))} has "
-                "the data from before, and its etcd must stay stopped"
-            )
-        elif any(survey.status.has_quorum for survey in surveys.values()):
-            warnings.append(
-                "the cluster still has a quorum. A recovery replaces all keys, and also loses the writes from now "
-                "until the stop. If only some keys are wrong, use 'dcos-etcdctl put-back'. If only one member is "
-                "broken, 'dcos-etcdctl diagnostic' says how to replace it"
-            )
-        if export.members and membership.is_foreign(export.members, surveys):
-            names = ", ".join(member.name or member.id for member in export.members)
-            warnings.append(f"the data is from other machines ({names}): check that it belongs to this cluster")
-        if survivor is not None:
-            warnings += (
-                f"{host} has up to revision {survey.revision}: it has newer data than {survivor}, or was started "
-                "without data and has another history"
-                for host, survey in surveys.items()
-                if host not in empty and (survey.revision or 0) > max(export.revision, surveys[survivor].revision or 0)
-            )
+        warnings += risks.warn_about_members(surveys)
+        own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
+        data = risks.check_survivor(survivor, surveys, warnings) if survivor else risks.check_source(export, surveys)
+        return [*own, *data]

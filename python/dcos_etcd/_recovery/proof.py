@@ -46,11 +46,18 @@ class Proof:
 
 
 def wait_for_quorum(
-    fleet: Fleet, hosts: Iterable[str], cluster_id: str | None, quorum: int, *, patience: float = math.inf
+    fleet: Fleet,
+    hosts: Iterable[str],
+    cluster_id: str | None,
+    quorum: int,
+    *,
+    patience: float = math.inf,
+    needs_user: bool = True,
 ) -> Readiness:
     """Wait until each host answers a linearizable read in this cluster, or has no chance to.
 
-    After the first answer, the others get `patience` seconds.
+    After the first answer, the others get `patience` seconds. etcd refuses a user only after the majority has confirmed
+    the read, so without `needs_user` a refusal counts as an answer.
     """
     found, waiting = Readiness(), dict.fromkeys(hosts, "")
     deadline, end_of_patience = time.monotonic() + fleet.access.timeout, math.inf
@@ -59,12 +66,13 @@ def wait_for_quorum(
         for host, answer in answers.items():
             status = build_model(Status, answer["status"])
             found.may_have_led |= status.denied or status.leader is not None
-            if status.has_quorum and status.cluster_id == cluster_id:
+            is_anonymous = status.denied and status.cluster_id is None and not needs_user
+            if status.has_quorum and (status.cluster_id == cluster_id or is_anonymous):
                 found.ready.append(host)
-            elif status.denied:
-                failures[host] = f"{status.error}; give --user with the role root"
+            elif status.denied and (needs_user or not status.answers):
+                failures[host] = f"{status.error}; give --user with the role root, and the password that this data has"
             elif answer["has_failed"]:
-                failures[host] = "etcd has failed to start; its log says why"
+                failures[host] = "etcd has failed to start"
             else:
                 waiting[host] = _describe(status, cluster_id)
         found.failures |= failures
@@ -81,12 +89,19 @@ def wait_for_quorum(
             fleet.caller.check()
             time.sleep(_POLL_INTERVAL)
     found.failures |= waiting
+    found.failures = found.failures if found.late else _add_causes(fleet, found.failures)
     return found
+
+
+def _add_causes(fleet: Fleet, failures: dict[str, str]) -> dict[str, str]:
+    causes, _ = fleet.attempt(failures, lambda host: host.is_current and host.call("explain"))
+    added = {host: f"; its log says: {cause}" if cause else "; read its log" for host, cause in causes.items()}
+    return {host: text + added.get(host, "") for host, text in failures.items()}
 
 
 def _describe(status: Status, cluster_id: str | None) -> str:
     if not status.answers:
-        return f"etcd does not answer ({status.error}); its log says why"
+        return f"etcd does not answer ({status.error})"
     if status.cluster_id != cluster_id:
         return f"etcd answers with the cluster id {status.cluster_id} instead of {cluster_id}"
     return "etcd has no quorum"

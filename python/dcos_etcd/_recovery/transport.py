@@ -51,6 +51,11 @@ def check_host(host: str, origin: str) -> str:
     return host
 
 
+def is_refusal(errors: str) -> bool:
+    """Return whether the errors of ssh show that the machine has answered."""
+    return bool(re.search("Permission denied|Host key verification failed|authentication failures", errors))
+
+
 def split_command(flag: str, command: str | Sequence[str] | None) -> tuple[str, ...]:
     """Split a command into words as a shell would, but expand nothing."""
     if command is None:
@@ -88,7 +93,7 @@ class Transport:
         given = {"--ssh": self.ssh, "--remote-command": self.remote_command}
         return [word for flag, words in given.items() if words for word in (flag, shlex.join(words))]
 
-    def advise(self, host: str, status: int | None) -> str:
+    def advise(self, host: str, status: int | None, said: str) -> str:
         """Say what to do about a command that has ended with this status before the agent has answered."""
         login = shlex.join([*(self.ssh or ["ssh"]), host])
         if status == _NOT_FOUND:
@@ -104,6 +109,8 @@ class Transport:
             )
         if status in (None, SSH_FAILED):
             return f'"{login} true" must work without a question (--hosts takes other names, and --ssh another user)'
+        if "must have a tty" in said:
+            return 'add the line "Defaults:USER !requiretty" for the user of ssh to sudoers there, or log in as root'
         return f'the user of "{login}" must be root, or be allowed to run dcos-etcdctl with sudo and no password'
 
 

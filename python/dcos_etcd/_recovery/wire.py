@@ -21,6 +21,12 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 """Changes if a coordinator and an agent of different releases can't work together."""
 
+LEVEL = 2
+"""Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
+
+A new recovery needs agents of this level. An older agent can only finish or undo one.
+"""
+
 CHUNK_SIZE = 4 << 20
 """The maximum size of a line, and of the bytes after it."""
 

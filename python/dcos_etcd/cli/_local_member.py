@@ -10,7 +10,7 @@ from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.cli._output import IS_QUIET, print_stderr
 from dcos_etcd.exceptions import DiscoveryError
-from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup, Tls
 
 _DEFAULT = DEFAULT_ENDPOINTS[0]
 _WAY_ON = "or give --endpoints, --cacert, --cert and --key"
@@ -42,19 +42,40 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
         message = f"{_DEFAULT} does not answer, and {error.message}, {_WAY_ON}"
         if must_find and not error.is_absent:
             raise DiscoveryError(message) from None
-        if not error.is_absent:
-            print_stderr("warning", message)
+        if error.is_absent:
+            return connection | _find_external()
+        print_stderr("warning", message)
         return connection
     if setup.tls is None and setup.client_url.replace("//localhost:", "//127.0.0.1:") == _DEFAULT:
-        return connection
+        # A package that was installed for its etcdctl leaves an unused unit.
+        return connection | (_find_external() if setup.kind == "systemd" else {})
     _check_files(setup)
-    if not IS_QUIET.get():
-        flags = {"endpoints": setup.client_url} | _tls_flags(setup)
-        words = " ".join(f"--{name} {shlex.quote(value)}" for name, value in flags.items())
-        print_stderr("note", f"found etcd in {setup.source}; using {words}")
+    _print_note(setup.source, [setup.client_url], setup.tls)
     if setup.others:
         print_stderr("warning", f"there is also an etcd in {' and in '.join(setup.others)}; for it, give --endpoints")
     return connection | {"endpoints": [setup.client_url], "tls": setup.tls}
+
+
+def _find_external() -> dict[str, Any]:
+    """Return the connection that the API server of this machine has to an etcd on other machines, if there is one."""
+    from dcos_etcd._discovery import machine, pods  # noqa: PLC0415 - slow, and mostly not needed
+
+    try:
+        found = pods.find_external(machine.Machine(Path("/")))
+    except DiscoveryError:
+        return {}
+    if found is None:
+        return {}
+    source, endpoints, tls = found
+    _print_note(source, endpoints, tls)
+    return {"endpoints": endpoints, "tls": tls}
+
+
+def _print_note(source: str, endpoints: list[str], tls: Tls | None) -> None:
+    if not IS_QUIET.get():
+        flags = {"endpoints": ",".join(endpoints)} | _tls_flags(tls)
+        words = " ".join(f"--{name} {shlex.quote(value)}" for name, value in flags.items())
+        print_stderr("note", f"found etcd in {source}; using {words}")
 
 
 def _default_answers(connection: dict[str, Any]) -> bool:
@@ -63,8 +84,8 @@ def _default_answers(connection: dict[str, Any]) -> bool:
     return bool(run_quietly(dict, _core.request_status(access=access))["answers"])
 
 
-def _tls_flags(setup: MemberSetup) -> dict[str, str]:
-    values = {name: getattr(setup.tls, name, None) for name in ("cacert", "cert", "key", "server_name")}
+def _tls_flags(tls: Tls | None) -> dict[str, str]:
+    values = {name: getattr(tls, name, None) for name in ("cacert", "cert", "key", "server_name")}
     return {name.replace("_", "-"): os.fspath(value) for name, value in values.items() if value}
 
 
@@ -78,7 +99,7 @@ def _check_url(setup: MemberSetup) -> None:
 
 def _check_files(setup: MemberSetup) -> None:
     """Check the certificates. The error of the connection would name flags that the user has not given."""
-    paths = [path for name, path in _tls_flags(setup).items() if name != "server-name"]
+    paths = [path for name, path in _tls_flags(setup.tls).items() if name != "server-name"]
     try:
         for path in paths:
             Path(path).open("rb").close()

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import sys
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from functools import partial
@@ -12,14 +13,15 @@ from dcos_etcd._output.formats import dump_json, escape_line
 from dcos_etcd._recovery.progress import open_progress
 from dcos_etcd.cli import _flags
 from dcos_etcd.cli._connection import read_user
-from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_warnings, write_line
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings, write_line
 from dcos_etcd.cli._printed_keys import resolve_prefixes
+from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._restore import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
 from dcos_etcd.models import RecoveryProgress
 
 # Flags of a new recovery. They have the names of the arguments of `plan_recovery`.
-_NEW_FLAGS = ("from_member", "unit", "at", "revision", "identity", "skip_hash_check", *CHANGE_FLAGS)
+_NEW_FLAGS = ("from_member", "unit", "skip_peer_check", "at", "revision", "identity", "skip_hash_check", *CHANGE_FLAGS)
 
 
 def add_recover_args(parser: argparse.ArgumentParser) -> None:
@@ -48,6 +50,7 @@ def add_recover_args(parser: argparse.ArgumentParser) -> None:
     add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
     add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
     add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
+    add("--skip-peer-check", action="store_true", help="do not check that the members can reach each other")
     add_secret = partial(add, default=argparse.SUPPRESS)
     add_secret("--user", metavar="NAME[:PASSWORD]", help="user of etcd with the role root, if it has authentication")
     add_secret("--password", metavar="PASSWORD", help="password of --user; better set ETCDCTL_PASSWORD")
@@ -66,13 +69,17 @@ def run_recover(flags: argparse.Namespace) -> int:
     print_warnings(plan.warnings)
     as_json = flags.write_out == "json"
     if not as_json:
-        print_report(plan._printable())
+        print_report(plan._printable(is_complete=False))
     if not flags.yes:
         if as_json:
             print(dump_json({"plan": plan}))
         elif not flags.quiet:
             print("\nnothing was changed; to carry out this plan, add --yes")
         return DONE
+    # A script whose output goes to a file would wait for an answer to a question that nobody sees.
+    if plan.risks and can_ask(flags) and sys.stderr.isatty() and not confirm("The plan has a risk. Carry it out?"):
+        print("nothing was changed")
+        return FAILED
     print(end="", flush=True)
     with _open_progress(flags, is_listed=True) as progress:
         report = plan.apply(progress=progress)
@@ -101,7 +108,7 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
         if flags.id is not None:
             raise UsageError("--id needs --undo or --resume")
         return recovering.plan_recovery(flags.path, hosts=hosts, without=without, progress=progress, **new, **access)
-    if unused := [name for name, value in new.items() if value and name != "unit"]:
+    if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
     return recovering._plan_rest(

@@ -21,16 +21,18 @@ def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
         return diagnosis
     # While the data is only staged, the old cluster may serve as always.
     healthy = diagnosis.healthy and journal.state in ("staging", "staged")
+    resume = f"Finish what was begun:\n  {_command('--resume', journal)}\nOr go back to the old data:"
+    if healthy and journal.recovery.is_old:
+        resume = "Its data is outdated, so remove it:"
     finding = Finding(
         id="recovery-unfinished",
         severity="warning" if healthy else "critical",
         message=f"the recovery {journal.recovery.id} is unfinished",
         evidence=f"{PATH}: {journal.setup.name} is in the state {journal.state}; the data is from "
-        f"{journal.recovery.source}",
+        f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
         advice="Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
         "'dcos-etcdctl recover' still runs, wait for it. Each command below only prints its plan until you add --yes.\n"
-        f"Finish what was begun:\n  {_command('--resume', journal)}\n"
-        f"Or go back to the old data:\n  {_command('--undo', journal)}\n"
+        f"{resume}\n  {_command('--undo', journal)}\n"
         f"Only if you have restored all members by hand since then, delete {PATH} on each.",
     )
     later = "First end the recovery, and run this diagnosis again."

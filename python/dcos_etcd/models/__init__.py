@@ -33,7 +33,7 @@ from dcos_etcd.models.put_back import (
     PutBackReport,
     UnansweredWrites,
 )
-from dcos_etcd.models.recovery import RecoveryMember, RecoveryProgress, RecoveryReport
+from dcos_etcd.models.recovery import RecoveryMember, RecoveryProgress, RecoveryReport, RecoveryRisk
 from dcos_etcd.models.repository import (
     BackupList,
     DamagedChangeFile,
@@ -48,7 +48,7 @@ from dcos_etcd.models.repository import (
     StoredBackup,
 )
 from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
-from dcos_etcd.models.setup import MemberSetup
+from dcos_etcd.models.setup import MemberSetup, PeerSetup
 from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
 
 __all__ = [
@@ -82,6 +82,7 @@ __all__ = [
     "MemberList",
     "MemberListHeader",
     "MemberSetup",
+    "PeerSetup",
     "Permission",
     "PlannedKeyChange",
     "PrefixStats",
@@ -96,6 +97,7 @@ __all__ = [
     "RecoveryMember",
     "RecoveryProgress",
     "RecoveryReport",
+    "RecoveryRisk",
     "RepositoryAlarm",
     "RepositoryCheck",
     "RestorableRange",

@@ -21,6 +21,8 @@ class RecoveryMember:
         revision: The member's revision, or `None` if it is unknown. If etcd does not answer, it is an upper limit.
         kept: The directory with the data that was replaced: the old data after a recovery, and the recovered data after
             an undo. `None` if there is none.
+        dependents: The running units or static pods that stop with etcd.
+        stopped_dependents: Those that are down, although they are enabled, or ran before the recovery.
     """
 
     host: str
@@ -29,6 +31,23 @@ class RecoveryMember:
     state: Literal["serving", "no quorum", "no answer", "stopped", "no data"]
     revision: int | None
     kept: Path | None = None
+    dependents: tuple[str, ...] = ()
+    stopped_dependents: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecoveryRisk:
+    """A choice in the plan of a recovery that is dangerous, but can be intended.
+
+    Attributes:
+        code: `other-cluster`: the data is from a cluster that these members have never been. `own-member-left-out`: the
+            default hosts lack the member of this machine. `survivor-behind`: another member has newer data than the
+            survivor. `emptied-cluster`: the cluster had lost its data before this backup.
+        message: The evidence, and the other choice.
+    """
+
+    code: Literal["other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster"]
+    message: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -65,6 +84,9 @@ class RecoveryReport(ReportDisplay):
         proof: What was checked, as text.
         members: The members.
         warnings: The warnings.
+        lost_revisions: An upper limit for the revisions that only the replaced data has, counted after etcd was
+            stopped. `None` if that data can't be read, or has another history.
+        replaced: The members and the cluster whose other history was replaced, as text, or `None`.
     """
 
     id: str
@@ -78,3 +100,5 @@ class RecoveryReport(ReportDisplay):
     proof: str
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
+    lost_revisions: int | None = None
+    replaced: str | None = None

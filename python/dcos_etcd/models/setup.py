@@ -1,12 +1,33 @@
 """How etcd is set up on a machine."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
 from dcos_etcd.models.arguments import Tls
 
 Kind = Literal["dcos", "kubeadm", "systemd", "k3s", "rke2", "rke1", "k0s", "microk8s", "openshift", "talos", "kops"]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PeerSetup:
+    """How a member listens, and connects to the other members.
+
+    Attributes:
+        listen_urls: The URLs on which it listens, for members and for clients. Empty if it has its own network.
+        initial_urls: The peer URLs in its `initial-cluster`.
+        cert: The certificate that it shows at its peer URLs, or `None`.
+        tls: The certificates with which it connects. `None` if it checks no certificate, or if they are unknown.
+        checks_clients: True if it asks the other members for a certificate.
+        compares_hashes: True if it asks the other members for their hashes before it serves.
+    """
+
+    listen_urls: tuple[str, ...]
+    initial_urls: tuple[str, ...] = ()
+    cert: str | None = None
+    tls: Tls | None = None
+    checks_clients: bool = False
+    compares_hashes: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -27,6 +48,7 @@ class MemberSetup:
         obstacles: The reasons why `recover` refuses this machine, each with a way on. A backup is possible anyway.
         warnings: What an operator should know before a recovery.
         others: The sources of other members on this machine, which were not chosen.
+        peer: The settings for the connections between the members, or `None` if they are unknown.
     """
 
     kind: Kind
@@ -42,3 +64,4 @@ class MemberSetup:
     obstacles: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
+    peer: PeerSetup | None = field(default=None, compare=False, repr=False)

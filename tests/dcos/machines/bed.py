@@ -219,7 +219,8 @@ class Master(EtcdMachine):
     # The unit
 
     def has_exited(self) -> bool:
-        return [event.action for event in self.read_events()[-2:]] == ["start", "exit"]
+        shown = self.systemctl("show", "--property=SubState,ExecMainCode", UNIT).split()
+        return "SubState=auto-restart" in shown and "ExecMainCode=0" not in shown
 
     def start(self, *, wait: bool = False) -> None:
         """Start the unit, and with `wait` also wait until etcd is ready."""
@@ -232,7 +233,7 @@ class Master(EtcdMachine):
 
     def kill(self) -> None:
         """Kill etcd with SIGKILL. It is not started again."""
-        self.systemctl("crash", UNIT)
+        self.crash(UNIT)
 
     def lose_data(self) -> None:
         """Delete the data directory, to simulate a disaster."""

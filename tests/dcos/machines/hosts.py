@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import grp
+import json
 import os
 import pwd
+import secrets
 import shutil
+import subprocess
 import sys
+import sysconfig
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,10 +18,9 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 import dcos_etcd
 from dcos.machines import ssh
-from dcos.machines.namespaces import Machine, Switch, skip_test_without_namespaces
+from dcos.machines.namespaces import IMAGES, SUITE, Machine, Switch, skip_test_without_machines
 from dcos_etcd.testing import NotReadyError
 from support.etcd_flags import GO_VARIABLES
-from support.etcd_machine import systemctl
 from support.paths import ROOT, TESTS
 from support.waiting import TIMEOUT, wait_until
 
@@ -53,18 +56,14 @@ TEMPORARY = "/var/tmp"  # noqa: S108 - each machine has its own
 
 STAND_INS = TESTS / "support" / "etcd_machine"
 
-PRIVATE_PATHS = (
-    *(f"/etc/{name}" for name in ("group", "hosts", "nsswitch.conf", "passwd", "resolv.conf")),
-    *(f"/etc/{name}" for name in ("default", "etcd", "kubernetes", "ssh", "sudo.conf", "sudoers", "systemd")),
-    *(f"/run/{name}" for name in ("dcos", "sshd", "sshd.pid", "sudo", "systemd")),
-    *(f"/var/lib/{name}" for name in ("dcos", "dcos-etcd", "etcd", "rancher", "sudo")),
-    "/opt/mesosphere",
-    "/root/.ssh",
-    BUNDLE,
-    LINK,
-    OPERATOR_HOME,
-)
-"""Paths that each machine has its own copy of, even if the host has them too."""
+JOB_MESSAGES = {
+    "7d4958e842da4a758f6c1cdc7b36dcc5": "start",
+    "39f53479d3a045ac8e11786248231fbf": "start",
+    "de5b426a63be47a7b6ac3eaac82e2f6f": "stop",
+    "7ad2d189f7e94e70a38c781354912448": "exit",
+    "d9b373ed55a64feb8242e02dbe79a49c": "exit",
+}
+"""The action for the id of each message of systemd about a unit. A start has one or two messages."""
 
 
 class Event(NamedTuple):
@@ -76,7 +75,7 @@ class Event(NamedTuple):
 
 
 class Host:
-    """A simulated machine with our bundle, a stand-in for systemd, and an operator who may use sudo.
+    """A simulated machine with Debian and its systemd, our bundle, and an operator who may use sudo.
 
     Args:
         group: The network of the machine.
@@ -90,9 +89,15 @@ class Host:
         self.ip = ip
         self.name = name
         self.has_sshd = False
-        for directory in ("/root", "/run/sshd", "/usr/local/bin", "/var/log", TEMPORARY, OPERATOR_HOME):
+        self.directory.mkdir(parents=True)
+        parts = [IMAGES / group.suite / part for part in ("bin", "etc", "lib", "lib64", "sbin", "tmp", "var")]
+        subprocess.run(["cp", "-a", *filter(os.path.lexists, parts), self.directory], check=True)
+        for directory in ("/root", "/run/sshd", "/usr/local/bin", OPERATOR_HOME):
             self.host_path(directory).mkdir(parents=True)
-        self.host_path(TEMPORARY).chmod(0o1777)
+        shutil.rmtree(self.host_path("/var/lib/etcd"))
+        self.write("/etc/machine-id", f"{secrets.token_hex(16)}\n")
+        self.write("/etc/hostname", f"{name}\n")
+        self.write("/etc/systemd/system/service.d/crash.conf", "[Service]\nRestartPreventExitStatus=SIGHUP\n")
         os.chown(self.host_path(OPERATOR_HOME), OPERATOR_ID, OPERATOR_ID)
         self.write("/etc/resolv.conf", "")
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{ip} {name}\n")
@@ -100,29 +105,25 @@ class Host:
         self.install(ROOT / "tools" / "launcher.sh", f"{BUNDLE}/bin/dcos-etcdctl")
         # The source code belongs to the host, so Python must not write compiled files.
         self.write(f"{BUNDLE}/python/bin/python3", f'#!/bin/sh\nexec {sys.executable} -B "$@"\n', 0o755)
-        self.install(STAND_INS / "systemctl", "/usr/bin/systemctl")
         for program in STAND_INS.glob("*.py"):
             self.install(program, f"/usr/lib/stand-ins/{program.name}")
         self.host_path("/usr/lib/stand-ins/python").symlink_to(Path(sys.executable).resolve())
 
     def boot(self, programs: Mapping[str, Path], path: str = PATH) -> None:
         """Start the machine for the first time, with programs of the host at other paths."""
-        for target in programs:
-            self.write(target, "")
         package = Path(dcos_etcd.__file__).parent.parent
-        # Of the home directory, the machine gets only what it runs. The operator can then run it too.
-        needed = [package, self.directory, ROOT, Path(sys.prefix), Path(sys.base_prefix), *programs.values()]
-        needed += [one.resolve() for one in (*needed, Path(sys.executable))]
-        unused = [entry for entry in Path("/root").iterdir() if not any(one.is_relative_to(entry) for one in needed)]
-        self._own = [*PRIVATE_PATHS, *map(str, unused)]
-        self._binds = {**programs, **{own: self.host_path(own) for own in ("/var/log", TEMPORARY)}}
+        needed = [ROOT, package, Path(sys.prefix), Path(sys.base_prefix), Path(sysconfig.get_path("stdlib"))]
+        needed += [Path(sys.executable).resolve(), *Path(sys.base_prefix, "lib").glob("libpython3*")]
+        paths = {path for one in needed for path in (one, one.resolve())} - {Path("/usr"), Path("/usr/local")}
+        self._binds = {str(path): path for path in paths if paths.isdisjoint(path.parents)} | dict(programs)
         python = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": str(package)}
         self._environment = {"LANG": "C.UTF-8", "HOME": "/root", "PATH": path, **python, **GO_VARIABLES}
         self._start([])
 
     def power_on(self) -> None:
         """Start the machine again with its files. It starts all its units."""
-        self._start([unit.name for unit in self.host_path("/etc/systemd/system").glob("*.service")])
+        units = self.host_path("/etc/systemd/system").glob("*.service")
+        self._start([unit.name for unit in units if not unit.is_symlink() and "@." not in unit.name])
 
     def power_off(self) -> None:
         """Remove the machine from the network, and kill its processes."""
@@ -130,14 +131,15 @@ class Host:
         self.machine.end()
 
     def _start(self, units: list[str]) -> None:
-        shutil.rmtree(self.host_path("/run/systemd"), ignore_errors=True)
-        self.host_path("/run/systemd/system").mkdir(parents=True)
-        layers = [layer for layer in (self.host_path("/usr"), ssh.UNPACKED) if layer.exists()]
-        self.machine = Machine(self.name, self.directory, self._own, self._binds, self._environment, layers)
+        for name in ("credentials", "dbus", "log", "systemd"):
+            shutil.rmtree(self.host_path(f"/run/{name}"), ignore_errors=True)
+        self.machine = Machine(self.name, self.directory, IMAGES / self.group.suite, self._binds, self._environment)
         self.group.switch.connect(self.machine, self.ip)
-        self.spawn_stand_in("systemd", *units)
+        wait_until(self.host_path("/run/systemd/private").exists)
+        wait_until(lambda: self.machine.run("systemctl", "start", "basic.target").returncode == 0)
         self.start_daemons()
-        wait_until(self.host_path(systemctl.SOCKET).exists)
+        if units:
+            self.systemctl("start", "--no-block", *units)
         if self.has_sshd:
             self.start_sshd()
 
@@ -150,14 +152,29 @@ class Host:
 
     def systemctl(self, *words: str) -> str:
         """Run a command of systemctl, which must succeed, and return its output."""
-        status, output, errors = systemctl.call(list(words), str(self.machine.path(systemctl.SOCKET)))
-        assert status == 0, errors
-        return output
+        return self.machine.run_checked("systemctl", *words)
+
+    def crash(self, unit: str) -> None:
+        """Kill a service, which then stays stopped. etcd does not catch this signal."""
+        self.machine.run("systemctl", "kill", "--signal=HUP", unit)
+        self.systemctl("stop", unit)
+
+    def read_journal(self, *words: str) -> str:
+        return self.machine.run_checked("sh", "-c", 'journalctl --sync; exec journalctl --all "$@"', "sh", *words)
 
     def read_events(self) -> list[Event]:
+        """Return the events of the services since the boot, and those of the static pods."""
         file = self.host_path("/var/log/events")
         lines = file.read_text().splitlines() if file.exists() else []
-        return [Event(int(moment), action, service) for moment, action, service in map(str.split, lines)]
+        events = [Event(int(moment), action, service) for moment, action, service in map(str.split, lines)]
+        last: dict[str, str] = {}
+        for entry in map(json.loads, self.read_journal("--output=json", "_PID=1").splitlines()):
+            unit, action = entry.get("UNIT", ""), JOB_MESSAGES.get(entry.get("MESSAGE_ID"))
+            is_own = unit.endswith(".service") and not unit.startswith(("dbus", "systemd-"))
+            if is_own and action not in (None, last.get(unit)) and entry.get("JOB_RESULT") in (None, "done"):
+                last[unit] = action
+                events.append(Event(1000 * int(entry["_SOURCE_REALTIME_TIMESTAMP"]), action, unit.rpartition(".")[0]))
+        return events
 
     def write_ssh_files(self, hosts: Sequence[Host], user_key: ssh.KeyPair, host_key: ssh.KeyPair) -> None:
         """Let root and the operator log in to these hosts as the operator, by name and by address."""
@@ -184,7 +201,7 @@ class Host:
         wait_until(pid_file.exists)  # sshd writes it when it listens
 
     def host_path(self, path: str) -> Path:
-        """Return the path on the host for a file that the machine does not share with the host."""
+        """Return the path on the host for a file of the machine. Most of `/usr` can be changed only before the boot."""
         return Path(f"{self.directory}{path}")
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
@@ -207,11 +224,12 @@ class Host:
             (ssh.OPERATOR, OPERATOR_ID, OPERATOR_HOME, "/bin/sh"),
             (etcd_user, OWNER, "/", "/bin/false"),
             ("sshd", SSHD_ID, "/run/sshd", "/bin/false"),
+            ("messagebus", 101, "/", "/bin/false"),
             ("nobody", 65534, "/", "/bin/false"),
         ]
         self.write("/etc/passwd", "".join(f"{name}:*:{n}:{n}::{home}:{shell}\n" for name, n, home, shell in users))
         self.write("/etc/group", "".join(f"{name}:*:{number}:\n" for name, number, *_ in users))
-        self.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nshadow: files\nhosts: files\n")
+        self.write("/etc/nsswitch.conf", "passwd: files systemd\ngroup: files systemd\nshadow: files\nhosts: files\n")
 
 
 def as_operator(*words: str | Path) -> list[str | Path]:
@@ -229,10 +247,8 @@ class EtcdMachine(Host):
     metrics_url: str
     tls_context: ssl.SSLContext | None = None
 
-    @property
-    def log(self) -> str:
-        """The path of etcd's log on the machine."""
-        return f"/var/log/{self.unit}.log"
+    def read_log(self) -> str:
+        return self.read_journal("--output=cat", f"--unit={self.unit}")
 
     def mount_data_dir(self, size: str) -> None:
         """Move the data of the stopped etcd to a file system with a size such as `300m`. It is lost at `power_off`."""
@@ -270,7 +286,7 @@ class EtcdMachine(Host):
         deadline = time.monotonic() + TIMEOUT
         while not self.has_leader():
             if self.has_exited() or time.monotonic() > deadline:
-                lines = self.host_path(self.log).read_text(errors="replace").splitlines()
+                lines = self.read_log().splitlines()
                 raise NotReadyError("\n".join([f"{self.name} exited or has no leader", *lines[-30:]]))
             time.sleep(0.02)
 
@@ -279,17 +295,18 @@ M = TypeVar("M", bound=EtcdMachine)
 
 
 class MachineGroup(Generic[M]):
-    """Machines in one network. As a context manager, it stops them at the end. Skips the test without namespaces.
+    """Machines in one network. As a context manager, it stops them at the end. Skips the test without root.
 
     Args:
         directory: The directory for all files of the machines.
         count: The number of machines.
         make_machine: Creates the machine with a number from 1 to `count`.
+        suite: The release of Debian.
     """
 
-    def __init__(self, directory: Path, count: int, make_machine: Callable[[int], M]) -> None:
-        skip_test_without_namespaces()
-        self.directory = directory
+    def __init__(self, directory: Path, count: int, make_machine: Callable[[int], M], suite: str = SUITE) -> None:
+        skip_test_without_machines(suite)
+        self.directory, self.suite = directory, suite
         self.switch = Switch(directory / "switch")
         self.workstation: Host | None = None
         with ThreadPoolExecutor(count) as pool:
@@ -315,8 +332,7 @@ class MachineGroup(Generic[M]):
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def enable_ssh(self) -> Host:
-        """Start sshd on all machines, and return a new workstation without etcd. Skips the test without sshd."""
-        ssh.skip_test_without_ssh()
+        """Start sshd on all machines, and return a new workstation without etcd."""
         workstation = Host(self, f"{self.machines[0].ip.rpartition('.')[0]}.100", "workstation")
         workstation.write_users("etcd")
         workstation.link_command()

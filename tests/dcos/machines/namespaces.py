@@ -11,6 +11,7 @@ import errno
 import functools
 import json
 import os
+import platform
 import shutil
 import signal
 import ssl
@@ -18,9 +19,9 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -31,10 +32,16 @@ import pytest
 from dcos.machines.machine import CLONE_NEWNET
 from dcos_etcd._servers.binaries import clean_environ
 from dcos_etcd._servers.processes import spawn_process
+from support.etcd_flags import GO_VARIABLES
 from support.gateway import open_connection
 
-TOOLS = {"ip": "iproute2", "nsenter": "util-linux", "setpriv": "util-linux", "setsid": "util-linux"}
-"""The programs that the test bed needs, with their packages."""
+IMAGES = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dcos-etcd" / "machines"
+"""The Debian systems that `tools/machine_images.sh` builds."""
+
+SUITES = ("bookworm", "trixie")
+
+SUITE = "bookworm" if platform.libc_ver()[1].split(".") <= ["2", "36"] else "trixie"
+"""The default system. The machines run the Python of the host, so their C library must not be older."""
 
 START_TIMEOUT = 60.0
 """Seconds to wait until the mounts of a machine are ready."""
@@ -42,36 +49,30 @@ START_TIMEOUT = 60.0
 POLL_INTERVAL = 0.01
 """Seconds between two checks while waiting."""
 
-SHADOWS = ("/etc", "/opt", "/root", "/run", "/usr/local/bin", "/var/lib")
-"""The directories in which a machine can have its own files next to those of the host."""
-
 PROGRAM = Path(__file__).with_name("machine.py")
 
 
-def skip_test_without_namespaces() -> None:
+def skip_test_without_machines(suite: str = SUITE) -> None:
     if reason := find_obstacle():
-        pytest.skip(f"can't simulate machines: {reason}")
+        pytest.skip(f"the test machines need {reason}")
+    if SUITES.index(suite) < SUITES.index(SUITE):
+        pytest.skip(f"the Python of this computer does not run on Debian {suite}")
 
 
 @functools.cache
 def find_obstacle() -> str | None:
-    """Try to create a switch and a machine, and to connect them. Return the reason if that fails, or `None`."""
-    if sys.platform != "linux":
-        return "namespaces need Linux"
-    if os.geteuid() != 0:
-        return "making namespaces needs root"
-    for tool, package in TOOLS.items():
-        if shutil.which(tool) is None:
-            return f"the program {tool} is missing (package {package})"
+    """Try to create a switch. Return what is missing, or `None`."""
+    if sys.platform != "linux" or os.geteuid() != 0:
+        return "root on Linux: run 'sudo make py-test'"
+    if not all((IMAGES / suite).is_dir() for suite in SUITES):
+        return "their Debian systems: run 'make machines' on Debian"
+    if shutil.which("nsenter") is None:
+        return "nsenter: install util-linux"
     try:
-        with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-            switch = Switch(Path(directory, "switch"))
-            stack.callback(switch.machine.end)
-            machine = Machine("trial", Path(directory, "trial"), layers=[Path(directory, "switch")])
-            stack.callback(machine.end)
-            switch.connect(machine, "172.16.0.11")
+        with tempfile.TemporaryDirectory() as directory:
+            Switch(Path(directory)).machine.end()
     except (OSError, RuntimeError) as error:
-        return f"namespaces cannot be made here: {error}"
+        return f"namespaces and cgroups version 2, which a container may forbid: {error}"
     return None
 
 
@@ -85,19 +86,17 @@ class Machine:
 
     Args:
         name: The host name.
-        directory: The directory for the files of the machine: `<directory>/opt` is mounted at `/opt`, and so on.
-        own: Paths in `SHADOWS` that are not shared with the host.
+        directory: The root directory of the machine.
+        image: The system that the machine boots. Without one, it is only a network, and has the files of the host.
         binds: Files of the host by the path in the machine at which they are mounted.
         environment: Environment variables for all commands.
-        layers: Directories whose files are added to `/usr`, which is then read-only.
     """
 
     name: str
     directory: Path
-    own: Sequence[str] = ()
+    image: Path | None = None
     binds: Mapping[str, Path] = field(default_factory=dict)
     environment: Mapping[str, str] = field(default_factory=dict)
-    layers: Sequence[Path] = ()
 
     def __post_init__(self) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -106,13 +105,9 @@ class Machine:
         ready.unlink(missing_ok=True)
         plan = {
             "name": self.name,
-            "layers": [str(layer) for layer in self.layers],
-            "shadows": {
-                host: f"{self.directory}{host}"
-                for host in SHADOWS
-                if any(path.startswith(f"{host}/") for path in self.own)
-            },
-            "own": list(self.own),
+            "root": self.image and str(self.directory),
+            "image": str(self.image),
+            "variables": GO_VARIABLES,
             "binds": [(str(source), target) for target, source in self.binds.items()],
             "ready": str(ready),
         }
@@ -251,7 +246,7 @@ class Switch:
 
 def _ip(machine: Machine, *commands: str) -> None:
     done = subprocess.run(
-        ["nsenter", f"--target={machine.pid}", "--net", "--", "ip", "-batch", "-"],
+        ["nsenter", f"--target={machine.pid}", "--net", f"--root={IMAGES / SUITE}", "/bin/ip", "-batch", "-"],
         check=False,
         input="\n".join(commands),
         capture_output=True,

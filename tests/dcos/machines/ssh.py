@@ -2,19 +2,13 @@
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
 from typing import NamedTuple
 
-import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 OPERATOR = "admin"
 """An ordinary user who logs in with a key and may use sudo."""
-
-UNPACKED = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dcos-etcd" / "sshd" / "usr"
-"""The files that `tools/unpack_sshd.sh` provides. The machines have them in `/usr`."""
 
 SERVER_CONFIG = """\
 HostKey /etc/ssh/host_key
@@ -51,9 +45,3 @@ def generate_key() -> KeyPair:
     key = Ed25519PrivateKey.generate()
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
     return KeyPair(private.decode(), key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode())
-
-
-def skip_test_without_ssh() -> None:
-    for program in ("bin/ssh", "sbin/sshd", "bin/sudo"):
-        if not any((usr / program).exists() for usr in (UNPACKED, Path("/usr"))):
-            pytest.skip(f"/usr/{program} is missing; tools/unpack_sshd.sh provides it")

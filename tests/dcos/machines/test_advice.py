@@ -279,6 +279,7 @@ SAME_AS_ON_OTHER_CLUSTERS = {
     "no-leader",
     "quorum-unknown",
     "raft-index-lagging",
+    "requests-time-out",
     "serializable-read-failed",
     "slow-read",
     "version-loses-data",

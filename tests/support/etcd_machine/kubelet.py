@@ -3,34 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import time
 from pathlib import Path
 
-from service import Program, Service
+from service import Service
 
 MANIFESTS = Path("/etc/kubernetes/manifests")
 
 
-class Pod(Service):
-    manifest: str | None = None
-
-    def load(self) -> Program:
-        return self.program
-
-    def apply(self, manifest: str | None) -> None:
-        """Stop the pod if its manifest has changed, and start the new one."""
-        if manifest == self.manifest:
-            return
-        self.manifest = manifest
-        self.stop(block=False)
-        if manifest is not None:
-            for path in re.findall(r"path: (.*)\n +type: DirectoryOrCreate", manifest):
-                Path(path).mkdir(parents=True, exist_ok=True)
-            [command] = re.findall(r"- command:\n((?:    - .*\n)+)", manifest)
-            self.program = Program(re.findall(r"^    - (.*)", command, re.MULTILINE), dict(os.environ))
-            self.start(block=False)
+def prepare(manifest: str | None) -> list[str]:
+    """Create the volumes of a pod, and return its command."""
+    if manifest is None:
+        return []
+    for path in re.findall(r"path: (.*)\n +type: DirectoryOrCreate", manifest):
+        Path(path).mkdir(parents=True, exist_ok=True)
+    [command] = re.findall(r"- command:\n((?:    - .*\n)+)", manifest)
+    return re.findall(r"^    - (.*)", command, re.MULTILINE)
 
 
 def read_manifests() -> dict[str, str]:
@@ -45,12 +34,12 @@ def read_manifests() -> dict[str, str]:
 
 
 def main() -> None:
-    pods: dict[str, Pod] = {}
+    pods: dict[str, Service] = {}
     while True:
         manifests = read_manifests()
-        pods |= {name: Pod(name) for name in manifests.keys() - pods.keys()}
+        pods |= {name: Service(name) for name in manifests.keys() - pods.keys()}
         for name, pod in pods.items():
-            pod.apply(manifests.get(name))
+            pod.poll(manifests.get(name), prepare(manifests.get(name)))
         time.sleep(0.1)
 
 

@@ -1,0 +1,15 @@
+"""Asks the user for a confirmation."""
+
+import argparse
+import sys
+
+
+def can_ask(flags: argparse.Namespace) -> bool:
+    return sys.stdin is not None and sys.stdin.isatty() and flags.write_out != "json"
+
+
+def confirm(question: str) -> bool:
+    # The question is written to stderr, so that the user sees it even if stdout is redirected to a file.
+    print(end="", flush=True)
+    print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")

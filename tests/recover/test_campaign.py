@@ -1,0 +1,24 @@
+"""Runs rounds of `campaign.py`. `make campaign` runs many, and shows what they did."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from recover.campaign import Round
+from recover.sites import Site
+from support.etcd_releases import LINES
+
+ROUNDS = int(os.environ.get("DCOS_ETCD_TEST_ROUNDS", "2"))
+
+
+@pytest.mark.parametrize(
+    ("seed", "site_name"), [(seed, f"systemd-{LINES[seed % len(LINES)]}") for seed in range(ROUNDS)]
+)
+def test_two_faults_leave_one_cluster_a_named_loss_and_a_way_out(own_site: Site, seed: int) -> None:
+    played = Round(own_site, seed)
+    try:
+        played.run()
+    finally:
+        print("\n".join(played.log), f"outcome: {dict(played.outcome)}", sep="\n")  # noqa: T201
