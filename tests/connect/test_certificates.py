@@ -204,7 +204,10 @@ CONSTRAINTS = {
         for uri in ("https://u:p@a.example:8/%20?%#b", "https://[::1]:8", "urn:%", "a b/c:d", "//a", "file:///a")
     },
     **{
-        f"URI {uri!r}": lambda uri=uri: named(CA, x509.UniformResourceIdentifier(uri), refusal="2.5.29.17 is invalid")
+        # etcd would not load such a certificate as its own.
+        f"URI {uri!r}": lambda uri=uri: three(
+            middle=[x509.SubjectAlternativeName([x509.UniformResourceIdentifier(uri)])], refusal="2.5.29.17 is invalid"
+        )
         for uri in (":a", "1a:b", "a://b:c", "a://b/%z", "a://b#%", "a://b{", "a://u{@b", "a://[::1", "a:\t", "a://%41")
     },
     **{
