@@ -184,7 +184,7 @@ test-kubernetes: $(MODULE) etcd-binaries target/kubernetes ## Run the tests that
 	$(BIN)/python -m pytest $(ARGS) tests/kubernetes/check_*.py
 
 stored-cluster: $(MODULE) etcd-binaries target/kubernetes ## Write the Kubernetes data in tests/kubernetes/stored again
-	PYTHONPATH=tests $(BIN)/python -m support.control_plane.store
+	PYTHONPATH=tests $(BIN)/python -m support.kubernetes.control_plane.store
 
 target/kubernetes:
 	rm -rf $@.new

@@ -17,7 +17,7 @@ from dcos_etcd.testing import EtcdBinaries, make_snapshot
 from fill import ETCD_RELEASE, key_name, run_server, stopped_server
 from report import Run, Step, combine_steps, format_comparisons, format_mib, format_steps
 from runner import OURS, Benchmark, MeasurementError, create_parser, open_benchmark
-from support.gateway import connect
+from support.etcd.gateway import connect
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

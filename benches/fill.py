@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.gateway import connect, put_op
+from support.etcd.gateway import connect, put_op
 
 if TYPE_CHECKING:
     from collections.abc import Generator

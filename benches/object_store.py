@@ -17,8 +17,8 @@ from bench import measure_restore
 from fill import key_name, run_server
 from report import MIB, format_comparisons, format_steps
 from runner import OURS, Benchmark, create_parser, open_benchmark
-from support.age import KEYS
-from support.object_stores import run_minio
+from support.stores.age import KEYS
+from support.stores.object_stores import run_minio
 
 BACKUPS_IN_LARGE_REPOSITORY = 10_000
 

@@ -24,20 +24,20 @@ import pytest
 
 from bench import PACK
 from dcos.machines import old_tool
-from dcos.machines.bed import BACKUPS, DATA_DIR, DcosTestBed, Master
-from dcos.machines.hosts import BUNDLE, TEMPORARY
 from fill import key_name
 from report import Run, format_comparisons, format_mib, format_table
 from runner import HERE, Benchmark, MeasurementError, create_parser, open_benchmark, print_progress
-from support.etcd_machines import ManagedMachine, ManagedMachines
-from support.gateway import Gateway, GatewayError, put_op
+from support.etcd.gateway import Gateway, GatewayError, put_op
+from support.machines.bed import BACKUPS, DATA_DIR, DcosTestBed, Master
+from support.machines.etcd_machines import ManagedMachine, ManagedMachines
+from support.machines.hosts import BUNDLE, TEMPORARY
 from support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
     from pathlib import Path
 
-    from dcos.machines.hosts import Host
+    from support.machines.hosts import Host
 
 KEYS = 565_000
 """Number of keys that gives a database of 1.3 GiB."""

@@ -28,10 +28,10 @@ from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests"))
 
-from support.gardener import compress_lzw
-from support.gateway import connect, delete_op, put_op
-from support.other_tools import pack_tar, pack_zip
-from support.stored_cluster import DIRECTORY, StoredCluster
+from support.etcd.gateway import connect, delete_op, put_op
+from support.kubernetes.stored_cluster import DIRECTORY, StoredCluster
+from support.stores.gardener import compress_lzw
+from support.stores.other_tools import pack_tar, pack_zip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,18 +16,18 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, EtcdBinaries
-from support.cloud_settings import isolate
-from support.etcd_flags import GO_VARIABLES
-from support.etcd_releases import SUFFIXES, find_etcd
-from support.faulty_servers import SilentServer
-from support.sample_cluster import SampleSnapshot, make_sample_snapshot
+from support.etcd.flags import GO_VARIABLES
+from support.etcd.releases import SUFFIXES, find_etcd
+from support.etcd.sample_cluster import SampleSnapshot, make_sample_snapshot
+from support.faults.faulty_servers import SilentServer
 from support.shared_files import SharedFiles
+from support.stores.cloud_settings import isolate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from support.object_stores import ObjectStore
+    from support.stores.object_stores import ObjectStore
     from support.workers import WorkerScheduling
 
 
@@ -84,8 +84,8 @@ def member() -> Iterator[Cluster]:
 def object_store_server(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ObjectStore]:
-    """moto, or the server that a parameter names, such as `minio` for `support.object_stores.run_minio`."""
-    from support import object_stores  # noqa: PLC0415 - it needs boto3, which most tests don't
+    """moto, or the server that a parameter names, such as `minio` for `support.stores.object_stores.run_minio`."""
+    from support.stores import object_stores  # noqa: PLC0415 - it needs boto3, which most tests don't
 
     name = getattr(request, "param", "moto")
     with getattr(object_stores, f"run_{name}")(tmp_path_factory.mktemp(name)) as server:

@@ -73,7 +73,7 @@ def _import_submodule(name: str) -> ModuleType:
 
 def __getattr__(name: str) -> object:
     if name == "__all__":
-        return _import_submodule("_compat").extend_star_import(__name__, __dir__(), _sys._getframe(1))
+        return _import_submodule("_base.compat").extend_star_import(__name__, __dir__(), _sys._getframe(1))
     if name == "aio":
         return _import_submodule(name)
     module = _MODULE_OF_NAME.get(name)
@@ -81,7 +81,7 @@ def __getattr__(name: str) -> object:
     if module is None and name[:1].isupper():
         module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
         if module is None:
-            return _import_submodule("_compat").get_old_class(__name__, name, _sys._getframe(1))
+            return _import_submodule("_base.compat").get_old_class(__name__, name, _sys._getframe(1))
     if module is None:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = globals()[name] = getattr(_import_submodule(module), name)

@@ -32,8 +32,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
 from dcos_etcd import api, change_log, comparing, drilling, putting_back, recovering, repository
 from dcos_etcd._calls.bridge import Bridge
 from dcos_etcd._calls.tasks import run_task, task_factory
-from dcos_etcd._drill.runner import Drill
-from dcos_etcd._recovery.job import make_async as _make_async_job
+from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd._commands.recover.job import make_async as _make_async_job
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
     from dcos_etcd._calls.tasks import StartableTask
-    from dcos_etcd._recovery.progress import ProgressArgument as RecoveryProgressArgument
+    from dcos_etcd._commands.recover.progress import ProgressArgument as RecoveryProgressArgument
     from dcos_etcd.models import DrillResult, PutBackReport, RecoveryReport
 
     P = ParamSpec("P")

@@ -38,7 +38,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd import _compat, _core
+from dcos_etcd import _core
+from dcos_etcd._base import compat as _compat
+from dcos_etcd._base.paths import clean_local_path, resolve_path
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
@@ -55,7 +57,6 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, model_task
-from dcos_etcd._paths import clean_local_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport, Diagnosis, MemberList, RestoreReport, SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model

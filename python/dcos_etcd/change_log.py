@@ -13,12 +13,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import format_identities
+from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import check_integer, core_path, encode_prefixes, list_identities, read_identities
 from dcos_etcd._calls.moments import check_revisions, choose_time
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
-from dcos_etcd._change_log.groups import Request, build_groups, to_time
-from dcos_etcd._output.commands import format_identities
-from dcos_etcd._paths import expand_path
+from dcos_etcd._commands.log.groups import Request, build_groups, to_time
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ChangeCounts, ChangeLog, LoggedChange
 from dcos_etcd.models.change_log import list_deletions

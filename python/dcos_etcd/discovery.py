@@ -7,9 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd._discovery import managers, pods, process, systemd
-from dcos_etcd._discovery.machine import Machine
-from dcos_etcd._paths import expand_path
+from dcos_etcd._base.paths import expand_path
+from dcos_etcd._machine.discovery import managers, pods, process, systemd
+from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd.dcos import is_master
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
 

@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 from functools import singledispatch
 
 from dcos_etcd import models
-from dcos_etcd._output.formats import (
+from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,
     format_age,
@@ -13,7 +13,7 @@ from dcos_etcd._output.formats import (
     format_size,
     to_json_value,
 )
-from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd.models.comparison import State
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")

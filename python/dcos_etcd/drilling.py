@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
 from dcos_etcd._calls.tasks import model_task
-from dcos_etcd._drill.choice import NOT_STORED, choose
-from dcos_etcd._drill.damage import mark_damaged, shows_damage  # noqa: F401
-from dcos_etcd._drill.leftovers import delete_leftovers  # noqa: F401
-from dcos_etcd._drill.runner import Drill, run_blocking
+from dcos_etcd._commands.drill.choice import NOT_STORED, choose
+from dcos_etcd._commands.drill.damage import mark_damaged, shows_damage  # noqa: F401
+from dcos_etcd._commands.drill.leftovers import delete_leftovers  # noqa: F401
+from dcos_etcd._commands.drill.runner import Drill, run_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import DrillResult
 
@@ -70,7 +70,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
 
 async def run_drill(drill: Drill) -> DrillResult:
     """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
-    from dcos_etcd._drill.verdict import judge  # noqa: PLC0415 - the import of the servers is slow
+    from dcos_etcd._commands.drill.verdict import judge  # noqa: PLC0415 - the import of the servers is slow
 
     drill.members = check_integer("members", drill.members, minimum=1)
     if drill.members > _MAX_MEMBERS:

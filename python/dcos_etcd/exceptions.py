@@ -55,8 +55,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, Literal
 
-from dcos_etcd import _compat
-from dcos_etcd._notes import add_note
+from dcos_etcd._base import compat as _compat
+from dcos_etcd._base.notes import add_note
 
 __all__ = [
     "AccessDeniedError",

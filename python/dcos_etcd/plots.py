@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._output.formats import escape_bytes, format_size
+from dcos_etcd._base.output.formats import escape_bytes, format_size
 from dcos_etcd.display import largest_prefixes
 from dcos_etcd.exceptions import InvalidArgumentError, MissingDependencyError
 

@@ -14,6 +14,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import format_identities, format_path
+from dcos_etcd._base.output.formats import escape_bytes, format_size
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
@@ -26,14 +30,10 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import check_revisions
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
-from dcos_etcd._output.commands import format_identities, format_path
-from dcos_etcd._output.formats import escape_bytes, format_size
-from dcos_etcd._output.printable import FieldList, PrintableReport
 from dcos_etcd.display import unanswered_warning
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._report_display import ReportDisplay
 from dcos_etcd.reader import Snapshot, SnapshotAtRevision, core_snapshot
 
 if TYPE_CHECKING:

@@ -16,7 +16,13 @@ from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, overload
 
-from dcos_etcd import _compat, _core, display
+from dcos_etcd import _core, display
+from dcos_etcd._base import compat as _compat
+from dcos_etcd._base.output import html
+from dcos_etcd._base.output.formats import escape_bytes
+from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
     check_integer,
     check_revision,
@@ -28,11 +34,6 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, run_quietly
-from dcos_etcd._output import html
-from dcos_etcd._output.formats import escape_bytes
-from dcos_etcd._output.frames import import_pandas
-from dcos_etcd._output.printable import FieldList, PrintableReport
-from dcos_etcd._paths import resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
 from dcos_etcd.models._convert import build_model

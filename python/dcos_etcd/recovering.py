@@ -33,18 +33,18 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import display
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import encode_keys, to_list, to_seconds
-from dcos_etcd._output.printable import FieldList, PrintableReport
-from dcos_etcd._recovery import coordinator, loss
-from dcos_etcd._recovery.forward import warn_about_left_out
-from dcos_etcd._recovery.hosts import Access, Fleet
-from dcos_etcd._recovery.job import Job, make_blocking
-from dcos_etcd._recovery.pending import find_pending
-from dcos_etcd._recovery.planning import Request, make_draft
-from dcos_etcd._recovery.run import warn_about_absent
-from dcos_etcd._recovery.transport import Transport, check_host, split_command
+from dcos_etcd._commands.recover import coordinator, loss
+from dcos_etcd._commands.recover.forward import warn_about_left_out
+from dcos_etcd._commands.recover.hosts import Access, Fleet
+from dcos_etcd._commands.recover.job import Job, make_blocking
+from dcos_etcd._commands.recover.pending import find_pending
+from dcos_etcd._commands.recover.planning import Request, make_draft
+from dcos_etcd._commands.recover.run import warn_about_absent
+from dcos_etcd._commands.recover.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models._report_display import ReportDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
@@ -52,10 +52,10 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
     from dcos_etcd._calls.moments import Revision, Time
-    from dcos_etcd._recovery.job import Caller
-    from dcos_etcd._recovery.journal import Recovery
-    from dcos_etcd._recovery.progress import ProgressArgument
-    from dcos_etcd._recovery.survey import Survey
+    from dcos_etcd._commands.recover.job import Caller
+    from dcos_etcd._commands.recover.progress import ProgressArgument
+    from dcos_etcd._commands.recover.survey import Survey
+    from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import RecoveryMember, RecoveryReport, RecoveryRisk
 
 __all__ = ["RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"]

@@ -15,6 +15,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from dcos_etcd import _core, api, change_log, reader
+from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
     DEFAULT_ENDPOINTS,
@@ -29,7 +30,6 @@ from dcos_etcd._calls.arguments import (
     to_seconds,
 )
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task, task_factory
-from dcos_etcd._paths import clean_repository_path
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck
 

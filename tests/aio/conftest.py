@@ -10,7 +10,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 
 
 @pytest.fixture(scope="session")

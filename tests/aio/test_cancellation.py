@@ -18,10 +18,10 @@ from aio.tasks import SLOW_RATE, TIMEOUT, expect_cancelled, list_names, start_ta
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster, Member, make_snapshot
 from support.command_line import run_program
-from support.diagnosing import LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import SilentServer, StallingProxy
-from support.gateway import connect
+from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.faults.faulty_servers import SilentServer, StallingProxy
 from support.processes import list_open_files
 from support.waiting import wait_until
 

@@ -14,7 +14,7 @@ import dcos_etcd
 from aio.tasks import SLOW_RATE, expect_cancelled, list_names, start_task
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
-from support.diagnosing import LONG_TIMEOUTS
+from support.etcd.diagnosing import LONG_TIMEOUTS
 
 
 def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_path: Path) -> None:

@@ -18,8 +18,8 @@ import dcos_etcd
 from aio.tasks import TIMEOUT, list_names
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
-from support.diagnosing import LONG_TIMEOUTS
-from support.faulty_servers import TcpProxy
+from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.faults.faulty_servers import TcpProxy
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 

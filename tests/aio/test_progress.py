@@ -16,9 +16,9 @@ import pytest
 import dcos_etcd
 from aio.tasks import list_names
 from dcos_etcd import aio
-from dcos_etcd._notes import get_notes
+from dcos_etcd._base.notes import get_notes
 from dcos_etcd.testing import Cluster
-from support.diagnosing import LONG_TIMEOUTS
+from support.etcd.diagnosing import LONG_TIMEOUTS
 from support.waiting import wait_until
 
 

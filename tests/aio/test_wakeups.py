@@ -14,7 +14,7 @@ from aio.tasks import SLOW_RATE, TIMEOUT, list_names, start_task
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
 from support.command_line import run_program
-from support.faulty_servers import SilentServer
+from support.faults.faulty_servers import SilentServer
 
 
 class TimerlessSelector(selectors.DefaultSelector):

@@ -12,8 +12,8 @@ import dcos_etcd
 from dcos_etcd import _core, aio
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
-from support.fake_backups import add_fake_backup, add_fake_changes
-from support.http_server import FixedAnswerServer
+from support.stores.fake_backups import add_fake_backup, add_fake_changes
+from support.stores.http_server import FixedAnswerServer
 from support.waiting import wait_until
 
 DEAD = "http://127.0.0.1:1"

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from dcos_etcd import display, models
-from dcos_etcd._output.formats import dump_json, format_size, to_json_value
-from dcos_etcd._output.text import format_blocks
+from dcos_etcd._base.output.formats import dump_json, format_size, to_json_value
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._diagnostic import diagnosis_json
 from dcos_etcd.models import (
     BackupManifest,

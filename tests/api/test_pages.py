@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from dcos_etcd import cli, compare, models
-from dcos_etcd._output.html import html_page
-from dcos_etcd._output.text import format_blocks
+from dcos_etcd._base.output.html import html_page
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.models import KeyWithValueSize
 from dcos_etcd.testing import make_snapshot
-from support import browser
+from support.docs import browser
 from support.fake_api import replace_api_function
 from support.sample_models import REPORTS, STATS
 

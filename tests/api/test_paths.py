@@ -7,7 +7,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 
 
 @pytest.fixture(scope="module")

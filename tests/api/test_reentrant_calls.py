@@ -16,7 +16,15 @@ from support.paths import TESTS
 
 
 def test_every_call_works_inside_every_other_call(etcd_state: Cluster, tmp_path: Path) -> None:
-    command = [sys.executable, "-W", "ignore", "-m", "support.nested_calls", str(tmp_path), etcd_state.endpoints[0]]
+    command = [
+        sys.executable,
+        "-W",
+        "ignore",
+        "-m",
+        "support.faults.nested_calls",
+        str(tmp_path),
+        etcd_state.endpoints[0],
+    ]
 
     ran = subprocess.run(command, capture_output=True, text=True, check=False, cwd=TESTS)
 

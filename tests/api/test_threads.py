@@ -16,7 +16,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags, run_program
-from support.gateway import connect
+from support.etcd.gateway import connect
 
 UNUSED_UID = (1 << 20) + os.getpid()
 """A user id without processes. Parallel test runs use different ids."""

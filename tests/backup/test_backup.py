@@ -18,14 +18,14 @@ import pytest
 import dcos_etcd
 from dcos_etcd import Progress
 from dcos_etcd.testing import Cluster
-from support.background_writer import BackgroundWriter
 from support.command_line import call_main, cluster_flags, environment
-from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, find_etcd
-from support.faulty_servers import DisconnectingProxy
-from support.sample_cluster import wait_for_versions
-from support.trailer import HASH_LEN
+from support.etcd.background_writer import BackgroundWriter
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.sample_cluster import wait_for_versions
+from support.etcd.trailer import HASH_LEN
+from support.faults.faulty_servers import DisconnectingProxy
 from support.waiting import TIMEOUT
 
 SUFFIXES = (".tar.gz", ".tar.zst")

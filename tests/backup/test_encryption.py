@@ -8,9 +8,9 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
-from support.age import KEYS, decrypt
 from support.command_line import call_main, cluster_flags, run
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
+from support.stores.age import KEYS, decrypt
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd._notes import get_notes
+from dcos_etcd._base.notes import get_notes
 from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags
-from support.kill_points import TracedCommand
-from support.small_disk import mount_tmpfs
+from support.faults.kill_points import TracedCommand
+from support.faults.small_disk import mount_tmpfs
 
 
 @pytest.fixture(scope="module")

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags, environment, run
-from support.diagnosing import LONG_TIMEOUT_FLAGS
-from support.etcd_flags import QUICK_START
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
+from support.etcd.flags import QUICK_START
 
 AUTH_WARNING = "dcos-etcdctl: warning: authentication is enabled in the snapshot and stays enabled after a restore\n"
 

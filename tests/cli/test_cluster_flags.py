@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._output import UsageError
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.models import Tls
 from support.command_line import run
 from support.fake_api import FakeApiFunction

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd._output.formats import dump_json, escape_bytes, escape_line
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd.testing import make_snapshot
 
 KEYS: dict[str | bytes, str | bytes] = {

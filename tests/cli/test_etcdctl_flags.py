@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from dcos_etcd.cli._output import UsageError
-from dcos_etcd.cli._parser import parse_command_line
-from support.etcd_releases import LINES, find_etcd
+from dcos_etcd.cli._parsing.parser import parse_command_line
+from support.etcd.releases import LINES, find_etcd
 
 REFUSED = {"--hex", "--discovery-srv", "--discovery-srv-name", "--auth-jwt-token"}
 

@@ -15,7 +15,7 @@ from dcos_etcd.cli import _put_back
 from dcos_etcd.testing import make_snapshot
 from support.command_line import environment
 from support.fake_api import replace_api_function
-from support.faulty_servers import SilentServer
+from support.faults.faulty_servers import SilentServer
 
 
 @pytest.mark.parametrize(

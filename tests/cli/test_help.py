@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dcos_etcd.cli._help import COMMANDS
+from dcos_etcd.cli._parsing.help import COMMANDS
 from support.command_line import call_main
 
 

@@ -10,9 +10,9 @@ import sys
 import pytest
 
 from dcos_etcd.testing import make_snapshot
-from support.age import KEYS
 from support.command_line import call_main, cluster_flags, environment
-from support.http_server import FixedAnswerServer
+from support.stores.age import KEYS
+from support.stores.http_server import FixedAnswerServer
 from support.terminal import run_python
 from support.waiting import TIMEOUT
 

@@ -10,7 +10,7 @@ import pytest
 
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags, environment, run
-from support.http_server import FixedAnswerServer
+from support.stores.http_server import FixedAnswerServer
 from support.waiting import TIMEOUT
 
 TOKEN = "s3cret-token"

@@ -7,9 +7,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, put_op
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, put_op
 
 KEYS = {"/a/1": "1", "/a/2": "2", "/b/1": "3", "/c/1": "4", "/d/1": "5"}
 # Not sorted, with a prefix that another one contains, and one without keys.

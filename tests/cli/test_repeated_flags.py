@@ -3,8 +3,8 @@
 import pytest
 
 import dcos_etcd
-from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser, parse_command_line
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser, parse_command_line
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 

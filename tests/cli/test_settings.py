@@ -5,13 +5,13 @@ import re
 
 import pytest
 
-from dcos_etcd.cli._env_file import load_env_files
-from dcos_etcd.cli._parser import parse_command_line
+from dcos_etcd.cli._parsing.env_file import load_env_files
+from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
-from support.age import KEYS
 from support.command_line import call_main
-from support.diagnosing import LONG_TIMEOUT_VARIABLES
+from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
+from support.stores.age import KEYS
 
 
 def succeed(*arguments, **variables):

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from dcos_etcd._output.printable import FieldList
-from dcos_etcd._output.text import format_blocks
+from dcos_etcd._base.output.printable import FieldList
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli import _report
 from dcos_etcd.testing import make_snapshot
 from support import terminal

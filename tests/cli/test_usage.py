@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from dcos_etcd import cli
-from dcos_etcd.cli._flags import normalize_bools, parse_duration
-from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser
+from dcos_etcd.cli._parsing.shared import normalize_bools, parse_duration
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import environment, run
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 from support.fake_api import FakeApiFunction
 
 

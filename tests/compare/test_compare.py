@@ -24,11 +24,11 @@ from dcos_etcd import (
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, RestoredFactory, SnapshotFactory, make_snapshot
 from support.command_line import call_main, cluster_flags, environment, run
-from support.diagnosing import LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line, oldest_and_newest
-from support.gateway import Gateway, connect, delete_op, put_op
-from support.sample_cluster import CAROL, add_user_carol, wait_for_versions
+from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import Gateway, connect, delete_op, put_op
+from support.etcd.releases import each_line, oldest_and_newest
+from support.etcd.sample_cluster import CAROL, add_user_carol, wait_for_versions
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 

@@ -24,12 +24,12 @@ from dcos_etcd import (
 )
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from support.command_line import call_main, cluster_flags, environment, run
-from support.diagnosing import LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line, oldest_and_newest
-from support.faulty_servers import InterceptingProxy
-from support.gateway import Gateway, connect, delete_op, open_connection, put_op
-from support.sample_cluster import CAROL, add_user_carol
+from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import Gateway, connect, delete_op, open_connection, put_op
+from support.etcd.releases import each_line, oldest_and_newest
+from support.etcd.sample_cluster import CAROL, add_user_carol
+from support.faults.faulty_servers import InterceptingProxy
 from support.waiting import count_requests, repeat_until
 
 

@@ -14,15 +14,15 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import AccessDeniedError, NoEndpointAvailableError, Progress, PutBackStoppedError, UnansweredWrites
-from dcos_etcd._output.formats import dump_json
+from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from support.command_line import environment
-from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import AT_LEAST
-from support.faulty_servers import InterceptingProxy, RequestHoldingProxy
-from support.gateway import connect, put_op
-from support.sample_cluster import CAROL, add_user_carol
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, put_op
+from support.etcd.releases import AT_LEAST
+from support.etcd.sample_cluster import CAROL, add_user_carol
+from support.faults.faulty_servers import InterceptingProxy, RequestHoldingProxy
 from support.waiting import TIMEOUT, wait_until
 
 MIDDLE = 11

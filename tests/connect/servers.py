@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._servers.processes import ReservedPort, spawn_process
 from support.command_line import call_main, environment
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import find_etcd
+from support.etcd.flags import QUICK_START
+from support.etcd.releases import find_etcd
 from support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ import pytest
 import dcos_etcd
 from connect.certificates import issue
 from connect.servers import PATIENT, serve
-from dcos_etcd._recovery.survey import request_status
+from dcos_etcd._commands.recover.survey import request_status
 from discovery.trees import Tree
 from support.command_line import call_main
-from support.etcd_releases import LINES
+from support.etcd.releases import LINES
 from support.waiting import wait_until
 
 ANY = "0.0.0.0"  # noqa: S104 - only a name in certificates

@@ -17,13 +17,20 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from dcos_etcd.testing import CommandFailedError
-from support.advice_tester import AdviceTester, put_keys
-from support.diagnosing import LONG_TIMEOUTS, SLOW_READ, Scenarios, list_commands, list_core_finding_ids, remove_wal
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import find_etcd
-from support.faulty_servers import InterceptingProxy, put_proxies_between_members
-from support.gateway import connect, open_connection, put_op, wait_until_writes_are_applied
-from support.grpc_proxy import run_grpc_proxy
+from support.etcd.advice_tester import AdviceTester, put_keys
+from support.etcd.diagnosing import (
+    LONG_TIMEOUTS,
+    SLOW_READ,
+    Scenarios,
+    list_commands,
+    list_core_finding_ids,
+    remove_wal,
+)
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, open_connection, put_op, wait_until_writes_are_applied
+from support.etcd.grpc_proxy import run_grpc_proxy
+from support.etcd.releases import find_etcd
+from support.faults.faulty_servers import InterceptingProxy, put_proxies_between_members
 from support.waiting import repeat_until, wait_until
 
 if TYPE_CHECKING:

@@ -12,13 +12,20 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory
-from support.background_writer import BackgroundWriter
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import LONG_TIMEOUT_FLAGS, SLOW_READ, diagnose_cluster, diagnose_until, finding_ids, get_finding
-from support.etcd_flags import STABLE_LEADER
-from support.etcd_releases import oldest_and_newest
-from support.faulty_servers import SilentServer
-from support.gateway import wait_until_writes_are_applied
+from support.etcd.background_writer import BackgroundWriter
+from support.etcd.diagnosing import (
+    LONG_TIMEOUT_FLAGS,
+    SLOW_READ,
+    diagnose_cluster,
+    diagnose_until,
+    finding_ids,
+    get_finding,
+)
+from support.etcd.flags import STABLE_LEADER
+from support.etcd.gateway import wait_until_writes_are_applied
+from support.etcd.releases import oldest_and_newest
+from support.faults.faulty_servers import SilentServer
 from support.processes import pause_process
 from support.waiting import wait_until
 

@@ -12,10 +12,17 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Certificates, Cluster, ClusterFactory
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUTS, diagnose_until, finding_ids, get_finding, remove_wal
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, each_line, find_etcd
-from support.gateway import wait_until_writes_are_applied
+from support.etcd.diagnosing import (
+    ALLOW_EARLY_RECONFIG,
+    LONG_TIMEOUTS,
+    diagnose_until,
+    finding_ids,
+    get_finding,
+    remove_wal,
+)
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import wait_until_writes_are_applied
+from support.etcd.releases import LINES, each_line, find_etcd
 
 PASSWORD = "open-sesame-4711"
 ROOT = ("root", PASSWORD)

@@ -9,9 +9,9 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
-from support.background_writer import BackgroundWriter
 from support.command_line import call_main
-from support.diagnosing import (
+from support.etcd.background_writer import BackgroundWriter
+from support.etcd.diagnosing import (
     ALLOW_EARLY_RECONFIG,
     LONG_TIMEOUT_FLAGS,
     LONG_TIMEOUTS,
@@ -20,9 +20,9 @@ from support.diagnosing import (
     finding_ids,
     get_finding,
 )
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line, find_etcd, oldest_and_newest
-from support.gateway import connect, wait_until_writes_are_applied
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, wait_until_writes_are_applied
+from support.etcd.releases import each_line, find_etcd, oldest_and_newest
 
 if TYPE_CHECKING:
     from pathlib import Path

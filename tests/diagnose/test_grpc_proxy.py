@@ -9,11 +9,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
-from support.diagnosing import LONG_TIMEOUTS, diagnose_cluster, finding_ids
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import each_line, oldest_and_newest
-from support.gateway import connect, wait_until_writes_are_applied
-from support.grpc_proxy import run_grpc_proxy
+from support.etcd.diagnosing import LONG_TIMEOUTS, diagnose_cluster, finding_ids
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import connect, wait_until_writes_are_applied
+from support.etcd.grpc_proxy import run_grpc_proxy
+from support.etcd.releases import each_line, oldest_and_newest
 from support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -8,13 +8,13 @@ import sys
 
 import pytest
 
-from dcos.machines.hosts import OWNER, as_operator
-from support.etcd_machines import PKI, ManagedMachines
+from support.machines.etcd_machines import PKI, ManagedMachines
+from support.machines.hosts import OWNER, as_operator
 from support.waiting import repeat_until, wait_until
 
 DISCOVER = """
 import dcos_etcd
-from dcos_etcd._output.formats import dump_json
+from dcos_etcd._base.output.formats import dump_json
 print(dump_json(dcos_etcd.discover_member()))
 """
 TIMEOUTS = ("--dial-timeout=60s", "--command-timeout=60s")

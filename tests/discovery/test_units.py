@@ -8,7 +8,7 @@ import os
 import pytest
 
 from dcos_etcd import DiscoveryError, InvalidArgumentError, MemberSetup
-from dcos_etcd._output.formats import to_json_value
+from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd.models._convert import build_model
 from discovery.trees import DEBIAN_UNIT, UNIT
 
@@ -314,7 +314,7 @@ def test_the_answer_of_systemd_wins_over_the_files(tree, monkeypatch):
         "EnvironmentFiles": ["/etc/gone (ignore_errors=yes)", "/etc/peers (ignore_errors=no)"],
         "User": ["etcd"],
     }
-    monkeypatch.setattr("dcos_etcd._discovery.units._show", lambda *_: shown)
+    monkeypatch.setattr("dcos_etcd._machine.discovery.units._show", lambda *_: shown)
     setup = tree.discover()
 
     assert (setup.name, setup.data_dir, setup.owner) == ('a "b" $c \\$d', tree / "/srv/my etcd", (120, 125))

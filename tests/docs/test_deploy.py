@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from dcos_etcd.cli._parser import parse_command_line
+from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.diagnosing import LONG_TIMEOUT_VARIABLES
-from support.documents import PAGES, read_code_blocks
+from support.docs.documents import PAGES, read_code_blocks
+from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
 
 DEPLOY = ROOT / "deploy"

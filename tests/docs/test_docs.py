@@ -13,9 +13,8 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import dcos, kubernetes, testing
-from dcos_etcd.cli._help import COMMANDS
-from support.diagnosing import list_core_finding_ids
-from support.documents import (
+from dcos_etcd.cli._parsing.help import COMMANDS
+from support.docs.documents import (
     CODE,
     PAGES,
     find_link_error,
@@ -24,18 +23,19 @@ from support.documents import (
     read_code_blocks,
     read_inline_tokens,
 )
-from support.etcd_releases import find_etcd
-from support.generated_docs import DOCS, generate_pages
+from support.docs.generated_docs import DOCS, generate_pages
+from support.etcd.diagnosing import list_core_finding_ids
+from support.etcd.releases import find_etcd
 from support.paths import ROOT
 
 if TYPE_CHECKING:
-    from support.page_runner import PageRunner
+    from support.docs.page_runner import PageRunner
 
 
 @pytest.fixture
 def page_runner(tmp_path: Path) -> Iterator[PageRunner]:
     pytest.importorskip("tomllib", reason="the documentation is tested with CPython 3.11 or newer")
-    from support.page_runner import PageRunner  # noqa: PLC0415 - it needs tomllib
+    from support.docs.page_runner import PageRunner  # noqa: PLC0415 - it needs tomllib
 
     runner = PageRunner(tmp_path, find_etcd("3.6"))
     yield runner

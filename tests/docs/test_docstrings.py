@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from support.etcd_releases import find_etcd
-from support.stable_leaders import use_stable_leaders
+from support.docs.stable_leaders import use_stable_leaders
+from support.etcd.releases import find_etcd
 
 pytest.importorskip("tomllib", reason="the documentation is tested with CPython 3.11 or newer")
 
-from support.page_runner import SINGLE, PageRunner, use_long_timeouts
+from support.docs.page_runner import SINGLE, PageRunner, use_long_timeouts
 
 PACKAGE = Path(dcos_etcd.__file__).parent
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from support.documents import CodeBlock, group_code_blocks
-from support.etcd_machines import ManagedMachine, ManagedMachines
+from support.docs.documents import CodeBlock, group_code_blocks
+from support.machines.etcd_machines import ManagedMachine, ManagedMachines
 from support.paths import ROOT
 from support.waiting import wait_until
 

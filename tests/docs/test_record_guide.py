@@ -13,11 +13,11 @@ from pathlib import Path
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.documents import group_code_blocks
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, delete_op, hash_members
-from support.object_stores import ObjectStore
+from support.docs.documents import group_code_blocks
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, hash_members
 from support.paths import ROOT
+from support.stores.object_stores import ObjectStore
 from support.waiting import wait_for_time_between_changes, wait_until
 
 GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "record.md")

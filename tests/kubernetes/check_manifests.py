@@ -8,8 +8,8 @@ import sys
 
 import dcos_etcd
 from support.command_line import call_main
-from support.control_plane import fill_namespace
-from support.recording import record
+from support.etcd.recording import record
+from support.kubernetes.control_plane import fill_namespace
 from support.waiting import wait_for_next_second, wait_until
 
 

@@ -12,7 +12,7 @@ import yaml
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.control_plane import ControlPlane, fill_namespace
+from support.kubernetes.control_plane import ControlPlane, fill_namespace
 from support.paths import ROOT
 from support.waiting import wait_until
 

@@ -16,8 +16,8 @@ import pytest
 
 from dcos_etcd.kubernetes import Resource
 from dcos_etcd.kubernetes._columns import cells
-from support.control_plane.plane import NOT_LISTED
-from support.served import TABLE, serve_file
+from support.kubernetes.control_plane.plane import NOT_LISTED
+from support.kubernetes.served import TABLE, serve_file
 from support.waiting import TIMEOUT, wait_until
 
 AGE = re.compile(r"(?<![\w.-])(?:\d+[ydhms]){1,2}(?![\w.-])")

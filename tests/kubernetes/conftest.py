@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from support.control_plane import ControlPlane, fill
-from support.stored_cluster import DIRECTORY, StoredCluster
+from support.kubernetes.control_plane import ControlPlane, fill
+from support.kubernetes.stored_cluster import DIRECTORY, StoredCluster
 
 
 @pytest.fixture(scope="session")
 def stored(tmp_path_factory: pytest.TempPathFactory) -> StoredCluster:
-    """A copy of the repository that `support.stored_cluster` describes. Tests must not change it."""
+    """A copy of the repository that `support.kubernetes.stored_cluster` describes. Tests must not change it."""
     return StoredCluster.read(shutil.copytree(DIRECTORY, tmp_path_factory.mktemp("kubernetes") / "stored"))
 
 

@@ -11,8 +11,8 @@ import pytest
 import dcos_etcd
 from dcos_etcd.kubernetes import KubernetesWarning, _cluster, _secrets
 from dcos_etcd.testing import make_snapshot
-from support.kubernetes_values import config_map, definition, json_value, protobuf_field, protobuf_value
-from support.stored_cluster import identify
+from support.kubernetes.stored_cluster import identify
+from support.kubernetes.values import config_map, definition, json_value, protobuf_field, protobuf_value
 
 
 @pytest.fixture(scope="module")

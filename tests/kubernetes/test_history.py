@@ -12,7 +12,7 @@ import dcos_etcd
 from dcos_etcd.kubernetes import FieldChange, KubernetesWarning, ObjectHistory
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.object_versions import at, entry, protobuf_secret, version
+from support.kubernetes.object_versions import at, entry, protobuf_secret, version
 
 KEY = "/registry/configmaps/shop/a"
 SECRET = "/registry/secrets/shop/a"

@@ -10,10 +10,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd.kubernetes import KubernetesWarning, ObjectHistory
 from dcos_etcd.testing import Cluster
-from support.age import KEYS
 from support.command_line import call_main
-from support.gateway import Gateway, connect, delete_op
-from support.object_versions import entry, version
+from support.etcd.gateway import Gateway, connect, delete_op
+from support.kubernetes.object_versions import entry, version
+from support.stores.age import KEYS
 from support.waiting import wait_for_next_second, wait_until
 
 PREFIX = b"/registry/configmaps/shop/"

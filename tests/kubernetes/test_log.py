@@ -8,7 +8,7 @@ import dcos_etcd
 from dcos_etcd import _core
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.kubernetes_values import config_map, json_value
+from support.kubernetes.values import config_map, json_value
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 

@@ -15,7 +15,7 @@ from dcos_etcd.exceptions import IncompleteManifestsError
 from dcos_etcd.kubernetes import KubernetesWarning
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.kubernetes_values import config_map, definition, json_value, protobuf_field, protobuf_value
+from support.kubernetes.values import config_map, definition, json_value, protobuf_field, protobuf_value
 
 SHOP = {"/registry/namespaces/shop": json_value("v1", "Namespace", "shop")}
 

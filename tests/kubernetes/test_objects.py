@@ -14,7 +14,7 @@ import yaml
 
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.kubernetes_values import config_map, json_value, protobuf_field, protobuf_value
+from support.kubernetes.values import config_map, json_value, protobuf_field, protobuf_value
 
 EMPTY_LIST = {"apiVersion": "v1", "items": [], "kind": "List", "metadata": {"resourceVersion": ""}}
 

@@ -12,14 +12,14 @@ import pytest
 import dcos_etcd
 from dcos_etcd import PutBackRefusedError, PutBackStoppedError, aio
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
-from support.age import KEYS
 from support.command_line import call_main
-from support.diagnosing import LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import InterceptingProxy
-from support.gateway import connect
-from support.put_back_scene import Scene, read_values, refused, warnings_of
-from support.stored_cluster import StoredCluster
+from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.faults.faulty_servers import InterceptingProxy
+from support.kubernetes.put_back_scene import Scene, read_values, refused, warnings_of
+from support.kubernetes.stored_cluster import StoredCluster
+from support.stores.age import KEYS
 from support.waiting import count_requests
 
 NAMESPACE = "/registry/namespaces/shop"

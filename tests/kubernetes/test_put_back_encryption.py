@@ -12,9 +12,9 @@ import pytest
 from dcos_etcd import InvalidArgumentError
 from dcos_etcd.testing import Cluster, ClusterFactory
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.put_back_scene import Scene, read_values, refused, warnings_of
-from support.stored_cluster import StoredCluster
+from support.etcd.flags import QUICK_START
+from support.kubernetes.put_back_scene import Scene, read_values, refused, warnings_of
+from support.kubernetes.stored_cluster import StoredCluster
 
 SECRETS = "/registry/secrets/"
 SECRET = "/registry/secrets/shop/db"

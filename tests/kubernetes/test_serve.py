@@ -13,9 +13,9 @@ import dcos_etcd
 from dcos_etcd.kubernetes import KubernetesWarning
 from dcos_etcd.kubernetes._server import listener
 from dcos_etcd.testing import make_snapshot
-from support.kubernetes_values import config_map, definition, json_value, protobuf_field, protobuf_value
-from support.served import TABLE, serve_file
-from support.stored_cluster import identify
+from support.kubernetes.served import TABLE, serve_file
+from support.kubernetes.stored_cluster import identify
+from support.kubernetes.values import config_map, definition, json_value, protobuf_field, protobuf_value
 from support.waiting import wait_until
 
 SHOP = "/api/v1/namespaces/shop"

@@ -16,7 +16,7 @@ from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.kubernetes import KubernetesWarning, Server
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, run_program
-from support.served import TABLE, Client
+from support.kubernetes.served import TABLE, Client
 from support.waiting import TIMEOUT
 
 FOREIGN = "apiVersion: v1\nkind: Config\nusers:\n- name: admin\n  user:\n    token: only-copy\n"
@@ -128,7 +128,7 @@ def test_bad_input_leaves_no_file(stored, tmp_path):
 def test_binds_loopback_and_neither_connects_nor_resolves(stored):
     code = """
         import sys, threading, dcos_etcd
-        from support.served import Client
+        from support.kubernetes.served import Client
 
         calls, is_client = [], False
 

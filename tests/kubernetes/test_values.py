@@ -11,7 +11,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
-from support.object_versions import entry, protobuf_secret, version
+from support.kubernetes.object_versions import entry, protobuf_secret, version
 
 KEY = "/registry/configmaps/shop/a"
 SECRET = "/registry/secrets/shop/a"

@@ -12,11 +12,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster, make_snapshot
-from support.age import KEYS
 from support.command_line import call_main, environment
-from support.etcd_flags import QUICK_START
-from support.gardener import History, time_of
-from support.gateway import connect, delete_op
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op
+from support.stores.age import KEYS
+from support.stores.gardener import History, time_of
 from support.waiting import wait_for_next_second
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")

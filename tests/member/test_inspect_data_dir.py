@@ -6,10 +6,10 @@ from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd.testing import ClusterFactory
-from support.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, inspect_data_dir
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import oldest_and_newest
-from support.gateway import connect, wait_until_writes_are_applied
+from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, inspect_data_dir
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import connect, wait_until_writes_are_applied
+from support.etcd.releases import oldest_and_newest
 
 
 def find_user_process(data_dir: Path) -> str | None:

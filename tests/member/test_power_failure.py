@@ -7,15 +7,16 @@ from pathlib import Path
 import pytest
 
 from dcos.fake_master.master import FakeMaster
-from dcos_etcd.dcos import _diagnostic, _local_master
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
-from support.diagnosing import inspect_data_dir
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line, oldest_and_newest
-from support.gateway import connect
+from support.etcd.diagnosing import inspect_data_dir
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.releases import each_line, oldest_and_newest
+from support.etcd.wal_segment import WalSegment
 from support.waiting import wait_until
-from support.wal_segment import WalSegment
 
 PUTS = 12
 PAGE = 4096

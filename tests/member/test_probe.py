@@ -13,10 +13,10 @@ from dcos_etcd import Tls, _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.models import HashKv
-from support.diagnosing import inspect_data_dir
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import oldest_and_newest
-from support.gateway import connect
+from support.etcd.diagnosing import inspect_data_dir
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.releases import oldest_and_newest
 from support.waiting import wait_until
 
 

@@ -9,9 +9,9 @@ from collections import Counter
 import pytest
 
 import dcos_etcd
-from support.etcd_releases import LINES, find_etcd
-from support.member_history import History, all_requests, damage_wal, kubernetes_writes, plain_writes
-from support.wal_segment import find_frames
+from support.etcd.member_history import History, all_requests, damage_wal, kubernetes_writes, plain_writes
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.wal_segment import find_frames
 
 pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 

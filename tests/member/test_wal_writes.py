@@ -12,12 +12,10 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._recovery.export import export_member
+from dcos_etcd._commands.recover.export import export_member
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import each_line, oldest_and_newest
-from support.file_trees import read_tree
-from support.gateway import (
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import (
     Gateway,
     GatewayError,
     connect,
@@ -28,9 +26,11 @@ from support.gateway import (
     put_op,
     wait_until_writes_are_applied,
 )
-from support.random_requests import RandomRequests
+from support.etcd.random_requests import RandomRequests
+from support.etcd.releases import each_line, oldest_and_newest
+from support.etcd.wal_segment import WalSegment
+from support.file_trees import read_tree
 from support.waiting import wait_until
-from support.wal_segment import WalSegment
 
 SEEDS = range(*map(int, os.environ.get("DCOS_ETCD_TEST_SEEDS", "0..1").split("..")))
 """The seeds of the random requests. A longer run sets a range such as `1..100`."""

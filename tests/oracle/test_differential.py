@@ -18,8 +18,8 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import EtcdBinaries
 from oracle import bbolt, raft
-from support.etcd_releases import LINES, find_etcd
-from support.sample_cluster import SampleSnapshot
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.sample_cluster import SampleSnapshot
 
 UTILITY_LINES = LINES[1:]
 """Release lines with etcdutl. Later releases can't start from a restore by etcdctl 3.4."""

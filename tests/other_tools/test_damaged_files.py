@@ -14,10 +14,10 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
-from support import age
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.other_tools import pack_tar, pack_zip
+from support.etcd.flags import QUICK_START
+from support.stores import age
+from support.stores.other_tools import pack_tar, pack_zip
 
 KEYS = {b"/a": b"two\nlines", b"/b": b"dos\r\nlines", b"/c": random.Random(1).randbytes(9000)}
 BANNER = b'Defaulted container "etcd" out of: etcd, setup (init)\n'

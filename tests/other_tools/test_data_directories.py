@@ -12,9 +12,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, delete_op
-from support.other_tools import pack_zip
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op
+from support.stores.other_tools import pack_zip
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 

@@ -19,13 +19,13 @@ import pytest
 import dcos_etcd
 from dcos_etcd import Repository
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._recovery.export import export_snapshot
+from dcos_etcd._commands.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster
-from support import age
-from support.backup_directories import LAYOUTS, cron, k3s, kops, openshift, talos, write_files
 from support.command_line import call_main, run
-from support.faulty_servers import FaultyHttpProxy
+from support.faults.faulty_servers import FaultyHttpProxy
 from support.file_trees import read_tree
+from support.stores import age
+from support.stores.backup_directories import LAYOUTS, cron, k3s, kops, openshift, talos, write_files
 from support.waiting import wait_until
 
 TIMES = [datetime(2026, 1, day, 3, 4, tzinfo=timezone.utc) for day in (2, 3, 4)]

@@ -15,11 +15,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import FaultyHttpProxy
-from support.gardener import History, time_of
-from support.gateway import connect, delete_op, put_op
-from support.recording import write_randomly
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, put_op
+from support.etcd.recording import write_randomly
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.stores.gardener import History, time_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 

@@ -19,11 +19,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support import age
 from support.command_line import call_main, cluster_flags, run_program
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
-from support.other_tools import FILES, pack_tar, pack_zip
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.stores import age
+from support.stores.other_tools import FILES, pack_tar, pack_zip
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 

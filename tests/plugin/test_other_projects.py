@@ -10,7 +10,7 @@ from textwrap import dedent
 import pytest
 
 import dcos_etcd
-from support.etcd_releases import create_fake_releases
+from support.etcd.releases import create_fake_releases
 from support.paths import ROOT
 
 OLD_PYTEST = ROOT / "target/old-pytest"

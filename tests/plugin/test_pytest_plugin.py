@@ -16,7 +16,7 @@ import trustme  # noqa: F401 - see below
 import dcos_etcd._core  # noqa: F401
 from dcos_etcd._servers.binaries import release_dirs
 from dcos_etcd.testing import EtcdBinaries
-from support.etcd_releases import create_fake_releases
+from support.etcd.releases import create_fake_releases
 from support.processes import is_running, wait_until_ended
 from support.waiting import wait_until
 

@@ -25,8 +25,8 @@ from dcos_etcd.testing import (
     NotReadyError,
     PortTakenError,
 )
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import create_fake_releases, find_etcd, oldest_and_newest
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.releases import create_fake_releases, find_etcd, oldest_and_newest
 from support.processes import is_running, wait_until_ended, wait_until_stopped
 
 PROGRAM_TO_KILL = """

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from dcos.fake_master.master import UNREACHABLE_URL
-from dcos_etcd.dcos import _local_master
+from dcos_etcd._machine.dcos import local_master as _local_master
 from dcos_etcd.testing import Cluster
 from support import api_record
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 from support.paths import TESTS
 
 RECORD = TESTS / "public_api.txt"

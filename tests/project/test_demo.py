@@ -6,7 +6,7 @@ import runpy
 import pytest
 
 from dcos_etcd.testing import EtcdBinaries
-from support.etcd_releases import create_fake_releases, find_etcd
+from support.etcd.releases import create_fake_releases, find_etcd
 from support.paths import ROOT
 
 

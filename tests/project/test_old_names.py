@@ -12,7 +12,8 @@ import pytest
 from matplotlib.figure import Figure
 
 import dcos_etcd
-from dcos_etcd import _compat, aio
+from dcos_etcd import aio
+from dcos_etcd._base import compat as _compat
 from dcos_etcd.testing import (
     Cluster,
     ClusterFactory,
@@ -23,7 +24,7 @@ from dcos_etcd.testing import (
     make_snapshot,
 )
 from support.command_line import call_main, cluster_flags, run_program
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 from support.paths import ROOT
 from support.sample_models import REPORTS
 

@@ -10,13 +10,14 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd._output.formats import to_json_value
-from dcos_etcd._recovery import journal, wire
-from dcos_etcd._recovery.agent import Agent
-from dcos_etcd._recovery.survey import Status, Survey
+from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._commands.recover import wire
+from dcos_etcd._commands.recover.agent import Agent
+from dcos_etcd._commands.recover.survey import Status, Survey
+from dcos_etcd._machine import journal
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
 
 RELEASES = Path(__file__).parent / "releases"
 FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2}

@@ -16,12 +16,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, Member
 from support.command_line import call_main
-from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import LINES, find_etcd
-from support.faulty_servers import TcpProxy
-from support.gateway import Gateway, connect, hash_kv, open_connection
-from support.recording import (
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import Gateway, connect, hash_kv, open_connection
+from support.etcd.recording import (
     Recorder,
     count_backups,
     hash_kv_of_archive,
@@ -31,7 +29,9 @@ from support.recording import (
     set_directory_available,
     write_randomly,
 )
-from support.small_disk import mount_tmpfs
+from support.etcd.releases import LINES, find_etcd
+from support.faults.faulty_servers import TcpProxy
+from support.faults.small_disk import mount_tmpfs
 from support.waiting import TIMEOUT, wait_for_next_second, wait_until
 
 

@@ -15,11 +15,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START, STABLE_LEADER
-from support.etcd_releases import LINES, find_etcd
-from support.faulty_servers import DisconnectingProxy, put_proxies_between_members
-from support.gateway import connect, delete_op, encode_base64, put_op
-from support.recording import (
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import connect, delete_op, encode_base64, put_op
+from support.etcd.recording import (
     count_backups,
     hash_kv_of_archive,
     read_hashes,
@@ -27,6 +25,8 @@ from support.recording import (
     record,
     set_directory_available,
 )
+from support.etcd.releases import LINES, find_etcd
+from support.faults.faulty_servers import DisconnectingProxy, put_proxies_between_members
 from support.waiting import count_requests, wait_for_next_second, wait_until
 
 

@@ -11,12 +11,12 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.age import KEYS
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, find_etcd
-from support.gateway import connect
-from support.recording import count_backups, read_value, record
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.recording import count_backups, read_value, record
+from support.etcd.releases import LINES, find_etcd
+from support.stores.age import KEYS
 from support.waiting import wait_for_next_second, wait_for_time_between_changes, wait_until
 
 

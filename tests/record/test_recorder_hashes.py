@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import dcos_etcd
-from support.diagnosing import ALLOW_EARLY_RECONFIG
-from support.gateway import connect
+from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG
+from support.etcd.gateway import connect
 from support.waiting import count_requests, wait_until
 
 if TYPE_CHECKING:

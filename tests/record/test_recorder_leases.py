@@ -6,9 +6,9 @@ from pathlib import Path
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, put_op
-from support.recording import record
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, put_op
+from support.etcd.recording import record
 from support.waiting import count_requests
 
 

@@ -14,11 +14,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd import UnsavedChangesError, aio
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import FaultyHttpProxy
-from support.gateway import connect
-from support.object_stores import S3Server
-from support.recording import record
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.recording import record
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.stores.object_stores import S3Server
 from support.waiting import TIMEOUT, wait_until
 
 

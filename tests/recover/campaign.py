@@ -18,12 +18,12 @@ from dataclasses import dataclass, field
 from http.client import HTTPException
 from typing import TYPE_CHECKING
 
-from dcos.machines.hosts import TEMPORARY
-from dcos.machines.namespaces import MachineError
 from recover.coordinators import Coordinator, Point
 from recover.sites import lose_data
-from support.documents import group_code_blocks
-from support.gateway import GatewayError, encode_base64
+from support.docs.documents import group_code_blocks
+from support.etcd.gateway import GatewayError, encode_base64
+from support.machines.hosts import TEMPORARY
+from support.machines.namespaces import MachineError
 from support.paths import ROOT
 from support.waiting import wait_until
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from subprocess import CompletedProcess
 
     from recover.sites import Site
-    from support.etcd_machines import ManagedMachine
+    from support.machines.etcd_machines import ManagedMachine
 
 BACKUP = f"{TEMPORARY}/round.tar.zst"
 TIMEOUT = "--timeout=15s"

@@ -8,8 +8,8 @@ import pytest
 
 pytest.register_assert_rewrite("recover.sites")
 
-from dcos.machines.namespaces import SUITE  # noqa: E402
 from recover.sites import Site  # noqa: E402 - its assertions must show their values
+from support.machines.namespaces import SUITE  # noqa: E402
 
 
 @pytest.fixture

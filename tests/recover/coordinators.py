@@ -14,15 +14,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from dcos.machines.hosts import TEMPORARY
 from recover.sites import build_command
+from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from dcos.machines.hosts import Host
     from recover.sites import Site
+    from support.machines.hosts import Host
 
 RELAY = Path(__file__).with_name("relay.py")
 

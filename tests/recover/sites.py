@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import pytest
 
-from dcos.machines.bed import DCOS_SHELL, Certificates, DcosTestBed, Master
-from dcos.machines.hosts import OWNER, TEMPORARY, Host, as_operator
-from dcos.machines.namespaces import SUITE
-from support.diagnosing import LONG_TIMEOUT_FLAGS, run_until_accepted
-from support.etcd_machines import CONTROL_PLANE, MANIFESTS, PKI, ManagedMachine, ManagedMachines
-from support.etcd_releases import LINES
-from support.gateway import GatewayError
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, run_until_accepted
+from support.etcd.gateway import GatewayError
+from support.etcd.releases import LINES
+from support.machines.bed import DCOS_SHELL, Certificates, DcosTestBed, Master
+from support.machines.etcd_machines import CONTROL_PLANE, MANIFESTS, PKI, ManagedMachine, ManagedMachines
+from support.machines.hosts import OWNER, TEMPORARY, Host, as_operator
+from support.machines.namespaces import SUITE
 from support.waiting import wait_until
 
 if TYPE_CHECKING:

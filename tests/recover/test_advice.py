@@ -6,10 +6,10 @@ import json
 import shutil
 from typing import TYPE_CHECKING, Any
 
-from dcos.machines.hosts import TEMPORARY, as_operator
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, JOURNAL, SAVED, build_command, lose_data, on_sites
-from support.diagnosing import list_commands, list_recoveries, run_until_accepted
+from support.etcd.diagnosing import list_commands, list_recoveries, run_until_accepted
+from support.machines.hosts import TEMPORARY, as_operator
 from support.waiting import repeat_until, wait_until
 
 if TYPE_CHECKING:

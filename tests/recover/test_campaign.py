@@ -8,7 +8,7 @@ import pytest
 
 from recover.campaign import Round
 from recover.sites import Site
-from support.etcd_releases import LINES
+from support.etcd.releases import LINES
 
 ROUNDS = int(os.environ.get("DCOS_ETCD_TEST_ROUNDS", "2"))
 

@@ -10,10 +10,10 @@ from contextlib import suppress
 
 import pytest
 
-from dcos.machines.hosts import TEMPORARY
 from recover.coordinators import Coordinator, Point
 from recover.sites import BACKUP, SAVED, Site, build_command, check_error, lose_data, wait_for_view
-from support.gateway import GatewayError, encode_base64
+from support.etcd.gateway import GatewayError, encode_base64
+from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
 
 OTHER = f"{TEMPORARY}/other.tar.zst"

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from dcos.machines import ssh
-from dcos.machines.hosts import BUNDLE, LINK, OPERATOR_HOME, TEMPORARY
 from recover.coordinators import Coordinator, Point
 from recover.sites import BACKUP, SAVED, Site, build_command, check_error
-from support.age import KEYS
+from support.machines import ssh
+from support.machines.hosts import BUNDLE, LINK, OPERATOR_HOME, TEMPORARY
+from support.stores.age import KEYS
 from support.waiting import wait_for_next_second, wait_until
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from dcos.machines.hosts import as_operator
-from support.etcd_machines import ManagedMachines
+from support.machines.etcd_machines import ManagedMachines
+from support.machines.hosts import as_operator
 from support.waiting import wait_until
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, SAVED, Site, check_error, lose_data, on_sites
-from support.etcd_layouts import KUBESPRAY_UNIT, format_variables
-from support.etcd_machines import MANIFESTS, PKI
+from support.machines.etcd_layouts import KUBESPRAY_UNIT, format_variables
+from support.machines.etcd_machines import MANIFESTS, PKI
 from support.waiting import wait_until
 
 UNITS = "/etc/systemd/system"

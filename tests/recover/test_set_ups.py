@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shutil
 
-from dcos.machines.bed import CLUSTER_STATE, NODES
 from dcos.machines.procedures import check_members, wait_until_healthy
 from recover.coordinators import Coordinator, Point
 from recover.sites import BACKUP, SAVED, Site, check_error, each_release, is_stopped, list_sides, lose_data, on_sites
-from support.etcd_machines import CONTROL_PLANE
+from support.machines.bed import CLUSTER_STATE, NODES
+from support.machines.etcd_machines import CONTROL_PLANE
 from support.waiting import wait_until
 
 

@@ -9,7 +9,7 @@ import trustme
 
 from recover.coordinators import Coordinator, Point
 from recover.sites import BACKUP, Site, check_error, lose_data, on_sites
-from support.etcd_machines import PKI
+from support.machines.etcd_machines import PKI
 
 PEER_KEY = f"{PKI['systemd']}/peer.key"
 

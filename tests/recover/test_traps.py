@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from operator import methodcaller
 
-from dcos.machines.hosts import TEMPORARY
 from recover.coordinators import Coordinator, Point, kill_at
 from recover.sites import (
     BACKUP,
@@ -19,7 +18,8 @@ from recover.sites import (
     read_view,
     wait_for_view,
 )
-from support.etcd_machines import MANIFESTS
+from support.machines.etcd_machines import MANIFESTS
+from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
 
 

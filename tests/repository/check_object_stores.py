@@ -7,7 +7,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_and_get_error_line
-from support.object_stores import BUCKET, PROGRAMS, ObjectStore
+from support.stores.object_stores import BUCKET, PROGRAMS, ObjectStore
 
 with_signature_checks = pytest.mark.parametrize("object_store_server", ["minio", "azurite"], indirect=True)
 

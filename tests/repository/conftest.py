@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from support.cloud_machine import KEY, SECRET, Machine
-from support.http_server import FixedAnswerServer, raw_answer
+from support.stores.cloud_machine import KEY, SECRET, Machine
+from support.stores.http_server import FixedAnswerServer, raw_answer
 
 
 @pytest.fixture

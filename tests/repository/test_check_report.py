@@ -9,8 +9,8 @@ from pathlib import Path
 
 import dcos_etcd
 from support.command_line import call_main
-from support.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
-from support.http_server import FixedAnswerServer
+from support.stores.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
+from support.stores.http_server import FixedAnswerServer
 
 
 def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:

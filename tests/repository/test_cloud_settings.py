@@ -14,9 +14,9 @@ import botocore.exceptions
 import botocore.session
 import pytest
 
-from support.cloud_machine import CONFIG, CREDENTIALS, KEY, KEYS, ROLE, ROLE_XML, SECRET, TOKEN_JSON, keys
 from support.command_line import call_main, run
-from support.http_server import raw_answer
+from support.stores.cloud_machine import CONFIG, CREDENTIALS, KEY, KEYS, ROLE, ROLE_XML, SECRET, TOKEN_JSON, keys
+from support.stores.http_server import raw_answer
 
 STS_ANSWER = "<Response>{}</Response>".format(
     "".join(

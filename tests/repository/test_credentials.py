@@ -20,12 +20,23 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 import dcos_etcd
 from connect.certificates import issue
 from dcos_etcd.testing import Cluster
-from support.cloud_machine import CONFIG, CREDENTIALS, KEY, KEYS, ROLE, ROLE_JSON, ROLE_XML, SECRET, TOKEN_JSON, keys
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import FaultyHttpProxy
-from support.gateway import connect
-from support.http_server import FixedAnswerServer, raw_answer
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.stores.cloud_machine import (
+    CONFIG,
+    CREDENTIALS,
+    KEY,
+    KEYS,
+    ROLE,
+    ROLE_JSON,
+    ROLE_XML,
+    SECRET,
+    TOKEN_JSON,
+    keys,
+)
+from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.waiting import wait_until
 
 

@@ -20,7 +20,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import _core
-from dcos_etcd._drill import verdict
+from dcos_etcd._commands.drill import verdict
 from dcos_etcd.drilling import (
     delete_leftovers,
     drill_backup_and_store_result,
@@ -28,8 +28,8 @@ from dcos_etcd.drilling import (
 from dcos_etcd.testing import Cluster, Member, ServerExitedError, make_snapshot
 from oracle import bbolt
 from support.command_line import run
-from support.etcd_releases import LINES, find_etcd
-from support.gateway import connect
+from support.etcd.gateway import connect
+from support.etcd.releases import LINES, find_etcd
 from support.waiting import wait_for_next_second, wait_until
 
 Damage = Callable[[Member], object]

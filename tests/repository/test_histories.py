@@ -14,9 +14,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, put_op
-from support.selections import Selection
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, put_op
+from support.stores.selections import Selection
 from support.waiting import wait_for_next_second, wait_for_time_between_changes, wait_until
 
 THREE_MEMBERS = [

@@ -7,7 +7,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
 from support.waiting import wait_for_next_second
 
 

@@ -12,9 +12,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
-from support.etcd_flags import QUICK_START
-from support.gateway import connect, delete_op
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op
 from support.waiting import wait_for_next_second, wait_until
 
 

@@ -20,13 +20,13 @@ import dcos_etcd
 from dcos_etcd.models import Progress, StoredBackup
 from dcos_etcd.testing import Cluster
 from oracle import bbolt
-from support.age import KEYS
 from support.command_line import call_main, cluster_flags
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import FaultyHttpProxy
-from support.gateway import connect, delete_op
-from support.object_stores import BUCKET, S3Server
-from support.store_faults import Case, FaultPlayer
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.faults.store_faults import Case, FaultPlayer
+from support.stores.age import KEYS
+from support.stores.object_stores import BUCKET, S3Server
 from support.waiting import wait_for_time_between_changes, wait_until
 
 FALSE_CLAIMS = re.compile(

@@ -18,9 +18,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags
-from support.etcd_flags import QUICK_START
-from support.faulty_servers import FaultyHttpProxy
-from support.object_stores import BUCKET, S3Server
+from support.etcd.flags import QUICK_START
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.stores.object_stores import BUCKET, S3Server
 
 START, PART, COMPLETE, MANIFEST = (
     r"POST \S+\?uploads",

@@ -9,12 +9,12 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.age import KEYS
 from support.command_line import call_main, run_and_get_error_line
-from support.faulty_servers import CountingProxy
-from support.http_server import FixedAnswerServer
-from support.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
-from support.sample_cluster import SampleSnapshot
+from support.etcd.sample_cluster import SampleSnapshot
+from support.faults.faulty_servers import CountingProxy
+from support.stores.age import KEYS
+from support.stores.http_server import FixedAnswerServer
+from support.stores.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
 
 
 @pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")

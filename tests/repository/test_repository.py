@@ -18,10 +18,10 @@ import dcos_etcd
 from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
-from support.object_stores import ObjectStore
+from support.faults.small_disk import mount_tmpfs
 from support.paths import ROOT
-from support.small_disk import mount_tmpfs
+from support.stores.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
+from support.stores.object_stores import ObjectStore
 
 
 @pytest.fixture(scope="module")

@@ -10,11 +10,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.backup_directories import k3s, write_files
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.fake_backups import add_fake_backup
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.stores.backup_directories import k3s, write_files
+from support.stores.fake_backups import add_fake_backup
 from support.waiting import wait_for_next_second
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")

@@ -11,11 +11,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._recovery.export import export_snapshot
+from dcos_etcd._commands.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
-from support.etcd_flags import QUICK_START
-from support.fake_backups import add_drill_result
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.stores.fake_backups import add_drill_result
 from support.waiting import wait_for_next_second, wait_until
 
 

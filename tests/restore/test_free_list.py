@@ -7,12 +7,12 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._recovery.export import export_snapshot
+from dcos_etcd._commands.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
 from oracle.bbolt import BRANCH, LEAF, PAGE_SIZE, fnv1a_hash
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.trailer import append_trailer, read_without_trailer
+from support.etcd.flags import QUICK_START
+from support.etcd.trailer import append_trailer, read_without_trailer
 
 KEYS = {f"/{number:03}".encode(): b"v" * 500 for number in range(40)}
 FREE_LIST = 0x10

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from support.kill_points import TracedCommand
+from support.faults.kill_points import TracedCommand
 
 SEGMENT = "0000000000000000-0000000000000000.wal"
 

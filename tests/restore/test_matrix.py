@@ -14,11 +14,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError
 from oracle import bbolt
-from support.diagnosing import ALLOW_EARLY_RECONFIG
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, find_etcd
-from support.gateway import ClusterState, GatewayError, connect, hash_members
-from support.sample_cluster import ALICE, ROOT, SampleSnapshot, wait_for_versions
+from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import ClusterState, GatewayError, connect, hash_members
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.sample_cluster import ALICE, ROOT, SampleSnapshot, wait_for_versions
 from support.waiting import wait_until
 
 REVISION_BUMP = 1_000_000

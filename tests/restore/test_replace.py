@@ -15,10 +15,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
+from support.faults.move_hooks import FailingHooks, HookError
+from support.faults.small_disk import mount_tmpfs
 from support.file_trees import read_tree
-from support.move_hooks import FailingHooks, HookError
-from support.small_disk import mount_tmpfs
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 

@@ -14,11 +14,11 @@ import dcos_etcd
 from dcos_etcd import Entry
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries
 from oracle import bbolt
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, find_etcd
-from support.gateway import GatewayError, connect, delete_op, hash_members, put_op
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import GatewayError, connect, delete_op, hash_members, put_op
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.sample_cluster import ALICE, ROOT, SampleSnapshot
 from support.processes import wait_until_stopped
-from support.sample_cluster import ALICE, ROOT, SampleSnapshot
 from support.shared_files import SharedFiles
 
 BUMP = 1_000_000

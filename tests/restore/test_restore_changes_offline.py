@@ -13,7 +13,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, run_program
-from support.small_disk import mount_tmpfs
+from support.faults.small_disk import mount_tmpfs
 
 MIB = 1 << 20
 

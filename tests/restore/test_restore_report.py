@@ -13,8 +13,8 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
 from support.waiting import wait_for_next_second, wait_until
 
 BUMP = ["--bump-revision", "1000", "--mark-compacted"]

@@ -13,9 +13,9 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line
-from support.gateway import connect, delete_op, put_op
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, put_op
+from support.etcd.releases import each_line
 
 BILLION = 1_000_000_000
 THREE = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3380"

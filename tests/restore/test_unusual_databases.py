@@ -11,10 +11,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, ClusterFactory
 from oracle import bbolt
-from support import trailer
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, each_line, find_etcd
-from support.gateway import connect, hash_members
+from support.etcd import trailer
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, hash_members
+from support.etcd.releases import LINES, each_line, find_etcd
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)

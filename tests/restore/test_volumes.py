@@ -14,13 +14,13 @@ import pytest
 import dcos_etcd
 from dcos_etcd import _core
 from support.command_line import call_main
-from support.diagnosing import inspect_data_dir
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import oldest_and_newest
+from support.etcd.diagnosing import inspect_data_dir
+from support.etcd.flags import QUICK_START
+from support.etcd.releases import oldest_and_newest
+from support.faults.kill_points import TracedCommand
+from support.faults.move_hooks import FailingHooks, HookError
+from support.faults.small_disk import mount_tmpfs, mount_volume, unmount
 from support.file_trees import read_tree
-from support.kill_points import TracedCommand
-from support.move_hooks import FailingHooks, HookError
-from support.small_disk import mount_tmpfs, mount_volume, unmount
 
 NOBODY = (65534, 65534)
 BUMP = {"bump_revision": 1_000_000_000, "mark_compacted": True}

@@ -12,10 +12,10 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import ClusterFactory, NotReadyError
-from support.etcd_flags import QUICK_START
+from support.etcd.flags import QUICK_START
+from support.faults.kill_points import TracedCommand
+from support.faults.move_hooks import FailingHooks, HookError
 from support.file_trees import read_tree
-from support.kill_points import TracedCommand
-from support.move_hooks import FailingHooks, HookError
 
 UNFINISHED = ".restore-unfinished.wal"
 """Name of the WAL segment until the restore is complete. etcd does not start with it."""

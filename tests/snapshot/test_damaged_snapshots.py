@@ -14,9 +14,9 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import find_etcd
-from support.gateway import Gateway, connect, put_op
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import Gateway, connect, put_op
+from support.etcd.releases import find_etcd
 
 FORMATS = ["tar.gz", "tar.zst", "db"]
 

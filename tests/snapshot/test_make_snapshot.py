@@ -10,9 +10,9 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, RestoredFactory, SnapshotFactory, make_snapshot
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import LINES, each_line, find_etcd
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.releases import LINES, each_line, find_etcd
 
 KEYS: dict[str | bytes, Any] = {
     "/plain": "1",

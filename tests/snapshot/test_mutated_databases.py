@@ -10,10 +10,10 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, EtcdBinaries
-from support import trailer
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import find_etcd
-from support.gateway import connect, delete_op, hash_members, put_op
+from support.etcd import trailer
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, hash_members, put_op
+from support.etcd.releases import find_etcd
 
 PAGE = 4096
 

@@ -29,8 +29,8 @@ from dcos_etcd import (
 from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
 from support.command_line import call_main, run_program
-from support.etcd_releases import LINES
-from support.sample_cluster import SampleSnapshot
+from support.etcd.releases import LINES
+from support.etcd.sample_cluster import SampleSnapshot
 
 LINE = "3.6"
 

@@ -12,9 +12,9 @@ import dcos_etcd
 from dcos_etcd import CompactedError, FutureRevisionError
 from dcos_etcd.models import Entry
 from dcos_etcd.testing import Cluster
-from support.etcd_flags import QUICK_START
-from support.etcd_releases import each_line
-from support.gateway import Gateway, GatewayError, connect, delete_op, hash_members, put_op
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import Gateway, GatewayError, connect, delete_op, hash_members, put_op
+from support.etcd.releases import each_line
 
 pytestmark = [each_line, pytest.mark.etcd(extra_args=QUICK_START)]
 

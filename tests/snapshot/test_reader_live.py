@@ -16,12 +16,12 @@ import pytest
 import dcos_etcd
 from dcos_etcd import CompactedError, CorruptSnapshotError, DatabaseChangedError, SnapshotWarning
 from dcos_etcd.testing import Cluster, CommandFailedError
-from support import trailer
-from support.background_writer import BackgroundWriter
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
-from support.sample_cluster import wait_for_versions
+from support.etcd import trailer
+from support.etcd.background_writer import BackgroundWriter
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.sample_cluster import wait_for_versions
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 

@@ -16,7 +16,7 @@ from dcos_etcd import Entry
 from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
 from support.command_line import run_program
-from support.sample_cluster import SampleSnapshot
+from support.etcd.sample_cluster import SampleSnapshot
 
 COLUMNS = ["key", "value", "create_revision", "mod_revision", "version", "lease"]
 

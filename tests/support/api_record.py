@@ -9,13 +9,14 @@ from importlib import import_module
 
 import dcos_etcd
 from dcos.fake_master.master import FakeMaster
-from dcos_etcd import _compat, pytest_plugin
-from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser, build_global_parser
+from dcos_etcd import pytest_plugin
+from dcos_etcd._base import compat as _compat
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser, build_global_parser
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.gateway import connect, delete_op
-from support.kubernetes_values import config_map
+from support.etcd.gateway import connect, delete_op
+from support.kubernetes.values import config_map
 from support.waiting import wait_until
 
 SPECIAL_METHODS = {

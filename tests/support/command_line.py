@@ -13,8 +13,8 @@ from typing import Any
 from unittest import mock
 
 from dcos_etcd import cli
-from support.cloud_settings import isolate
 from support.paths import TESTS
+from support.stores.cloud_settings import isolate
 
 
 def run(*arguments: str | os.PathLike[str], **options: Any) -> subprocess.CompletedProcess[str]:

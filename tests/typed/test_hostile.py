@@ -14,14 +14,14 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import aio
-from dcos_etcd._drill import attempt, verdict
+from dcos_etcd._commands.drill import attempt, verdict
 from dcos_etcd._servers.binaries import BinariesNotFoundError
-from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
 
 # These are no host names, so no flag makes a connection with them.
 MALFORMED = ("", "\udcff b", "a\nb \x1b", "[::1", "'%s{0} \\", "\u00e4 " * 3000)

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd._output.formats import escape_bytes, unescape_bytes
-from dcos_etcd.cli._help import COMMANDS
-from dcos_etcd.cli._parser import build_command_parser
+from dcos_etcd._base.output.formats import escape_bytes, unescape_bytes
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.diagnosing import LONG_TIMEOUT_FLAGS
-from support.etcd_flags import QUICK_START
-from support.gateway import connect
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
 from support.paths import ROOT
 
 ODD_KEYS = (b"/a\x00b", b"/b\xff", b"/c\x1b[0m", b"/d\\n", b"/e\\\t", "/f\u202e".encode(), b"base64:AAAA", b"C:\\dir")

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TypeAlias, TypeGuard, TypeVar, cast
 
 from dcos_etcd import _core
+from dcos_etcd._base.paths import expand_path, resolve_path
 from dcos_etcd._calls.quantities import MAX_SECONDS, parse_duration, parse_integer, parse_rate
-from dcos_etcd._paths import expand_path, resolve_path
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress, Tls
 

@@ -6,8 +6,8 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
 
+from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.tasks import StartableTask, run_task
-from dcos_etcd._notes import add_note
 
 
 class _TaskThread:

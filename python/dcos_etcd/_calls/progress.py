@@ -13,8 +13,8 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import Any, Literal
 
+from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._calls.arguments import ProgressArgument
-from dcos_etcd._output.formats import format_size
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Progress
 

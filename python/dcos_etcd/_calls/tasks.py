@@ -13,11 +13,12 @@ from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
-from dcos_etcd import _compat, _core
+from dcos_etcd import _core
+from dcos_etcd._base import compat as _compat
+from dcos_etcd._base.notes import add_note, warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.progress import open_progress
-from dcos_etcd._notes import add_note, warn_caller
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
 

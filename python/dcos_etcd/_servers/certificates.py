@@ -7,7 +7,7 @@ import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
-from dcos_etcd._paths import clean_local_path
+from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd.models import Tls
 
 

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api
+from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import Duration, to_seconds
-from dcos_etcd._paths import clean_local_path
 from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError

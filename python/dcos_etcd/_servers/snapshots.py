@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dcos_etcd import _core
-from dcos_etcd._paths import clean_local_path
+from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core, api
+from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository
-from dcos_etcd._output.formats import dump_json
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import given_connection_flags, read_connection
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._master import add_master_flags, read_master_flags
 from dcos_etcd.cli._output import PROGRAM, UsageError, failure_note, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import BackupReport

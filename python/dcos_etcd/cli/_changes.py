@@ -4,15 +4,15 @@ import argparse
 from dataclasses import replace
 from datetime import datetime
 
+from dcos_etcd._base.output.commands import format_flag
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line, is_base64, unescape_bytes
+from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd._calls import times
 from dcos_etcd._calls.arguments import check_integer
-from dcos_etcd._output.commands import format_flag
-from dcos_etcd._output.formats import dump_json, escape_bytes, escape_line, is_base64, unescape_bytes
-from dcos_etcd._output.printable import PrintableReport
 from dcos_etcd.change_log import DEFAULT_LIMIT, log
-from dcos_etcd.cli import _flags
 from dcos_etcd.cli._kubernetes.flags import add_encryption_flag
 from dcos_etcd.cli._output import DONE, FAILED, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.models import ChangeLog, LoggedChange
 from dcos_etcd.models.change_log import format_arrival

@@ -3,9 +3,9 @@
 import argparse
 from typing import Any
 
-from dcos_etcd.cli._help import COMMANDS
 from dcos_etcd.cli._output import DONE
-from dcos_etcd.cli._parser import build_command_parser, build_global_parser
+from dcos_etcd.cli._parsing.help import COMMANDS
+from dcos_etcd.cli._parsing.parser import build_command_parser, build_global_parser
 from dcos_etcd.exceptions import MissingDependencyError
 
 _FILES = frozenset({"FILE", "PATH", "A", "B"})

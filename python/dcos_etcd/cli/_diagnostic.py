@@ -7,15 +7,15 @@ from dataclasses import replace
 from typing import Any
 
 from dcos_etcd import api
-from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import add_recover_flags, add_variables, dump_json, to_json_value
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import given_connection_flags, read_connection
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.formats import add_recover_flags, add_variables, dump_json, to_json_value
+from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._master import add_master_flags, read_master_flags
 from dcos_etcd.cli._output import DONE, FAILED, print_quiet_failure
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._report import print_report, write_html
-from dcos_etcd.cli._unfinished import add_recovery_finding
 from dcos_etcd.models import Diagnosis, EndpointFacts
 
 

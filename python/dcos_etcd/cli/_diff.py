@@ -8,12 +8,12 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from dcos_etcd import comparing, display
+from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.progress import open_progress
-from dcos_etcd._output.formats import dump_json, escape_bytes
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._kubernetes.values import ValuePrinter, add_value_flags
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._reading import entry_json
 from dcos_etcd.cli._report import hide_warnings, print_report

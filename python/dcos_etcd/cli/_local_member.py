@@ -58,7 +58,10 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
 
 def _find_external() -> dict[str, Any]:
     """Return the connection that the API server of this machine has to an etcd on other machines, if there is one."""
-    from dcos_etcd._discovery import machine, pods  # noqa: PLC0415 - slow, and mostly not needed
+    from dcos_etcd._machine.discovery import (
+        machine,  # noqa: PLC0415 - slow, and mostly not needed
+        pods,  # noqa: PLC0415 - slow, and mostly not needed
+    )
 
     try:
         found = pods.find_external(machine.Machine(Path("/")))

@@ -5,8 +5,8 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from datetime import datetime, timezone
 
+from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.log import ROOT, forward_records
-from dcos_etcd._output.formats import escape_line
 from dcos_etcd.cli._output import format_message, write_line
 
 _RECORDER = f"{ROOT}.record"

@@ -10,9 +10,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from contextvars import copy_context
 from typing import NoReturn
 
+from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.log import reporting_settings
-from dcos_etcd._notes import get_notes
-from dcos_etcd.cli._env_file import load_env_files
 from dcos_etcd.cli._output import (
     BROKEN_PIPE,
     FAILED,
@@ -25,7 +24,8 @@ from dcos_etcd.cli._output import (
     silence,
     warn_about_mode,
 )
-from dcos_etcd.cli._parser import find_env_files, parse_command_line
+from dcos_etcd.cli._parsing.env_file import load_env_files
+from dcos_etcd.cli._parsing.parser import find_env_files, parse_command_line
 from dcos_etcd.cli._ping import ping_usage_error
 
 

@@ -10,8 +10,8 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import TextIO
 
-from dcos_etcd._notes import add_note, get_notes
-from dcos_etcd._output.formats import escape_text
+from dcos_etcd._base.notes import add_note, get_notes
+from dcos_etcd._base.output.formats import escape_text
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 
 PROGRAM = "dcos-etcdctl"

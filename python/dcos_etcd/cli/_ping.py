@@ -7,8 +7,8 @@ from functools import wraps
 from itertools import pairwise
 
 from dcos_etcd import _core
+from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd._notes import get_notes
 from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, describe_error, print_stderr
 
 _SCHEMES = ("https://", "http://")

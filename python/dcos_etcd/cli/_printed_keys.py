@@ -9,8 +9,8 @@ from contextlib import ExitStack
 from typing import Any
 
 from dcos_etcd import reader
+from dcos_etcd._base.output.formats import encode_base64, escape_bytes, is_base64, unescape_bytes
 from dcos_etcd._calls.arguments import read_identities
-from dcos_etcd._output.formats import encode_base64, escape_bytes, is_base64, unescape_bytes
 from dcos_etcd.cli._output import print_stderr
 from dcos_etcd.cli._report import hide_warnings
 

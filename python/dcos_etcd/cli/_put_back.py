@@ -5,12 +5,12 @@ import os
 from collections.abc import Iterable
 
 from dcos_etcd import display
-from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import dump_json, escape_bytes, to_json_value
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_connection
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, to_json_value
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import hide_warnings, print_report

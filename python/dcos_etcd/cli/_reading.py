@@ -10,14 +10,14 @@ from itertools import chain, islice
 from typing import Any
 
 from dcos_etcd import display, reader
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_text, format_time, to_json_value
+from dcos_etcd._base.output.printable import FieldList
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd._calls.arguments import check_integer, encode_prefixes
-from dcos_etcd._output.formats import dump_json, escape_bytes, escape_text, format_time, to_json_value
-from dcos_etcd._output.printable import FieldList
-from dcos_etcd._output.text import format_blocks
-from dcos_etcd.cli import _flags
 from dcos_etcd.cli._kubernetes.values import ValuePrinter, add_value_flags
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.cli._printed_keys import choose_key, choose_prefixes
 from dcos_etcd.cli._report import print_report, write_html
 from dcos_etcd.exceptions import SnapshotWarning

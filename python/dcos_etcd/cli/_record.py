@@ -6,13 +6,13 @@ import threading
 from contextlib import suppress
 
 from dcos_etcd import _core
+from dcos_etcd._base.notes import add_note, get_notes
 from dcos_etcd._calls import log
-from dcos_etcd._notes import add_note, get_notes
-from dcos_etcd.cli import _flags
 from dcos_etcd.cli._backup import add_backup_flags, backup_options
-from dcos_etcd.cli._connection import read_connection
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import DONE, PROGRAM, UsageError
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.repository import CHANGES_SAVED_NOTE, Repository
 
 

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from functools import partial
 
 from dcos_etcd import recovering
+from dcos_etcd._base.output.formats import dump_json, escape_line
 from dcos_etcd._calls.progress import clear_progress_line
-from dcos_etcd._output.formats import dump_json, escape_line
-from dcos_etcd._recovery.progress import open_progress
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._connection import read_user
+from dcos_etcd._commands.recover.progress import open_progress
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings, write_line
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.connection import read_user
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import print_report
@@ -140,7 +140,7 @@ def add_agent_args(parser: argparse.ArgumentParser) -> None:
 
 def run_agent(flags: argparse.Namespace) -> int:
     del flags
-    from dcos_etcd._recovery.agent import serve  # noqa: PLC0415 - the coordinator does not need it
+    from dcos_etcd._commands.recover.agent import serve  # noqa: PLC0415 - the coordinator does not need it
 
     serve()
     return DONE

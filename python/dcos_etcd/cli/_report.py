@@ -9,13 +9,13 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from dcos_etcd import _core
-from dcos_etcd._output import html
-from dcos_etcd._output.formats import dump_json
-from dcos_etcd._output.printable import PrintableReport
-from dcos_etcd._output.text import format_blocks
+from dcos_etcd._base.output import html
+from dcos_etcd._base.output.formats import dump_json
+from dcos_etcd._base.output.printable import PrintableReport
+from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._output import IS_QUIET, print_warnings
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models._report_display import ReportDisplay
 
 
 def print_report(report: PrintableReport) -> None:

@@ -5,8 +5,8 @@ import time
 from datetime import datetime
 
 from dcos_etcd import _core
-from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import DONE, print_quiet_failure, print_stderr
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_result
 from dcos_etcd.drilling import drill_backup_and_store_result

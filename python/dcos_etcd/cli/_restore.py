@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import cast
 
 from dcos_etcd import api
+from dcos_etcd._base.output.commands import quote
+from dcos_etcd._base.output.formats import dump_json, encode_base64, escape_line, to_json_value
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._output.commands import quote
-from dcos_etcd._output.formats import dump_json, encode_base64, escape_line, to_json_value
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._master import add_master_flags, read_master_flags
+from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._report import print_report
-from dcos_etcd.cli._unfinished import recovery_warnings
 from dcos_etcd.models import RestoreReport
 
 # Flags that select the restored member or its directories. If none of these flags is given on a DC/OS master, the

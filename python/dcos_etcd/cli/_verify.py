@@ -3,10 +3,9 @@
 import argparse
 
 from dcos_etcd import api
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.formats import dump_json, escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import read_identities
-from dcos_etcd._compat import add_old_keys
-from dcos_etcd._output.formats import dump_json, escape_text, format_count, to_json_value
-from dcos_etcd.cli import _flags
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
@@ -14,6 +13,7 @@ from dcos_etcd.cli._output import (
     print_warnings,
     report_error,
 )
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.cli._report import hide_warnings, print_result
 from dcos_etcd.display import status_cells
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
@@ -68,7 +68,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
 def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
     if not flags.mark_bad:
         return
-    from dcos_etcd._drill.damage import mark_damaged, shows_damage  # noqa: PLC0415 - `verify` starts faster
+    from dcos_etcd._commands.drill.damage import mark_damaged, shows_damage  # noqa: PLC0415 - `verify` starts faster
 
     if not shows_damage(error):
         return

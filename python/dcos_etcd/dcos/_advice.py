@@ -14,8 +14,8 @@ from typing import Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import add_variables
-from dcos_etcd.dcos._local_master import UNIT, LocalMaster
+from dcos_etcd._base.output.formats import add_variables
+from dcos_etcd._machine.dcos.local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
 START_COMMAND = f"systemctl start {UNIT}"

@@ -7,7 +7,8 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api
-from dcos_etcd.dcos import _local_master, _masters
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import master_lists as _masters
 from dcos_etcd.exceptions import DcosError
 
 if TYPE_CHECKING:

@@ -12,24 +12,28 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core, display
+from dcos_etcd._base.output.formats import add_recover_flags
+from dcos_etcd._base.output.printable import FieldList
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
 from dcos_etcd._calls.tasks import StartableTask, run_task
-from dcos_etcd._output.formats import add_recover_flags
-from dcos_etcd._output.printable import FieldList
-from dcos_etcd.dcos import _advice, _local_master, _masters, _peers, _service
+from dcos_etcd._machine.dcos import liveness as _service
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import master_lists as _masters
+from dcos_etcd._machine.dcos import peers as _peers
+from dcos_etcd.dcos import _advice
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._report_display import ReportDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from matplotlib.axes import Axes
 
+    from dcos_etcd._base.output.printable import PrintableReport
     from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._output.printable import PrintableReport
-    from dcos_etcd.dcos._local_master import LocalMaster
+    from dcos_etcd._machine.dcos.local_master import LocalMaster
     from dcos_etcd.models import DataDirInspection, EndpointFacts
 
 _SEVERITIES = ("critical", "warning", "info")

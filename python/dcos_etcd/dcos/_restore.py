@@ -43,7 +43,11 @@ from dcos_etcd import _core, api
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd.dcos import _files, _local_master, _lock, _masters, _service
+from dcos_etcd._machine.dcos import liveness as _service
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import master_lists as _masters
+from dcos_etcd._machine.dcos import restore_lock as _lock
+from dcos_etcd._machine.dcos import start_file as _files
 from dcos_etcd.exceptions import DataDirInUseError, DcosError
 
 if TYPE_CHECKING:

@@ -6,10 +6,10 @@ import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd._output.formats import format_count, format_time
-from dcos_etcd._output.frames import import_pandas
-from dcos_etcd._output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.formats import format_count, format_time
+from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
+from dcos_etcd._base.output.report import ReportDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

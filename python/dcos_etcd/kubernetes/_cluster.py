@@ -10,10 +10,10 @@ from time import time
 from typing import TYPE_CHECKING, Final
 
 from dcos_etcd import _core
+from dcos_etcd._base.output import html
+from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_count
+from dcos_etcd._base.output.printable import PrintableReport, ReportTable
 from dcos_etcd._calls.arguments import encode_key
-from dcos_etcd._output import html
-from dcos_etcd._output.formats import escape_bytes, escape_line, format_count
-from dcos_etcd._output.printable import PrintableReport, ReportTable
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes import _history, _layout, _resources, _server
 from dcos_etcd.kubernetes._errors import list_some, with_hints

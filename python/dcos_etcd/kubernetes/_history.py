@@ -8,8 +8,8 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.formats import escape_line, format_count
 from dcos_etcd._calls.moments import choose_time
-from dcos_etcd._output.formats import escape_line, format_count
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes import _diff, _managers
 from dcos_etcd.kubernetes._changes import ObjectChange, ObjectHistory, describe_spans

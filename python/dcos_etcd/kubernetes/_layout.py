@@ -6,8 +6,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._calls.arguments import encode_key
-from dcos_etcd._output.formats import escape_bytes
 from dcos_etcd.exceptions import InvalidArgumentError, NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import SOURCE, list_some, with_hints
 from dcos_etcd.kubernetes._resources import Resource

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core, reader
+from dcos_etcd._base.output.formats import format_time
 from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd._output.formats import format_time
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models import BackupList, Entry
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._output.formats import format_count
-from dcos_etcd._output.frames import import_pandas
-from dcos_etcd._output.printable import PrintableReport, ReportTable
+from dcos_etcd._base.output.formats import format_count
+from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.printable import PrintableReport, ReportTable
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.kubernetes._columns import columns
 from dcos_etcd.kubernetes._columns.column import NAME, UNKNOWN, Row
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
-from dcos_etcd.models._report_display import ReportDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

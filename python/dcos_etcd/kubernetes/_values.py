@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import escape_bytes, escape_line, escape_text
+from dcos_etcd._base.output.formats import escape_bytes, escape_line, escape_text
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes import _diff, _secrets
 

@@ -2,8 +2,8 @@
 
 from collections import Counter
 
-from dcos_etcd._notes import warn_caller
-from dcos_etcd._output.formats import escape_line, format_count
+from dcos_etcd._base.notes import warn_caller
+from dcos_etcd._base.output.formats import escape_line, format_count
 
 
 class KubernetesWarning(UserWarning):

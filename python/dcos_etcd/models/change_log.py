@@ -6,10 +6,10 @@ from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from dcos_etcd._output.formats import escape_bytes, format_age, format_time
-from dcos_etcd._output.frames import import_pandas
-from dcos_etcd._output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.formats import escape_bytes, format_age, format_time
+from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
+from dcos_etcd._base.output.report import ReportDisplay
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

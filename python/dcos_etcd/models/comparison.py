@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
 

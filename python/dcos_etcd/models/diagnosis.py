@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models.cluster import EndpointFacts, Member, MemberListHeader
 
 if TYPE_CHECKING:

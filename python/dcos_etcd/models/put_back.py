@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

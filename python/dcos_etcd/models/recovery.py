@@ -5,7 +5,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

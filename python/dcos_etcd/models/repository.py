@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from dcos_etcd.models._report_display import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

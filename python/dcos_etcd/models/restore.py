@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.exceptions import DataDefect
-from dcos_etcd.models._report_display import ReportDisplay
 from dcos_etcd.models.cluster import Member
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dcos.fake_master.master import MASTERS, UNREACHABLE_URL, FakeMaster, FakeMesosDns
-from dcos_etcd.dcos import _local_master
+from dcos_etcd._machine.dcos import local_master as _local_master
 
 
 @pytest.fixture(autouse=True)

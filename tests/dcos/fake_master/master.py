@@ -12,7 +12,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd import dcos
 from support.file_trees import FileState, read_tree
-from support.http_server import FixedAnswerServer
+from support.stores.http_server import FixedAnswerServer
 
 MASTERS = ("10.93.0.1", "10.93.0.2", "10.93.0.3")
 OWNER = (4242, 4343)

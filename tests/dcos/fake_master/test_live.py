@@ -12,13 +12,14 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from dcos_etcd import Finding, cli, dcos
-from dcos_etcd.dcos import _diagnostic, _local_master
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.testing import Cluster
-from support.diagnosing import LONG_TIMEOUT_VARIABLES, LONG_TIMEOUTS
-from support.gateway import connect
+from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES, LONG_TIMEOUTS
+from support.etcd.gateway import connect
 
 if TYPE_CHECKING:
-    from support.object_stores import ObjectStore
+    from support.stores.object_stores import ObjectStore
 
 
 @pytest.fixture

@@ -9,7 +9,8 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns
 from dcos_etcd import dcos
-from dcos_etcd.dcos import _local_master, _masters
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import master_lists as _masters
 
 # Settings.
 

@@ -12,7 +12,7 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, UNREACHABLE_URL, FakeMaster, FakeMesosDns, restore_on_master
 from dcos_etcd import dcos
-from support.kill_points import run_on_host, skip_test_without_tracer
+from support.faults.kill_points import run_on_host, skip_test_without_tracer
 from support.paths import TESTS
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as two users")
@@ -58,7 +58,7 @@ def test_user_of_etcd_gets_no_files_of_root_by_replacing_start_files(machine: Fa
     machine.write_old_member()
     options = {"root": str(machine.root), "masters": MASTERS}
     restore_code = (
-        f"dcos_etcd.dcos._local_master.MESOS_DNS = {UNREACHABLE_URL!r}\n"
+        f"dcos_etcd._machine.dcos.local_master.MESOS_DNS = {UNREACHABLE_URL!r}\n"
         f"dcos_etcd.dcos.restore({str(archive)!r}, **{options})"
     )
 

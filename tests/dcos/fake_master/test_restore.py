@@ -12,12 +12,12 @@ import pytest
 
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
-from dcos_etcd.dcos import _service
+from dcos_etcd._machine.dcos import liveness as _service
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
+from support.etcd.gateway import connect
+from support.faults.small_disk import mount_volume
 from support.file_trees import read_tree
-from support.gateway import connect
-from support.small_disk import mount_volume
 from support.waiting import wait_for_time_between_changes, wait_until
 
 pytestmark = needs_root

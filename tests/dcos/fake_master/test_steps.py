@@ -16,7 +16,8 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import OWNER, FakeMaster, needs_root, restore_on_master
 from dcos_etcd import _core
-from dcos_etcd.dcos import _files, _restore
+from dcos_etcd._machine.dcos import start_file as _files
+from dcos_etcd.dcos import _restore
 
 pytestmark = needs_root
 

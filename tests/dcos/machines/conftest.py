@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from dcos.machines.bed import DcosTestBed, Variant
 from dcos.machines.procedures import SavedCluster, create_saved_cluster
+from support.machines.bed import DcosTestBed, Variant
 from support.shared_files import SharedFiles
 
 

@@ -8,7 +8,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from dcos.machines.bed import CLUSTER_STATE, DATA_DIR, MESOS_DNS, NODES, USER, Master
+from support.machines.bed import CLUSTER_STATE, DATA_DIR, MESOS_DNS, NODES, USER, Master
 
 SNAPSHOT = "etcd_snapshot.db"
 TOKEN = "etcd-dcos"

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from dcos.machines import old_tool
-from dcos.machines.bed import BACKUPS, DATA_DIR, STATE, Certificates, DcosTestBed, Master, Variant, copy_tree
-from dcos.machines.hosts import OWNER
 from dcos_etcd.dcos._advice import START_COMMAND
-from support.diagnosing import LONG_TIMEOUT_FLAGS, list_commands, list_manual_commands, run_until_accepted
-from support.gateway import ClusterState, delete_op
-from support.sample_cluster import put_sample_keys
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, list_commands, list_manual_commands, run_until_accepted
+from support.etcd.gateway import ClusterState, delete_op
+from support.etcd.sample_cluster import put_sample_keys
+from support.machines.bed import BACKUPS, DATA_DIR, STATE, Certificates, DcosTestBed, Master, Variant, copy_tree
+from support.machines.hosts import OWNER
 from support.waiting import repeat_until, wait_until
 
 ARCHIVE = f"{BACKUPS}/etcd.tar.gz"

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dcos.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, DcosTestBed
 from dcos.machines.procedures import (
     diagnose_until,
     follow_advice,
@@ -25,16 +24,17 @@ from dcos.machines.procedures import (
     wait_until_healthy,
 )
 from dcos_etcd.dcos import _diagnostic
-from support.diagnosing import Scenarios, list_commands, list_core_finding_ids, list_manual_commands
-from support.gateway import delete_op
+from support.etcd.diagnosing import Scenarios, list_commands, list_core_finding_ids, list_manual_commands
+from support.etcd.gateway import delete_op
+from support.etcd.wal_segment import WalSegment
+from support.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, DcosTestBed
 from support.waiting import wait_until
-from support.wal_segment import WalSegment
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from dcos.machines.bed import Master
     from dcos.machines.procedures import SavedCluster
+    from support.machines.bed import Master
 
 SCENARIOS = Scenarios[DcosTestBed]()
 follows_advice_of = SCENARIOS.follows_advice_of

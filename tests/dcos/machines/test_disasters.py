@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from dcos.machines.bed import CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed
 from dcos.machines.procedures import (
     ARCHIVE,
     SavedCluster,
@@ -17,6 +16,7 @@ from dcos.machines.procedures import (
     wait_until_healthy,
 )
 from support.file_trees import read_tree
+from support.machines.bed import CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed
 
 
 def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: SavedCluster) -> None:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from dcos.machines.bed import BACKUPS, CA, CLIENT_CERT, CLIENT_KEY, DCOS_SHELL, INSPECTOR, DcosTestBed
 from dcos.machines.procedures import (
     SavedCluster,
     check_cluster,
@@ -19,6 +18,7 @@ from dcos.machines.procedures import (
     wait_for_finding,
     wait_until_healthy,
 )
+from support.machines.bed import BACKUPS, CA, CLIENT_CERT, CLIENT_KEY, DCOS_SHELL, INSPECTOR, DcosTestBed
 from support.waiting import repeat_until, wait_until
 
 

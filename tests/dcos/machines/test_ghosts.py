@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dcos.machines.bed import DcosTestBed, Master
 from dcos.machines.procedures import (
     SavedCluster,
     check_members,
@@ -11,6 +10,7 @@ from dcos.machines.procedures import (
     wait_for_finding,
     wait_until_healthy,
 )
+from support.machines.bed import DcosTestBed, Master
 
 
 def test_master_that_was_not_restored_stays_out_of_the_cluster(bed: DcosTestBed, saved: SavedCluster) -> None:

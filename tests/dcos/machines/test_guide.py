@@ -8,10 +8,10 @@ import sys
 from collections.abc import Callable
 from functools import partial
 
-from dcos.machines.bed import BACKUPS, COMMAND, DCOS_SHELL, OWN_TOOL_OUTPUT, PROGRAMS, DcosTestBed, Master
-from dcos.machines.hosts import BUNDLE
 from dcos.machines.procedures import SavedCluster, check_cluster, list_old_data_dirs, run_command
-from support.documents import read_code_blocks
+from support.docs.documents import read_code_blocks
+from support.machines.bed import BACKUPS, COMMAND, DCOS_SHELL, OWN_TOOL_OUTPUT, PROGRAMS, DcosTestBed, Master
+from support.machines.hosts import BUNDLE
 from support.paths import ROOT
 from support.waiting import repeat_until
 

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from dcos.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
 from dcos.machines.procedures import ARCHIVE
 from dcos_etcd.testing import NotReadyError
+from support.faults.kill_points import TracedCommand, pick_evenly
 from support.file_trees import read_tree
-from support.kill_points import TracedCommand, pick_evenly
+from support.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
 
 # A slow machine may need longer than the default timeout for all kills of a test.
 pytestmark = pytest.mark.timeout(900)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import tarfile
 
 from dcos.machines import old_tool
-from dcos.machines.bed import DATA_DIR, DcosTestBed
 from dcos.machines.procedures import ARCHIVE, OLD_ARCHIVE, SavedCluster, check_cluster, restore_all
+from support.machines.bed import DATA_DIR, DcosTestBed
 
 
 def test_both_tools_restore_archives_of_the_other(bed: DcosTestBed, saved: SavedCluster) -> None:

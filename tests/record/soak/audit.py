@@ -15,7 +15,7 @@ from pathlib import Path
 import dcos_etcd
 from record.soak.history import History, fingerprint, read_entries
 from support.command_line import call_main
-from support.selections import Selection
+from support.stores.selections import Selection
 
 MAX_AGE = 3.5
 """Seconds by which the data of a time may be too old. A recorder does not notice a stall of up to three seconds."""

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 
 import dcos_etcd
 from dcos_etcd.models import Entry
-from support.gateway import Gateway, GatewayError
-from support.recording import Hashes
+from support.etcd.gateway import Gateway, GatewayError
+from support.etcd.recording import Hashes
 
 COMPARED_KEYS = (b"/", b"/l")
 """The range of the keys that are read for each revision. Only the hashes cover the large value after it."""

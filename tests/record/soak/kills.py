@@ -10,8 +10,8 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster
 from record.soak.audit import Audit
 from record.soak.system import KEEP_ALL
-from support.gateway import connect, hash_kv, open_connection
-from support.recording import Recorder, write_randomly
+from support.etcd.gateway import connect, hash_kv, open_connection
+from support.etcd.recording import Recorder, write_randomly
 from support.waiting import wait_until
 
 

@@ -14,8 +14,8 @@ from record.soak.audit import Answer, to_time
 from record.soak.history import History, fingerprint, read_entries
 from record.soak.system import FaultySystem
 from support.command_line import call_main
-from support.gateway import hash_members, wait_until_writes_are_applied
-from support.selections import Selection
+from support.etcd.gateway import hash_members, wait_until_writes_are_applied
+from support.stores.selections import Selection
 from support.waiting import wait_for_next_second
 
 BUMP = ("--bump-revision=100000", "--mark-compacted")

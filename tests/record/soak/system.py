@@ -13,8 +13,8 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, NotReadyError
 from record.soak.audit import EXPIRING_KEYS, Audit
 from record.soak.history import History
-from support.gateway import Gateway, GatewayError, connect, hash_kv, open_connection
-from support.recording import Recorder, set_directory_available, write_randomly
+from support.etcd.gateway import Gateway, GatewayError, connect, hash_kv, open_connection
+from support.etcd.recording import Recorder, set_directory_available, write_randomly
 from support.waiting import wait_until
 
 UNANSWERED = (

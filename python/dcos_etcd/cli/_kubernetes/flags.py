@@ -6,7 +6,7 @@ import warnings
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from dcos_etcd._output.commands import format_flag, format_identities, format_path
+from dcos_etcd._base.output.commands import format_flag, format_identities, format_path
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import print_stderr
 from dcos_etcd.exceptions import EtcdError

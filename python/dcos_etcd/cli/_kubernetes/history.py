@@ -3,12 +3,12 @@
 import argparse
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import dump_json, escape_text, to_json_value
-from dcos_etcd._output.text import format_blocks
-from dcos_etcd.cli import _flags
+from dcos_etcd._base.output.formats import dump_json, escape_text, to_json_value
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._kubernetes.flags import add_secrets_flag, open_cluster
 from dcos_etcd.cli._kubernetes.targets import find_targets, split_words
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.kubernetes._history import read_history, to_time
 
 

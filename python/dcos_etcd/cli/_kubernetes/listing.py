@@ -6,8 +6,8 @@ from collections import Counter
 from itertools import groupby, islice
 from typing import TYPE_CHECKING
 
-from dcos_etcd._output.commands import format_flag
-from dcos_etcd._output.formats import escape_bytes, escape_line, format_count
+from dcos_etcd._base.output.commands import format_flag
+from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_count
 from dcos_etcd.cli._kubernetes.flags import format_source
 from dcos_etcd.cli._kubernetes.printing import write, write_list, write_table
 from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, print_stderr

@@ -6,8 +6,8 @@ import functools
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core, reader
-from dcos_etcd._output.formats import escape_line, format_count
-from dcos_etcd._output.text import format_blocks
+from dcos_etcd._base.output.formats import escape_line, format_count
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._kubernetes.flags import open_cluster
 from dcos_etcd.cli._kubernetes.printing import write, write_list
 from dcos_etcd.cli._kubernetes.targets import find_targets

@@ -3,15 +3,15 @@
 import argparse
 import os
 
-from dcos_etcd._output.text import format_blocks
-from dcos_etcd.cli import _flags
-from dcos_etcd.cli._defaults import REPOSITORY, default_repository
+from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._kubernetes.flags import add_encryption_flag, add_etcd_prefix_flag, open_cluster
 from dcos_etcd.cli._kubernetes.history import add_history_flags, check_history_flags, print_history
 from dcos_etcd.cli._kubernetes.listing import Listing
 from dcos_etcd.cli._kubernetes.manifests import add_manifests_flags, check_manifests_flags, print_manifests
 from dcos_etcd.cli._kubernetes.targets import find_targets, split_words
 from dcos_etcd.cli._output import DONE, PROGRAM, UsageError
+from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing.defaults import REPOSITORY, default_repository
 from dcos_etcd.kubernetes import _resources
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
 

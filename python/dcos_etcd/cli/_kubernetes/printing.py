@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Literal, NamedTuple
 
-from dcos_etcd._output.formats import escape_line
+from dcos_etcd._base.output.formats import escape_line
 
 Style = Literal["json", "yaml"]
 

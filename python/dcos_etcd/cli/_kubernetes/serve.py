@@ -6,10 +6,10 @@ from contextlib import suppress
 from functools import lru_cache, partial
 from pathlib import Path
 
-from dcos_etcd._output.commands import quote
-from dcos_etcd.cli import _flags
+from dcos_etcd._base.output.commands import quote
 from dcos_etcd.cli._kubernetes.flags import add_encryption_flag, add_etcd_prefix_flag, open_cluster
 from dcos_etcd.cli._output import DONE, UsageError, print_stderr
+from dcos_etcd.cli._parsing import shared as _flags
 from dcos_etcd.kubernetes._server import Server, kubeconfig, serve
 
 

@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._output.formats import escape_bytes, escape_line
+from dcos_etcd._base.output.formats import escape_bytes, escape_line
 from dcos_etcd.cli._kubernetes.flags import add_encryption_flag, add_secrets_flag
 from dcos_etcd.cli._output import print_stderr
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._output.commands import quote
-from dcos_etcd._output.formats import dump_json
+from dcos_etcd._base.output.commands import quote
+from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.result import Advice

@@ -6,9 +6,9 @@ from collections import defaultdict
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from dcos_etcd._notes import get_notes
-from dcos_etcd._output.commands import format_flag
-from dcos_etcd._output.formats import escape_bytes, escape_line
+from dcos_etcd._base.notes import get_notes
+from dcos_etcd._base.output.commands import format_flag
+from dcos_etcd._base.output.formats import escape_bytes, escape_line
 from dcos_etcd.exceptions import (
     IncompleteManifestsError,
     InvalidArgumentError,

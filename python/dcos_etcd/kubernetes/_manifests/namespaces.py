@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from dcos_etcd._output.commands import quote
-from dcos_etcd._output.formats import escape_line, format_time
+from dcos_etcd._base.output.commands import quote
+from dcos_etcd._base.output.formats import escape_line, format_time
 from dcos_etcd.exceptions import IncompleteManifestsError, ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import SOURCE, with_hints
 from dcos_etcd.kubernetes._field import Field

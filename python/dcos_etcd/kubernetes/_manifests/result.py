@@ -6,11 +6,11 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dcos_etcd._output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object
-from dcos_etcd.models._report_display import ReportDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

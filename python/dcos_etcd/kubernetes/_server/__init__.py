@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd._paths import clean_local_path
+from dcos_etcd._base.paths import clean_local_path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator

@@ -16,8 +16,8 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any, cast
 from urllib.parse import parse_qsl, unquote
 
+from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls import log
-from dcos_etcd._output.formats import escape_line
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._server.kubeconfig import SECRET_HEADER, USER
 from dcos_etcd.kubernetes._server.messages import Reply, Request, StatusError, encode

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from dcos_etcd._output.formats import escape_line
+from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd.kubernetes._resources import Object
 
 # The reasons of Kubernetes that are not the phrase of the HTTP status.

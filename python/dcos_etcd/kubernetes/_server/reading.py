@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from dcos_etcd._output.formats import format_count
+from dcos_etcd._base.output.formats import format_count
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
 from dcos_etcd.kubernetes._server.catalog import Catalog, can_convert, convert

@@ -1,0 +1,1 @@
+"""What all other parts use: output, paths, notes on exceptions, and the names of earlier releases."""

@@ -1,0 +1,100 @@
+"""Formats a report as text, for terminals, files and pipes."""
+
+import os
+import re
+import textwrap
+from collections.abc import Iterable, Sequence
+
+from dcos_etcd._base.output.formats import escape_line
+from dcos_etcd._base.output.printable import FieldList, Highlight, ReportBlock, ReportTable
+
+_COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critical": 31}
+# The minimum width of the last column of a table. On a narrower terminal, each table row is printed as a list.
+_MIN_LAST_COLUMN_WIDTH = 16
+_MAX_UNBROKEN_WORD_LENGTH = 64
+
+
+class _LineBreaker(textwrap.TextWrapper):
+    """Wraps text at spaces, and also after the commas in a list of URLs such as `http://a:2379,http://b:2379`."""
+
+    wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
+
+
+def format_blocks(blocks: Iterable[ReportBlock], terminal_width: int | None = None) -> str:
+    """Format the blocks of a report as text.
+
+    For a terminal, the text has colors and is wrapped. Tables that are too wide are printed as one list for each row.
+    """
+    return "\n\n".join(
+        _format_fields(block, terminal_width) if isinstance(block, FieldList) else _format_table(block, terminal_width)
+        for block in blocks
+    )
+
+
+def _format_fields(block: FieldList, terminal_width: int | None) -> str:
+    lines = _format_pairs(block.pairs, terminal_width, indent="  " if block.heading else "")
+    if block.heading:
+        lines.insert(0, _wrap_line(escape_line(block.heading), terminal_width, 0))
+    if terminal_width is not None and block.highlight != "plain":
+        highlighted = 0 if block.heading else -1
+        color = "" if os.environ.get("NO_COLOR") else f";{_COLORS[block.highlight]}"
+        lines[highlighted] = f"\x1b[1{color}m{lines[highlighted]}\x1b[0m"
+    return "\n".join(lines)
+
+
+def _format_pairs(pairs: Iterable[tuple[str, str]], terminal_width: int | None, indent: str = "") -> list[str]:
+    """Format each pair as a line `name: value`, with the values in one column."""
+    lines = [(escape_line(name), escape_line(value)) for name, value in pairs]
+    width = max((len(name) for name, _ in lines), default=0) + 2
+    return [
+        # A shell command in a report is not wrapped, because the user would copy the line breaks with the command.
+        _wrap_line(line, None if name == "run" else terminal_width, len(indent) + width)
+        for name, value in lines
+        for line in [f"{indent}{name + ':':{width}}{value}".rstrip()]
+    ]
+
+
+def _format_table(table: ReportTable, terminal_width: int | None) -> str:
+    rows = [[escape_line(cell) for cell in row] for row in table.rows]
+    widths = [max(map(len, cells)) for cells in zip(table.columns, *rows, strict=True)]
+    left, gap, right = ("| ", " | ", " |") if table.has_borders else ("", "  ", "")
+    last_column_start = sum(widths[:-1]) + len(gap) * len(widths[:-1])
+    last_column_width = widths[-1] if table.has_borders else min(widths[-1], _MIN_LAST_COLUMN_WIDTH)
+    if terminal_width is not None and last_column_start + last_column_width + len(left + right) > terminal_width:
+        return "\n\n".join(
+            "\n".join(_format_pairs(zip(table.columns, row, strict=True), terminal_width)) for row in rows
+        )
+
+    def format_row(cells: Sequence[str]) -> str:
+        padded = (
+            cell.rjust(width) if column in table.right_aligned else cell.ljust(width)
+            for column, cell, width in zip(table.columns, cells, widths, strict=True)
+        )
+        row = f"{left}{gap.join(padded)}{right}".rstrip()
+        return _wrap_line(row, terminal_width, last_column_start, can_break_words=True)
+
+    lines = [format_row(row) for row in rows]
+    if not table.has_borders:
+        return "\n".join([format_row(table.columns), *lines])
+    border = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
+    header = gap.join(column.center(width) for column, width in zip(table.columns, widths, strict=True))
+    return "\n".join([border, f"{left}{header}{right}", border, *lines, *([border] if rows else [])])
+
+
+def _wrap_line(
+    line: str, terminal_width: int | None, continuation_indent: int, *, can_break_words: bool = False
+) -> str:
+    """Wrap a line that is longer than the terminal. Lines after the first begin with `continuation_indent` spaces.
+
+    Without `can_break_words`, URLs and hashes are never broken, so that they can be copied. Other words are
+    broken if they are very long.
+    """
+    if terminal_width is None or len(line) <= terminal_width:
+        return line
+    start, rest = line[:continuation_indent], line[continuation_indent:]
+    width = max(terminal_width - continuation_indent, _MIN_LAST_COLUMN_WIDTH)
+    can_break_words = can_break_words or any(
+        len(word) > _MAX_UNBROKEN_WORD_LENGTH and "://" not in word for word in rest.split()
+    )
+    wrapper = _LineBreaker(width, break_long_words=can_break_words, break_on_hyphens=False)
+    return start + f"\n{' ' * continuation_indent}".join(wrapper.wrap(rest))

@@ -1,0 +1,99 @@
+"""Restores the data into a temporary cluster, starts it, and runs the checks."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dcos_etcd import api, reader
+from dcos_etcd._calls import log
+from dcos_etcd._calls.tasks import task_factory
+from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_write
+from dcos_etcd._commands.drill.choice import Source
+from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
+from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
+from dcos_etcd._servers.cluster import Cluster
+from dcos_etcd._servers.member import NotReadyError, ServerExitedError
+from dcos_etcd.exceptions import CompactedError, EtcdError, FutureRevisionError, RequestRefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from typing import Any
+
+
+_MACHINE_FAILURE = re.compile(
+    "no space left on device|disk quota exceeded|file too large|input/output error|read-only file system|"
+    "too many open files|cannot allocate memory|out of memory|failed to create new OS thread|pthread_create failed"
+)
+"""Errors of the operating system and of Go's runtime in the log of etcd, which the data does not cause."""
+
+
+async def try_restore(drill: Drill, source: Source) -> int:
+    """Restore the data, start the members, and test them. Return the restored revision.
+
+    Raises:
+        RestoredDataError: The restore has found defects in its result.
+        RestoredClusterError: The cluster has other keys than the source, or rejects requests.
+    """
+    moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
+    # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
+    restore = partial(task_factory(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
+    restore = partial(restore, skip_hash_check=drill.skip_hash_check)
+    await drill.call(delete_leftovers)
+    with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
+        try:
+            # The quota of the old cluster is not known, so the test has none.
+            flags = ["--quota-backend-bytes=-1"]
+            cluster = Cluster(drill.members, binaries=find_server(), directory=directory, extra_args=flags)
+            stack.enter_context(closing(cluster))
+        except BinariesNotFoundError:
+            # Even if etcd is not installed, the restore finds all damage that `verify` finds.
+            await drill.run_task(restore(data_dir=Path(directory, "m1")))
+            raise
+        stack.enter_context(_blame_machine(cluster))
+        for member in cluster.members:
+            arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
+            with log.timed("drill", f"restoring {member.name}"):
+                await drill.run_task(restore(**arguments))
+        with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
+            await drill.start_cluster(cluster)
+        # The warnings about the data belong in the result, so the task issues no Python warnings.
+        opening = task_factory(reader.open)(source.path, **moment)
+        opening = replace(opening, build_result=partial(reader.Snapshot, path=str(source.path)))
+        with await drill.run_task(opening) as snapshot:
+            is_moment = source.backup is None
+            drill.warnings += snapshot.warnings if is_moment else snapshot._core.properties()["origin_warnings"]
+            try:
+                with log.timed("drill", "comparing the keys"):
+                    await check_keys(drill, cluster, snapshot)
+                with log.timed("drill", "comparing the hashes"):
+                    await check_hash(drill, cluster, snapshot)
+                with log.timed("drill", "writing a key"):
+                    await check_write(drill, cluster)
+            except EtcdError as error:
+                # If a member has exited, this raises an exception with its log.
+                await drill.call(cluster.wait)
+                cause = error.__cause__ or error
+                if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
+                    raise RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
+                raise
+            return snapshot.revision
+
+
+@contextmanager
+def _blame_machine(cluster: Cluster) -> Generator[None]:
+    """Turn a failure of the servers into `NotReadyError` if a log shows that the machine has caused it."""
+    try:
+        yield
+    except (ServerExitedError, RestoredClusterError) as error:
+        for member in cluster.members:
+            # The whole log is searched, because long stack traces follow the reason.
+            if member.log.exists() and (found := _MACHINE_FAILURE.search(member.log.read_text(errors="replace"))):
+                raise NotReadyError(f"{member.name} has failed because of this machine: {found[0]}") from error
+        raise

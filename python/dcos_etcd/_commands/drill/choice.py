@@ -1,0 +1,95 @@
+"""Chooses the data that a drill tests, and the repository that stores the result."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._calls.arguments import StrPath, core_path, is_repository, read_identities
+from dcos_etcd._calls.moments import choose_moment, locate
+from dcos_etcd._calls.tasks import StartableTask, model_task
+from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import StoredBackup
+from dcos_etcd.models._convert import build_model
+
+NOT_STORED = "the result was not stored in the repository, so 'list' and 'check' do not show it: {}"
+
+
+@dataclass(frozen=True)
+class Source:
+    """The data that a test restore restores: a backup, or the recorded data of one moment.
+
+    Attributes:
+        path: A snapshot, or the repository with the recorded changes.
+        backup: The name of the tested backup, or `None` if the data of one moment is tested.
+        at: The time of this moment.
+        revision: The revision of this moment. `None` means the last revision before `at`.
+        is_recorded: True if the revision was recorded. Then the test fails if the restore does not find the revision.
+        likely_revision: The revision that is named if the data of `at` can't be restored.
+        is_foreign: True if another tool has written the data. Nothing is written into its directory.
+        warnings: Warnings about the choice of the backup.
+    """
+
+    path: str
+    backup: str | None = None
+    at: datetime | None = None
+    revision: int | None = None
+    is_recorded: bool = False
+    likely_revision: int | None = None
+    is_foreign: bool = False
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The name of the backup, or a description of the moment."""
+        if self.backup is not None:
+            return self.backup
+        return f"the data at {to_json_value(self.at)}" if self.revision is None else f"revision {self.revision}"
+
+
+async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
+    """Return the repository in which the result is stored, if there is one, and the data to test."""
+    is_random = isinstance(drill.at, str) and drill.at.strip().lower() == "random"
+    if is_random and drill.revision is not None:
+        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
+    moment = choose_moment(None if is_random else drill.at, drill.revision)
+    drill.warnings += moment.warnings
+    identities = drill.identity = read_identities(drill.identity)
+    path = core_path(drill.path)
+    if moment.backup or not is_repository(path):
+        path = drill.path = await drill.run_task(locate(moment.source(path), identities))
+    else:
+        plan = _core.plan_drill(
+            path, at=moment.at, revision=moment.revision, is_random=is_random, identities=identities
+        )
+        source = await drill.run_task(model_task(Source, plan))
+        drill.warnings += source.warnings
+        if source.is_foreign:
+            drill.warnings.append(NOT_STORED.format("nothing is written next to the backups of another tool"))
+        return None if source.is_foreign else drill.path, source
+    if is_random:
+        raise InvalidArgumentError(f"--at random needs a repository, but {drill.path} is a single file")
+    at = None if moment.at is None or moment.at == _core.LATEST else datetime.fromtimestamp(moment.at, timezone.utc)
+    try:
+        if moment.revision is None and (found := await find_backup(drill)):
+            repository, backup = found
+            if not backup.read_error:
+                return repository, Source(path, backup.name, at)
+            drill.warnings.append(NOT_STORED.format(backup.read_error))
+    except OSError as error:  # for example, the user may only read this archive
+        drill.warnings.append(NOT_STORED.format(error))
+    return None, Source(path, Path(path).name, at, moment.revision)
+
+
+async def find_backup(drill: Drill) -> tuple[str, StoredBackup] | None:
+    """Return the repository that lists `drill.path`, and the listed backup. Return `None` for other files."""
+
+    def convert(found: Any) -> tuple[str, StoredBackup] | None:  # noqa: ANN401 - data of the core
+        return (found[0], build_model(StoredBackup, found[1])) if found else None
+
+    return await drill.run_task(StartableTask(_core.find_backup(core_path(drill.path)), convert))

@@ -1,0 +1,41 @@
+"""Marks a damaged backup without a drill (`verify --mark-bad`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._commands.drill.choice import find_backup
+from dcos_etcd._commands.drill.runner import Drill, run_blocking
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+from dcos_etcd.models import DrillResult
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.arguments import StrPath
+
+
+def shows_damage(error: Exception) -> bool:
+    """Return whether an error of reading a snapshot proves that it is damaged."""
+    return isinstance(error, EtcdError) and error._is_damage
+
+
+def mark_damaged(archive: StrPath, failure: str) -> None:
+    """Store a failed test restore for a damaged archive.
+
+    Raises:
+        InvalidArgumentError: The archive is not a complete backup in a repository.
+    """
+    found = run_blocking(find_backup(Drill(archive)))
+    if found is None:
+        raise InvalidArgumentError("it is not a backup in a repository")
+    repository, backup = found
+    # `prune` deletes a marked backup, but protects an incomplete one.
+    if backup.problem == "incomplete":
+        raise InvalidArgumentError("it is incomplete, and another program may still be copying it")
+    if backup.read_error:
+        raise InvalidArgumentError(f"it may only be incomplete: {backup.read_error}")
+    core_task = _core.add_drill_result(
+        repository, backup=backup.name, revision=None, seconds=0, members=0, failure=failure, warnings=[]
+    )
+    run_quietly(DrillResult, core_task)

@@ -1,0 +1,114 @@
+"""Writes the data for a whole cluster into one archive, from which every member is restored."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import IO, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, encode_keys, read_identities
+from dcos_etcd._calls.moments import Revision, Time, choose_moment
+from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd.models import Member
+from dcos_etcd.models._convert import build_model
+
+
+@dataclass(frozen=True, kw_only=True)
+class Export:
+    """The data that the members get from an exported archive.
+
+    Attributes:
+        path: The file, the repository or the data directory from which the data comes.
+        revision: The restored revision, before it is raised.
+        cut_revision: The `revision` for the restores of the members, if the archive has later revisions too.
+        time: When the cluster had this data, if that is known.
+        members: The members of the old cluster.
+        database_size: The size of the database in the archive, in bytes.
+        auth_enabled: True if authentication is enabled after the restore.
+        highest_revision: The highest revision in the source, and in the repository around it.
+        warnings: Warnings about the choice of the data, and about its content.
+        last_write_index: The raft index of the last write in the WAL of an exported member.
+        wal_writes: The number of writes that were taken from this WAL.
+        cluster_id: The id of the old cluster, if the source has it.
+        reset_warning: The one of the `warnings` which says that the cluster had lost its data before.
+        login_error: Why the data does not let the given user in as root.
+    """
+
+    path: str
+    revision: int
+    cut_revision: int | None
+    time: datetime | None
+    members: tuple[Member, ...]
+    database_size: int
+    auth_enabled: bool
+    highest_revision: int | None
+    warnings: tuple[str, ...]
+    last_write_index: int | None = None
+    wal_writes: int = 0
+    cluster_id: str | None = None
+    reset_warning: str | None = None
+    login_error: str | None = None
+
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The ids of the old cluster and of its members."""
+        return (*filter(None, [self.cluster_id]), *(member.id for member in self.members))
+
+
+def export_snapshot(
+    path: StrPath,
+    target: IO[bytes],
+    *,
+    at: Time = None,
+    revision: Revision = None,
+    identity: IdentityFiles = None,
+    skip_hash_check: bool = False,
+    user: tuple[str, str] | None = None,
+    changes: Mapping[str, Any] | None = None,
+    progress: ProgressArgument = None,
+) -> StartableTask[Export]:
+    """Export a snapshot file or a repository into the empty file `target`, which must stay open.
+
+    By default, a repository gives the newest data that can be restored. `changes` has the arguments of `restore` that
+    the members apply: `prefixes`, `exclude_prefixes`, `compact`, `disable_auth` and `drop_leases`.
+    """
+    moment = choose_moment(at, revision)
+    options = _encode_changes(changes or {}) | {
+        "at": moment.at,
+        "revision": moment.revision,
+        "skip_hash_check": skip_hash_check,
+        "identities": read_identities(identity),
+        "user": user,
+    }
+
+    def build_export(result: object) -> Export:
+        export = build_model(Export, result)
+        return replace(export, warnings=(*moment.warnings, *export.warnings))
+
+    return StartableTask(_core.export_snapshot(moment.source(path), _fd_path(target), options), build_export, progress)
+
+
+def export_member(
+    data_dir: StrPath,
+    target: IO[bytes],
+    *,
+    user: tuple[str, str] | None = None,
+    changes: Mapping[str, Any] | None = None,
+    progress: ProgressArgument = None,
+) -> StartableTask[Export]:
+    """Export the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
+    options = _encode_changes(changes or {}) | {"revision": None, "user": user}
+    task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
+    return StartableTask(task, lambda result: build_model(Export, result), progress)
+
+
+def _encode_changes(changes: Mapping[str, Any]) -> dict[str, object]:
+    return {
+        **{name: encode_keys(name, changes.get(name, ())) for name in ("prefixes", "exclude_prefixes")},
+        **{name: bool(changes.get(name)) for name in ("compact", "disable_auth", "drop_leases")},
+    }
+
+
+def _fd_path(file: IO[bytes]) -> str:
+    return f"/proc/self/fd/{file.fileno()}"

@@ -1,0 +1,157 @@
+"""Runs a coordinator on its own thread, for blocking functions and for coroutines.
+
+Signals and exceptions of the progress callback reach only the caller's thread. It asks the coordinator to stop, which
+happens at a point of the coordinator's choice: never between the first stop and the last start of etcd.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from contextlib import contextmanager, suppress
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+
+from dcos_etcd._base.notes import add_note
+from dcos_etcd._commands.recover.progress import open_progress
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Generator
+
+    from dcos_etcd._commands.recover.progress import ProgressArgument
+    from dcos_etcd.models import RecoveryProgress
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_POLL_INTERVAL = 0.05
+
+
+class CancelledError(Exception):
+    """The caller has asked the coordinator to stop."""
+
+
+class Caller:
+    """What the threads of a coordinator share with its caller.
+
+    Attributes:
+        note: The state of the cluster and the way on, if the work ends now. It is added to the caller's exception.
+    """
+
+    def __init__(self) -> None:
+        self.note = "nothing was changed"
+        self.events: deque[RecoveryProgress] = deque()
+        self.is_cancelled = False
+        self._is_shielded = False
+
+    def check(self) -> None:
+        """Raise `CancelledError` if the caller has asked for it, and the coordinator may stop."""
+        if self.is_cancelled and not self._is_shielded:
+            raise CancelledError
+
+    def report(self, progress: RecoveryProgress) -> None:
+        self.events.append(progress)
+        self.check()
+
+    @contextmanager
+    def shield(self) -> Generator[None]:
+        """Put off a cancellation until the end of the block."""
+        was_shielded, self._is_shielded = self._is_shielded, True
+        try:
+            yield
+        finally:
+            self._is_shielded = was_shielded
+
+
+class Job(Generic[R]):
+    """The work of a coordinator, which was not started yet."""
+
+    def __init__(self, work: Callable[[Caller], R], progress: ProgressArgument) -> None:
+        self._work, self._progress = work, progress
+        self._caller = Caller()
+        self._outcome: list[R] = []
+        self._error: BaseException = CancelledError()
+        self._ended = threading.Event()
+
+    def run(self) -> R:
+        """Block until the work has ended. A second Ctrl-C ends the wait."""
+        with open_progress(self._progress) as callback:
+            try:
+                self._start()
+                while not self._ended.wait(_POLL_INTERVAL):
+                    self._forward(callback)
+                self._forward(callback)
+            except BaseException as error:
+                self._caller.is_cancelled = True
+                with suppress(KeyboardInterrupt):
+                    self._ended.wait()
+                add_note(error, self._caller.note)
+                raise
+        return self._result()
+
+    async def run_async(self) -> R:
+        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+
+        with open_progress(self._progress) as callback:
+            try:
+                self._start()
+                while not self._ended.is_set():
+                    await asyncio.sleep(_POLL_INTERVAL)
+                    self._forward(callback)
+                self._forward(callback)
+            except GeneratorExit:
+                self._caller.is_cancelled = True
+                raise
+            except BaseException as error:
+                self._caller.is_cancelled = True
+                while not self._ended.is_set():
+                    with suppress(asyncio.CancelledError):
+                        await asyncio.sleep(_POLL_INTERVAL)
+                add_note(error, self._caller.note)
+                raise
+        return self._result()
+
+    def _start(self) -> None:
+        threading.Thread(target=self._run_work, daemon=True).start()
+
+    def _run_work(self) -> None:
+        try:
+            self._outcome.append(self._work(self._caller))
+        except BaseException as error:  # noqa: BLE001 - the caller raises it
+            self._error = error
+        finally:
+            self._ended.set()
+
+    def _forward(self, callback: Callable[[RecoveryProgress], object]) -> None:
+        while self._caller.events:
+            callback(self._caller.events.popleft())
+
+    def _result(self) -> R:
+        if not self._outcome:
+            raise self._error
+        return self._outcome[0]
+
+
+def make_blocking(create_job: Callable[P, Job[R]]) -> Callable[P, R]:
+    """Turn a function that returns a job into a function that runs it."""
+
+    @wraps(create_job)
+    def blocking(*args: P.args, **kwargs: P.kwargs) -> R:
+        __tracebackhide__ = True
+        return create_job(*args, **kwargs).run()
+
+    # The documentation shows the return type that callers get.
+    create_job.__annotations__["return"] = create_job.__annotations__["return"].removeprefix("Job[").removesuffix("]")
+    return blocking
+
+
+def make_async(blocking: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
+    """Return the coroutine function for a function of `make_blocking`."""
+    create_job: Callable[P, Job[R]] = blocking.__wrapped__  # type: ignore[attr-defined] # set by `wraps`
+
+    @wraps(blocking)
+    async def coroutine(*args: P.args, **kwargs: P.kwargs) -> R:
+        return await create_job(*args, **kwargs).run_async()
+
+    coroutine.__module__ = "dcos_etcd.aio"
+    return coroutine

@@ -1,0 +1,93 @@
+"""Counts the revisions that a recovery or its undo drops. Revisions can be subtracted only within one history."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from dcos_etcd._commands.recover import identity, membership
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from dcos_etcd._commands.recover.export import Export
+    from dcos_etcd._commands.recover.survey import Survey
+    from dcos_etcd._machine.journal import Log, Recovery
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """The number of lost revisions. It is `None` if no data is readable, or if `replaced` names another history."""
+
+    revisions: int | None
+    replaced: str | None = None
+
+    def describe(self) -> str:
+        """Return the words for what is lost, or an empty text if nothing is known to be."""
+        count = f"up to {self.revisions} revision{'s' * (self.revisions != 1)}" if self.revisions else ""
+        return self.replaced or count
+
+
+def find_base(host: str, surveys: Mapping[str, Survey], export: Export, *, is_backup: bool) -> int | None:
+    """Return the revision after which the writes of a member are missing in exported data, if they share a history."""
+    survey = surveys[host]
+    if host in membership.find_empty_cluster(surveys):
+        return None
+    if identity.is_from(export, survey.cluster_id, survey.member_ids):
+        return None if is_backup and _has_fallen(survey, surveys, export) else export.revision
+    origin = survey.origin
+    if origin is not None and not set(origin.source_ids).isdisjoint(export.ids):
+        # The revisions that the last recovery has skipped were never written.
+        return origin.new_revision - max(origin.revision - export.revision, 0)
+    return None
+
+
+def count_planned(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
+    """Count what the members lose when their present data is replaced."""
+    logs = {host: one.present_log for host, one in surveys.items() if one.has_data_of(recovery) == is_undo}
+    return _count(recovery, surveys, logs, is_undo=is_undo)
+
+
+def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
+    """Count what the members have lost, in the data that was put aside."""
+    logs = {host: one.side_log for host, one in surveys.items() if one.before and one.has_new_data != is_undo}
+    return _count(recovery, surveys, logs, is_undo=is_undo)
+
+
+def _has_fallen(survey: Survey, surveys: Mapping[str, Survey], export: Export) -> bool:
+    """Return whether a cluster is below the revision of its backup. It was emptied or restored with the same ids."""
+    if (survey.revision or 0) >= export.revision:
+        return False
+    revisions = [one.revision or 0 for one in surveys.values() if one.cluster_id == survey.cluster_id]
+    is_majority = 2 * len(revisions) > len(survey.members)
+    return survey.status.has_quorum or (is_majority and max(revisions) < export.revision)
+
+
+def _count(recovery: Recovery, surveys: Mapping[str, Survey], logs: Mapping[str, Log | None], *, is_undo: bool) -> Loss:
+    readable = {host: log for host, log in logs.items() if log is not None}
+    if is_undo:
+        counts = [max(log.revision - recovery.new_revision, 0) for log in readable.values()]
+        return Loss(max(counts, default=None if logs else 0))
+    found = {host: _count_member(recovery, surveys[host].setup.name, log) for host, log in readable.items()}
+    if others := [host for host, count in found.items() if count is None]:
+        revision = max(readable[host].revision for host in others)
+        clusters = ", ".join(dict.fromkeys(readable[host].cluster_id or "unknown" for host in others))
+        return Loss(None, f"the history of {', '.join(others)} (cluster {clusters}, up to revision {revision})")
+    return Loss(max((count or 0 for count in found.values()), default=None if logs else 0))
+
+
+def _count_member(recovery: Recovery, name: str, log: Log) -> int | None:
+    if log.revision <= 1:
+        return 0
+    if name == recovery.survivor:
+        return max(log.revision - recovery.revision, 0) if recovery.lacks_write_of_survivor(log) else 0
+    target = next(one for one in recovery.members if one.name == name)
+    if target.base is None or target.cluster_id != log.cluster_id:
+        return None
+    survivor = recovery.survivor_log
+    if survivor is not None and survivor.cluster_id == log.cluster_id:
+        if log.write <= survivor.end:
+            return 0
+        if survivor.is_overruled_by(log):
+            return None
+    return max(log.revision - target.base, 0)

@@ -1,0 +1,151 @@
+"""The messages between the coordinator and an agent.
+
+A message is one line of JSON. If it has the key `bytes`, so many raw bytes follow. Both sides send an empty line twice
+a second, and give up a side that is silent, so a frozen process or a dead machine can't keep a lock or a step waiting.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import threading
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from dcos_etcd._base.output.formats import to_json_value
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+PROTOCOL = 1
+"""Changes if a coordinator and an agent of different releases can't work together."""
+
+LEVEL = 2
+"""Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
+
+A new recovery needs agents of this level. An older agent can only finish or undo one.
+"""
+
+CHUNK_SIZE = 4 << 20
+"""The maximum size of a line, and of the bytes after it."""
+
+SILENCE = 20.0
+"""Seconds without a byte after which the other side counts as lost."""
+
+_HEARTBEAT_INTERVAL = 0.5
+
+Message: TypeAlias = dict[str, Any]
+
+
+class ChannelLostError(Exception):
+    """The other side has ended, is silent, or sends something else than messages."""
+
+
+class Channel:
+    """One end of a connection, over two pipes that the caller closes after `close`."""
+
+    def __init__(self, input_fd: int, output_fd: int, silence: float) -> None:
+        self.silence = silence
+        self._input, self._output = input_fd, output_fd
+        os.set_blocking(output_fd, False)
+        self._buffer = bytearray()
+        self._sending = threading.Lock()
+        self._closed = threading.Event()
+        self._heart = threading.Thread(target=self._beat, daemon=True)
+        self._heart.start()
+
+    def close(self) -> None:
+        """Stop the heartbeats."""
+        self._closed.set()
+        self._heart.join()
+
+    def send(self, message: Message, payload: bytes = b"") -> None:
+        if payload:
+            message = {**message, "bytes": len(payload)}
+        # The first line break ends any text that a login script has printed.
+        self._write(b"\n" + json.dumps(to_json_value(message)).encode() + b"\n", payload)
+
+    def receive(self, on_data: Callable[[], object], *, skip_text: bool = False) -> tuple[Message, bytes]:
+        """Return the next message and its bytes. `on_data` is called whenever something arrives, also a heartbeat."""
+        while True:
+            while (end := self._buffer.find(b"\n")) < 0:
+                if len(self._buffer) > CHUNK_SIZE:
+                    raise ChannelLostError("it sent a line of more than 4 MiB")
+                self._fill(on_data)
+            line = self._take(end + 1).strip()
+            if message := _parse(line):
+                break
+            if line and not skip_text:
+                raise ChannelLostError(f"it sent {line[:80]!r} instead of a message")
+        size = message.pop("bytes", 0)
+        if not isinstance(size, int) or not 0 <= size <= CHUNK_SIZE:
+            raise ChannelLostError("it announced more than 4 MiB")
+        while len(self._buffer) < size:
+            self._fill(on_data)
+        return message, self._take(size)
+
+    def _take(self, size: int) -> bytes:
+        taken = bytes(self._buffer[:size])
+        del self._buffer[:size]
+        return taken
+
+    def _fill(self, on_data: Callable[[], object]) -> None:
+        self._wait(self._input, select.POLLIN)
+        try:
+            data = os.read(self._input, 1 << 16)
+        except BlockingIOError:  # both ends can be one socket
+            return
+        except OSError:
+            data = b""
+        if not data:
+            raise ChannelLostError("the connection has ended")
+        self._buffer += data
+        on_data()
+
+    def _write(self, *parts: bytes) -> None:
+        with self._sending:
+            for part in parts:
+                rest = memoryview(part)
+                while rest:
+                    self._wait(self._output, select.POLLOUT)
+                    try:
+                        rest = rest[os.write(self._output, rest) :]
+                    except BlockingIOError:
+                        continue
+                    except OSError:
+                        raise ChannelLostError("the connection has ended") from None
+
+    def _wait(self, descriptor: int, event: int) -> None:
+        poller = select.poll()
+        poller.register(descriptor, event)
+        if not poller.poll(self.silence * 1000):
+            raise ChannelLostError(f"no answer for {self.silence:g} s")
+
+    def _beat(self) -> None:
+        with suppress(ChannelLostError):
+            while not self._closed.wait(_HEARTBEAT_INTERVAL):
+                self._write(b"\n")
+
+
+def choose_silence(timeout: float) -> float:
+    """Return the longest silence for an operator who waits `timeout` seconds for etcd."""
+    return min(SILENCE, max(timeout, 10 * _HEARTBEAT_INTERVAL))
+
+
+def encode_changes(changes: Message) -> Message:
+    """Convert the options that change the restored data to JSON. Its lists are prefixes, which can be any bytes."""
+    return {name: [key.hex() for key in value] if isinstance(value, list) else value for name, value in changes.items()}
+
+
+def decode_changes(changes: Message) -> Message:
+    return {name: [*map(bytes.fromhex, value)] if isinstance(value, list) else value for name, value in changes.items()}
+
+
+def _parse(line: bytes) -> Message | None:
+    try:
+        found = json.loads(line)
+    except (ValueError, RecursionError):
+        return None
+    is_message = isinstance(found, dict) and found.keys() & {"call", "progress", "result", "error"}
+    return found if is_message else None

@@ -1,0 +1,1 @@
+"""What runs on this machine, and whether it may be touched now. DC/OS is one case of it."""

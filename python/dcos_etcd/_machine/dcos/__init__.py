@@ -1,0 +1,1 @@
+"""The paths, the start files and the list of masters of DC/OS."""

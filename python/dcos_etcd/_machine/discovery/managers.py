@@ -1,0 +1,173 @@
+"""Recognizes the distributions whose own program manages the members of etcd. A recovery must use their tools."""
+
+from __future__ import annotations
+
+import errno
+import os
+import posixpath
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from dcos_etcd._machine.discovery.launch import Launch
+from dcos_etcd._machine.discovery.machine import dig, unreadable
+from dcos_etcd._machine.discovery.member import describe
+from dcos_etcd._machine.discovery.settings import Settings, flatten_config
+from dcos_etcd.models import MemberSetup, Tls
+
+if TYPE_CHECKING:
+    from dcos_etcd._machine.discovery.machine import Machine
+    from dcos_etcd.models.setup import Kind
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Manager:
+    """A distribution. Paths are below `home`, unless they are absolute, and may be patterns. `|` means "or else".
+
+    Attributes:
+        signs: Files of which one exists if this machine is a server of the distribution.
+        tls: The CA, the client certificate and its key.
+    """
+
+    kind: Kind
+    title: str
+    tool: str
+    home: str
+    signs: tuple[str, ...]
+    data_dir: str
+    tls: tuple[str, str, str]
+    port: int = 2379
+
+
+def _rancher(kind: Kind, title: str) -> _Manager:
+    return _Manager(
+        kind=kind,
+        title=title,
+        tool=f"'{kind} server --cluster-reset --cluster-reset-restore-path=FILE'",
+        home=f"/var/lib/rancher/{kind}/server",
+        signs=("db/etcd", "tls/etcd"),
+        data_dir="db/etcd",
+        tls=(
+            "tls/etcd/server-ca.crt",
+            "tls/etcd/server-client.crt|tls/etcd/client.crt",
+            "tls/etcd/server-client.key|tls/etcd/client.key",
+        ),
+    )
+
+
+_MANAGERS = (
+    _rancher("k3s", "k3s"),
+    _rancher("rke2", "RKE2"),
+    _Manager(
+        kind="rke1",
+        title="RKE1",
+        tool="'rke etcd snapshot-restore'",
+        home="/etc/kubernetes/ssl",
+        signs=("kube-etcd-*.pem",),
+        data_dir="/var/lib/etcd",
+        tls=("kube-ca.pem", "kube-node.pem", "kube-node-key.pem"),
+    ),
+    _Manager(
+        kind="k0s",
+        title="k0s",
+        tool="'k0s restore'",
+        home="/var/lib/k0s",
+        signs=("etcd", "pki/etcd"),
+        data_dir="etcd",
+        tls=("pki/etcd/ca.crt", "pki/apiserver-etcd-client.crt", "pki/apiserver-etcd-client.key"),
+    ),
+    _Manager(
+        kind="microk8s",
+        title="MicroK8s",
+        tool="'microk8s dbctl restore'",
+        home="/var/snap/microk8s",
+        signs=("common/var/run/etcd", "current/args"),
+        data_dir="common/var/run/etcd",
+        tls=("current/certs/ca.crt", "current/certs/server.crt", "current/certs/server.key"),
+        port=12379,
+    ),
+    _Manager(
+        kind="openshift",
+        title="OpenShift",
+        tool="its script cluster-restore.sh",
+        home="/etc/kubernetes/static-pod-resources",
+        signs=("etcd-*", "/etc/kubernetes/manifests/etcd-pod.yaml"),
+        data_dir="/var/lib/etcd",
+        tls=(
+            "etcd-certs/configmaps/etcd-*/*ca-bundle.crt",
+            "etcd-certs/secrets/etcd-all-certs/etcd-peer-*.crt",
+            "etcd-certs/secrets/etcd-all-certs/etcd-peer-*.key",
+        ),
+    ),
+    _Manager(
+        kind="talos",
+        title="Talos",
+        tool="'talosctl bootstrap --recover-from=FILE'",
+        home="/system/secrets/etcd",
+        signs=("/system/secrets/etcd",),
+        data_dir="/var/lib/etcd",
+        tls=("ca.crt", "admin.crt", "admin.key"),
+    ),
+    _Manager(
+        kind="kops",
+        title="kops",
+        tool="'etcd-manager-ctl restore-backup'",
+        home="/etc/kubernetes/pki",
+        signs=("etcd-manager-main", "/etc/kubernetes/manifests/etcd-main*.manifest"),
+        data_dir="/mnt/master-*/data/*",
+        tls=(
+            "/srv/kubernetes/kube-apiserver/etcd-ca.crt",
+            "/srv/kubernetes/kube-apiserver/etcd-client.crt",
+            "/srv/kubernetes/kube-apiserver/etcd-client.key",
+        ),
+        port=4001,
+    ),
+)
+
+
+def find_managed(machine: Machine) -> list[MemberSetup]:
+    """Return the member of each distribution that is installed."""
+    members = []
+    for manager in _MANAGERS:
+        home = _find_home(machine, manager)
+        if machine.is_closed(home) and manager.kind in ("k3s", "rke2"):
+            raise unreadable(machine.path(home), OSError(errno.EACCES, os.strerror(errno.EACCES)))
+        if any(machine.match(posixpath.join(home, sign)) for sign in manager.signs):
+            members.append(_read_member(machine, manager, home))
+    return members
+
+
+def _find_home(machine: Machine, manager: _Manager) -> str:
+    config = f"/etc/rancher/{manager.kind}/config.yaml"
+    is_readable = os.access(machine.path(config), os.R_OK, effective_ids=True)
+    moved = dig(machine.read_yaml(config), "data-dir") if is_readable else None
+    return f"{moved}/server" if moved else manager.home
+
+
+def _read_member(machine: Machine, manager: _Manager, home: str) -> MemberSetup:
+    def find(pattern: str) -> str:
+        patterns = [posixpath.join(home, one) for one in pattern.split("|")]
+        return next((path for one in patterns for path in machine.match(one)), patterns[0])
+
+    directory = find(manager.data_dir)
+    cacert, cert, key = (str(machine.path(find(pattern))) for pattern in manager.tls)
+    setup = MemberSetup(
+        kind=manager.kind,
+        source=f"the files of {manager.title} in {machine.path(home)}",
+        name="",
+        data_dir=machine.path(directory),
+        peer_urls=(),
+        client_url=f"https://127.0.0.1:{manager.port}",
+        tls=Tls(cacert=cacert, cert=cert, key=key),
+        owner=machine.owner(machine.path(directory)) or (0, 0),
+        obstacles=(f"{manager.title} manages the members of its etcd itself; restore it with {manager.tool}",),
+    )
+    if manager.kind not in ("k3s", "rke2"):
+        return setup
+    setup = replace(setup, name=(machine.read(f"{directory}/name") or "").strip())
+    if config := machine.read_yaml(f"{directory}/config"):
+        settings = Settings(values=flatten_config(config), launch=Launch(words=("etcd",), variables={}))
+        found = describe(machine, settings, manager.kind, setup.source)
+        if "listen-client-urls" in settings.values:
+            setup = replace(setup, client_url=found.client_url, tls=found.tls or setup.tls)
+        return replace(setup, name=setup.name or found.name, peer_urls=found.peer_urls)
+    return setup

@@ -1,0 +1,105 @@
+"""Describes a member by its settings, and names what is in the way of a recovery."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dcos_etcd._machine import system as _system
+from dcos_etcd._machine.discovery.access import choose_access, describe_peer
+from dcos_etcd._machine.discovery.launch import UNKNOWN
+from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
+from dcos_etcd.models import MemberSetup
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from dcos_etcd._machine.discovery.launch import Launch
+    from dcos_etcd._machine.discovery.machine import Machine
+    from dcos_etcd._machine.discovery.settings import Settings
+    from dcos_etcd.models.setup import Kind
+
+BY_HAND = "restore by hand with 'dcos-etcdctl restore'"
+
+_NEEDED = ("name", "data-dir", "wal-dir", PEER_URLS, "listen-client-urls", "force-new-cluster")
+
+
+def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> MemberSetup:
+    """Return the member with these settings. `starter` is its unit or manifest."""
+    launch = settings.launch
+    files = [settings.file] if settings.file else launch.files
+    source = f"{starter} ({', '.join(str(machine.path(file)) for file in files)})" if files else starter
+    inner = launch.absolute(settings["data-dir"])
+    data_dir = machine.path(_printable(launch.host_path(inner) or inner))
+    url, tls, unusable = choose_access(machine, settings, data_dir)
+    owner = _choose_owner(machine, launch, data_dir)
+    reasons = [*_find_obstacles(settings), unusable]
+    if owner is None:
+        reasons.append(f"runs as the user {launch.user}, which does not exist; create this user")
+    return MemberSetup(
+        kind=kind,
+        source=source,
+        name=_printable(settings["name"]),
+        data_dir=data_dir,
+        peer_urls=tuple(map(_printable, settings.urls(PEER_URLS))),
+        client_url=_printable(url),
+        tls=tls,
+        owner=owner or (0, 0),
+        obstacles=tuple(_printable(f"the etcd of {source} {reason}") for reason in reasons if reason),
+        warnings=tuple(f"the etcd of {source} {reason}" for reason in _find_warnings(settings)),
+        peer=describe_peer(machine, settings),
+    )
+
+
+def _printable(text: str) -> str:
+    return text.replace(UNKNOWN, "...")
+
+
+def _choose_owner(machine: Machine, launch: Launch, data_dir: Path) -> tuple[int, int] | None:
+    """Return the owner of the present data, unless etcd runs as another user and could not use such files."""
+    present = machine.owner(data_dir)
+    if launch.is_dynamic_user:
+        # systemd maps the owner of the state directory to the user, or changes the owner of all files in it.
+        return present or next(filter(None, map(machine.owner, data_dir.parents)), (0, 0))
+    if launch.user in ("", "root", "0"):
+        return present or (0, 0)
+    # The names of a container's users are in its image.
+    user = None if launch.in_container else _system.find_user(machine.root, launch.user)
+    if user is None and launch.user.isdecimal():
+        user = int(launch.user), 0
+    if user is None or (present and present[0] == user[0]):
+        return present
+    group = _system.find_group(machine.root, launch.group) if launch.group else None
+    return user[0], user[1] if group is None else group
+
+
+def _find_obstacles(settings: Settings) -> Iterator[str]:
+    launch = settings.launch
+    data_dir = launch.absolute(settings["data-dir"])
+    unknown = [name for name in _NEEDED if UNKNOWN in (data_dir if name == "data-dir" else settings[name])]
+    if unknown or UNKNOWN in (settings.stray or ""):
+        what = " and ".join(unknown) or "flags"
+        yield f"gets its {what} only when it starts; write fixed values there, or {BY_HAND}"
+    elif settings.stray is not None:
+        yield f"has the argument {settings.stray!r}, which is no flag, so it can't start; correct its command line"
+    if launch.host_path(data_dir) is None:
+        yield f"keeps {data_dir} in its container, not in a directory of the host; mount one there, or {BY_HAND}"
+    if settings.is_on("force-new-cluster"):
+        yield "has force-new-cluster, so it would drop all other members at each start; remove this setting"
+    if settings["wal-dir"] and launch.absolute(settings["wal-dir"]) != f"{data_dir}/member/wal":
+        yield f"has the separate wal-dir {settings['wal-dir']}, which 'recover' can't exchange; {BY_HAND} and --wal-dir"
+    if settings[PEER_URLS] == DEFAULTS[PEER_URLS] and "//0.0.0.0:" in settings["listen-peer-urls"]:
+        yield f"chooses its peer URL only when it starts; set {PEER_URLS}"
+
+
+def _find_warnings(settings: Settings) -> Iterator[str]:
+    if settings.is_on("enable-v2"):
+        yield (
+            "has enable-v2, but keys of the v2 API are in no backup, and a recovery drops them; Patroni uses them if "
+            "its configuration has the section 'etcd' instead of 'etcd3'"
+        )
+    if settings.shadowed:
+        yield (
+            f"has a flag and a variable for the same setting ({', '.join(settings.shadowed)}); etcd 3.4 and later "
+            "don't start like this, so remove one of the two"
+        )

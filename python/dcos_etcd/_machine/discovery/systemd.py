@@ -1,0 +1,147 @@
+"""Finds the members that systemd starts, including that of DC/OS."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from dcos_etcd._machine import system as _system
+from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.discovery import process, units
+from dcos_etcd._machine.discovery.member import BY_HAND, describe
+from dcos_etcd._machine.discovery.settings import read_settings
+from dcos_etcd._machine.discovery.wrappers import find_etcd
+from dcos_etcd._machine.system import RUNNING, STOPPED
+from dcos_etcd.exceptions import DcosError, DiscoveryError
+from dcos_etcd.models import MemberSetup, PeerSetup
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dcos_etcd._machine.discovery.machine import Machine
+    from dcos_etcd._machine.discovery.settings import Settings
+
+DCOS_UNIT = f"{_local_master.UNIT}.service"
+
+
+def find_units(machine: Machine, *, only_running: bool) -> list[MemberSetup]:
+    """Return the members of all units with `etcd` in their names, `etcd.service` first.
+
+    Units such as `etcd-backup.service` are left out, and so are masked ones if there are others.
+    """
+    found = {unit.name: unit for name in units.list_units(machine) if (unit := units.read_unit(machine, name))}
+    members: list[MemberSetup] = []
+    masked: list[MemberSetup] = []
+    for unit in sorted(found.values(), key=lambda unit: unit.name != "etcd.service"):
+        is_named = unit.name == "etcd.service" or unit.name.startswith("etcd@")
+        is_running = unit.state in RUNNING
+        if (is_running or not only_running) and (member := _read_member(machine, unit, is_named=is_named)):
+            (masked if unit.is_masked and not is_running else members).append(member)
+    return members or masked
+
+
+def read_named(machine: Machine, name: str) -> MemberSetup:
+    """Return the member of the unit that the user has named."""
+    unit = units.read_unit(machine, name)
+    if unit is None:
+        raise DiscoveryError(f"there is no unit {name}; 'systemctl list-unit-files' lists the names for --unit")
+    member = _read_member(machine, unit, is_named=True)
+    if member is None:
+        raise DiscoveryError(f"{name} starts a proxy of etcd, not a member; give the unit of a member with --unit")
+    return member
+
+
+def read_dcos(machine: Machine) -> MemberSetup:
+    """Return the member of a DC/OS master, whose start script is known."""
+    try:
+        master = _local_master.read_local_master(machine.root)
+        owner = _local_master.etcd_owner(master)
+    except DcosError as error:
+        raise DiscoveryError(error.message) from None
+    tls = master.tls
+    setup = MemberSetup(
+        kind="dcos",
+        source="the settings of this DC/OS master",
+        name=_local_master.member_name(master.address),
+        data_dir=master.data_dir,
+        peer_urls=(_local_master.peer_url(master.address),),
+        client_url=master.client_url(master.address),
+        tls=tls and replace(tls, cacert=str(tls.cacert), cert=str(tls.cert), key=str(tls.key)),
+        owner=owner,
+        unit=DCOS_UNIT,
+        peer=PeerSetup(listen_urls=(_local_master.peer_url(master.address),)),
+    )
+    unit = units.read_unit(machine, DCOS_UNIT)
+    masked = [_masked(unit)] if unit and unit.is_masked else []
+    return replace(setup, obstacles=(*masked, *process.compare(setup, None)))
+
+
+def _read_member(machine: Machine, unit: units.Unit, *, is_named: bool) -> MemberSetup | None:
+    """Return the member of a unit. An unknown program counts as one only if the unit `is_named` as that of etcd."""
+    try:
+        start, obstacles = units.to_launch(machine, unit)
+        launch = find_etcd(machine, start)
+    except DiscoveryError:
+        if is_named:
+            raise
+        return None
+    if launch is None and not is_named:
+        return None
+    running = process.read_process(unit.pid) if launch is None and unit.pid else None
+    settings = running or read_settings(machine, launch or replace(start, words=("etcd",)))
+    if settings.stray in ("grpc-proxy", "gateway") or settings["proxy"] in ("on", "readonly"):
+        return None
+    setup = describe(machine, settings, "systemd", unit.name)
+    obstacles += _check_state(machine, unit, setup)
+    if launch is not None:
+        obstacles += [*setup.obstacles, *process.compare(setup, settings, unit.pid)]
+        obstacles += _check_access(machine, unit, settings, setup)
+    elif unit.commands or not unit.is_masked:
+        command = " and ".join(words[0] for words in unit.commands) or "no program"
+        obstacles.append(
+            f"{unit.name} starts {command}, so the settings of etcd can't be read without running it; let "
+            f"ExecStart= start etcd itself, or {BY_HAND}"
+        )
+    stale = f"the files of {unit.name} have changes that systemd does not use before 'systemctl daemon-reload'"
+    warnings = setup.warnings + (stale,) * unit.is_stale
+    return replace(setup, unit=unit.name, obstacles=tuple(obstacles), warnings=warnings)
+
+
+def _check_state(machine: Machine, unit: units.Unit, setup: MemberSetup) -> Iterator[str]:
+    if unit.is_masked:
+        yield _masked(unit)
+    if machine.is_local and unit.state is None:
+        yield (
+            f"systemd does not answer, so {unit.name} can't be stopped and started; run the command on the host "
+            f"instead of in a container, or {BY_HAND}"
+        )
+    if unit.state in STOPPED and (pid := process.find_holder(setup.data_dir)) and process.read_process(pid):
+        yield f"etcd (pid {pid}) uses {setup.data_dir}, but {unit.name} is {unit.state}; stop this process"
+
+
+def _check_access(machine: Machine, unit: units.Unit, settings: Settings, setup: MemberSetup) -> Iterator[str]:
+    """Yield the files that the user of the unit can't use, unless something may change this at the start."""
+    launch, values = settings.launch, unit.values
+    user = _system.find_user(machine.root, launch.user) if machine.is_local and os.geteuid() == 0 else None
+    is_changing = launch.is_dynamic_user or values.get("ExecStartPre") or values.get("AmbientCapabilities")
+    if user is None or user[0] == 0 or launch.in_container or is_changing:
+        return
+    named = (_system.find_group(machine.root, name) for name in values.get("SupplementaryGroups", "").split())
+    group = _system.find_group(machine.root, launch.group) if launch.group else None
+    groups = os.getgrouplist(launch.user, user[1] if group is None else group)
+    groups += [one for one in named if one is not None]
+    names = (f"{side}{kind}-file" for side in ("", "peer-") for kind in ("cert", "key", "trusted-ca"))
+    wanted = {settings[name]: "-r" for name in names if settings[name]}
+    if not values.get("StateDirectory"):
+        wanted[settings["data-dir"]] = "-w"
+    for name, test in wanted.items():
+        path = launch.absolute(name)
+        is_direct = launch.host_path(path) == path and machine.exists(path)
+        if is_direct and not _system.can_access(machine.path(path), test, user[0], groups):
+            verb = "read" if test == "-r" else "write to"
+            yield f"{setup.source} runs etcd as {launch.user}, who can't {verb} {path}; correct its owner or mode"
+
+
+def _masked(unit: units.Unit) -> str:
+    return f"{unit.name} is masked, so etcd can't be started; run 'systemctl unmask {unit.name}'"

@@ -1,0 +1,270 @@
+"""What each member remembers of the last recovery. The coordinator keeps no state.
+
+| state | meaning | the data in `DATA_DIR/member` |
+|---|---|---|
+| `staging` | the new data is being sent | old |
+| `staged` | the new data is complete, in `DATA_DIR/recovery-ID/member` | old |
+| `switching` | all members are staged, and etcd may have been stopped | old or new |
+| `starting` | all members were exchanged, and etcd may have been started | new |
+| `done` | the member has answered with the new cluster id and the expected hash | new |
+| `undoing` | the way back was chosen | old or new |
+| `undone` | the member is as before | old |
+
+Which data is in place is never taken from the state, but from the inode of the directory, and the cluster id in it.
+So each step can be repeated, whenever it was interrupted.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from typing import Literal
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import MemberSetup
+from dcos_etcd.models._convert import build_model
+
+STATE_DIR = Path("/var/lib/dcos-etcd")
+PATH = STATE_DIR / "recovery.json"
+_EARLIER_PATH = STATE_DIR / "earlier-recovery.json"
+"""Where older releases keep the only earlier journal."""
+SIDE_PREFIX = "recovery-"
+
+GONE = 0
+"""The inode of data that no longer exists."""
+
+State = Literal["staging", "staged", "switching", "starting", "done", "undoing", "undone"]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Target:
+    """A member of the new cluster.
+
+    Attributes:
+        cluster_id: The id in the member's old data.
+        base: The revision of that data after which its writes are lost. `None` if it has another history.
+    """
+
+    host: str
+    name: str
+    peer_urls: tuple[str, ...]
+    cluster_id: str | None = None
+    base: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Log:
+    """How far the data in a `member` directory has got. A position is a term and an index, and compares as in raft.
+
+    Attributes:
+        revision: An upper limit for the revision.
+        end: The position of the last entry.
+        write: The position of the last write of a client.
+        committed: An index up to which all entries are committed.
+    """
+
+    cluster_id: str | None
+    member_id: str | None
+    revision: int
+    end: tuple[int, int] = (0, 0)
+    write: tuple[int, int] = (0, 0)
+    committed: int = 0
+
+    def is_overruled_by(self, other: Log) -> bool:
+        """Return whether a later leader may have replaced the last write of this log."""
+        return other.end[0] > self.end[0] and self.write[1] > self.committed and other.write != self.write
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Recovery:
+    """The decisions of a plan, which are the same on all members.
+
+    Attributes:
+        number: Higher than that of every earlier recovery on these members. Clocks can't order recoveries.
+        earlier: The id of the finished recovery whose data this one replaces. It can be undone after this one.
+        left_out: The members of the old cluster that are not in the new one.
+        survivor: The name of the member whose data is used, or `None` for a backup.
+        last_write_index: The raft index of the survivor's last write that the new data contains.
+        survivor_log: The survivor's log when it was copied.
+        source_ids: The ids of the cluster and of the members from which the new data comes.
+        former_ids: The ids that this cluster and its members have had before.
+    """
+
+    id: str
+    number: int
+    planned_at: datetime
+    source: str
+    revision: int
+    time: datetime | None
+    new_revision: int
+    token: str
+    members: tuple[Target, ...]
+    earlier: str | None = None
+    left_out: tuple[str, ...] = ()
+    survivor: str | None = None
+    last_write_index: int | None = None
+    survivor_log: Log | None = None
+    source_ids: tuple[str, ...] = ()
+    former_ids: tuple[str, ...] = ()
+
+    def lacks_write_of_survivor(self, log: Log) -> bool:
+        return log.write[1] > (self.last_write_index or 0)
+
+    @property
+    def is_old(self) -> bool:
+        """True if the cluster may have been in use for long. The operator may then mean another recovery."""
+        return datetime.now(timezone.utc) - self.planned_at > timedelta(days=1)
+
+    @property
+    def initial_cluster(self) -> str:
+        """The value of etcd's flag `--initial-cluster`."""
+        return ",".join(f"{member.name}={url}" for member in self.members for url in member.peer_urls)
+
+    @property
+    def quorum(self) -> int:
+        return len(self.members) // 2 + 1
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Staged:
+    """The new data of a member before its first start.
+
+    Attributes:
+        last_index: The end of its WAL.
+        api_servers: The addresses of the Kubernetes API servers that have registered in this data.
+    """
+
+    inode: int
+    cluster_id: str
+    sha256: str
+    hash: int
+    last_index: int
+    api_servers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Before:
+    """A member just before it was stopped. `inode` is that of its old data, and `dependents` stop with it."""
+
+    inode: int | None
+    cluster_id: str | None
+    was_started: bool
+    had_quorum: bool
+    voters: int
+    dependents: tuple[str, ...]
+    committed: int = 0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StartFile:
+    """The old content of a file of the start script, in Latin-1, or `None` if the file did not exist."""
+
+    path: Path
+    content: str | None
+    mode: int
+    owner: tuple[int, int] | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Journal:
+    """The part of one member in a recovery.
+
+    Attributes:
+        setup: The member's settings, which can't always be discovered in the middle of a recovery.
+        had_data_dir: False if the recovery has created the data directory.
+        absent: The members without which the recovery was continued.
+        failure: Why the way back was chosen, unless the operator has asked for it.
+    """
+
+    recovery: Recovery
+    setup: MemberSetup
+    state: State
+    had_data_dir: bool
+    start_files: tuple[StartFile, ...] = ()
+    staged: Staged | None = None
+    before: Before | None = None
+    absent: tuple[str, ...] = ()
+    failure: str | None = None
+
+    @property
+    def side_name(self) -> str:
+        return f"{SIDE_PREFIX}{self.recovery.id}"
+
+    @property
+    def side_dir(self) -> Path:
+        """The directory with the `member` that is not in place."""
+        return self.setup.data_dir / self.side_name
+
+    @property
+    def is_reversed(self) -> bool:
+        return self.state in ("undoing", "undone")
+
+    @property
+    def is_finished(self) -> bool:
+        return self.state in ("done", "undone")
+
+    def reconcile(self, inode: int | None, log: Log | None) -> Journal:
+        """Correct the inodes by the data in place. The member may have joined anew, and inodes are used again."""
+        staged, before = self.staged, self.before
+        if inode is None or log is None or log.cluster_id is None or staged is None:
+            return self
+        is_new = log.cluster_id == staged.cluster_id
+        if is_new or inode == staged.inode:
+            staged = replace(staged, inode=inode if is_new else GONE)
+        if before is not None and before.inode is not None:
+            # A cluster that has started empty has the old id too.
+            if log.cluster_id == before.cluster_id and log.end[1] >= before.committed:
+                before = replace(before, inode=inode)
+            elif inode == before.inode and (is_new or before.cluster_id is not None):
+                before = replace(before, inode=GONE)
+        return replace(self, staged=staged, before=before)
+
+
+def newest_journals(journals: Mapping[str, Journal | None]) -> dict[str, Journal]:
+    """Return the journals of the last recovery that has reached one of these hosts."""
+    found = {host: journal for host, journal in journals.items() if journal}
+    last = max((one.recovery for one in found.values()), key=lambda one: (one.number, one.planned_at), default=None)
+    return {host: journal for host, journal in found.items() if last and journal.recovery.id == last.id}
+
+
+def read_journal(recovery_id: str | None = None) -> Journal | None:
+    """Return the last journal. After an undo, `recovery_id` can choose the one before."""
+    journal = _read(PATH)
+    if journal and journal.state == "undone" and recovery_id and recovery_id == journal.recovery.earlier:
+        earlier = _read(_archive_path(recovery_id)) or _read(_EARLIER_PATH)
+        return earlier if earlier and earlier.recovery.id == recovery_id else journal
+    return journal
+
+
+def _archive_path(recovery_id: str) -> Path:
+    return STATE_DIR / f"recovery-{recovery_id}.json"
+
+
+def _read(path: Path) -> Journal | None:
+    try:
+        content, _, _ = _core.read_small_file(str(path))
+    except FileNotFoundError:
+        return None
+    try:
+        return build_model(Journal, json.loads(content))
+    except (ValueError, TypeError, AttributeError):
+        raise RecoveryError(
+            f"{path} is damaged; move it away on every member, and start a new recovery. The last one then can't be "
+            "resumed or undone"
+        ) from None
+
+
+def begin_journal(journal: Journal) -> None:
+    """Write the journal of a new recovery, and keep that of the recovery whose data it replaces."""
+    if (earlier := read_journal()) and earlier.recovery.id == journal.recovery.earlier:
+        write_journal(earlier, _archive_path(earlier.recovery.id))
+    write_journal(journal)
+
+
+def write_journal(journal: Journal, path: Path = PATH) -> None:
+    _core.replace_file(str(path), json.dumps(to_json_value(journal)).encode(), mode=0o600, owner=None)

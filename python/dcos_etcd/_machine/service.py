@@ -1,0 +1,252 @@
+"""Stops and starts etcd through the program that manages it. No method waits for the result.
+
+A blocking start would hang, because a member is not ready before most members run.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from dcos_etcd._machine.discovery import pods
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.system import RUNNING, sync_dir, systemctl, unit_state
+from dcos_etcd.exceptions import DiscoveryError, RecoveryError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable
+
+    from dcos_etcd.models import MemberSetup
+
+# Other static pods keep running. One of them, such as kube-vip, may hold the address that the operator uses.
+_CONTROL_PLANE = tuple(f"{name}.yaml" for name in pods.CONTROL_PLANE)
+
+_STOPS_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
+"""The properties that name the units which systemd stops with a unit."""
+
+_FINISHED_JOB = {"oneshot", "no", "success"}
+"""The properties of a service that is down because it has done its work."""
+
+_MAX_RESTARTS = 3
+
+
+class Service(Protocol):
+    """etcd on this machine, and its dependents: the services that stop with it."""
+
+    def obstacles(self) -> list[str]:
+        """Return the reasons why etcd can't be stopped and started safely."""
+
+    def is_started(self) -> bool:
+        """Return whether the manager runs etcd, or is going to."""
+
+    def has_failed(self) -> bool:
+        """Return whether the manager has given up, or has restarted etcd several times since the first call."""
+
+    def dependents(self) -> tuple[str, ...]:
+        """Return the dependents that are started."""
+
+    def parked(self) -> tuple[str, ...]:
+        """Return the dependents that only wait for a working etcd."""
+
+    def stopped_dependents(self, expected: Collection[str]) -> tuple[str, ...]:
+        """Return the dependents that are down, although they are enabled or expected."""
+
+    def stop_dependents(self, names: Collection[str]) -> None:
+        """Stop these dependents, as far as they can be stopped without etcd."""
+
+    def are_stopping(self, names: Collection[str]) -> bool:
+        """Return whether one of these dependents has not ended yet."""
+
+    def stop(self) -> None:
+        """Stop etcd and its dependents."""
+
+    def start(self) -> None:
+        """Start etcd."""
+
+    def start_dependents(self, names: Iterable[str]) -> None:
+        """Start those of these dependents that can be started."""
+
+
+def find_service(setup: MemberSetup) -> Service:
+    return _StaticPod(setup.manifest) if setup.manifest is not None else _Unit(setup.unit or "", setup.data_dir)
+
+
+class _Unit:
+    """A unit of systemd. systemd stops the units that require it, but does not start them again."""
+
+    def __init__(self, name: str, data_dir: Path) -> None:
+        self._name, self._data_dir = name, data_dir
+        self._first_restarts: int | None = None
+
+    def obstacles(self) -> list[str]:
+        try:
+            _state(self._name)
+        except DiscoveryError as error:
+            return [f"etcd can't be stopped and started: {error.message}"]
+        # The start would mount the volume over the new data.
+        paths = (self._data_dir.resolve(), *self._data_dir.resolve().parents)
+        return [
+            f"the volume for {self._data_dir} is not mounted; run {shlex.join(['systemctl', 'start', name])}"
+            for name in dict.fromkeys(_show(self._name, "Requires", "Wants", "BindsTo"))
+            if name.endswith(".mount") and Path(" ".join(_show(name, "Where"))) in paths and not _is_up(name)
+        ]
+
+    def is_started(self) -> bool:
+        return _state(self._name) in RUNNING or _has_job(self._name)
+
+    def has_failed(self) -> bool:
+        # Old releases of systemd don't count restarts.
+        restarts = sum(int(word) for word in _show(self._name, "NRestarts") if word.isdecimal())
+        self._first_restarts = min(restarts, restarts if self._first_restarts is None else self._first_restarts)
+        return restarts - self._first_restarts >= _MAX_RESTARTS or _state(self._name) == "failed"
+
+    def dependents(self) -> tuple[str, ...]:
+        return tuple(self._walk(_is_up))
+
+    def parked(self) -> tuple[str, ...]:
+        return ()
+
+    def stopped_dependents(self, expected: Collection[str]) -> tuple[str, ...]:
+        enabled = self._walk(lambda name: name in expected or _is_up(name) or "enabled" in _show(name, "UnitFileState"))
+        down = (name for name in dict.fromkeys((*expected, *enabled)) if not _is_up(name))
+        return tuple(name for name in down if set(_show(name, "Type", "RemainAfterExit", "Result")) != _FINISHED_JOB)
+
+    def stop_dependents(self, names: Collection[str]) -> None:
+        _request("stop", names)
+
+    def are_stopping(self, names: Collection[str]) -> bool:
+        # The start of a unit that waits for etcd is a job too, but the request to stop has replaced it.
+        return any(_has_job(name) for name in names)
+
+    def _walk(self, is_wanted: Callable[[str], bool]) -> list[str]:
+        found = [self._name]
+        for unit in found:  # the list grows
+            found += [
+                name for name in dict.fromkeys(_show(unit, *_STOPS_WITH)) if name not in found and is_wanted(name)
+            ]
+        return found[1:]
+
+    def stop(self) -> None:
+        systemctl(Path("/"), "stop", "--no-block", self._name)
+
+    def start(self) -> None:
+        # A unit that has reached its limit of restarts refuses to start. The command fails for a unit that is unloaded.
+        with suppress(DiscoveryError):
+            systemctl(Path("/"), "reset-failed", self._name)
+        systemctl(Path("/"), "start", "--no-block", self._name)
+
+    def start_dependents(self, names: Iterable[str]) -> None:
+        _request("start", names)
+
+
+def _request(verb: str, units: Iterable[str]) -> None:
+    """Start or stop units. One that is transient, removed or refuses this must not keep the others from it."""
+    for unit in units:
+        with suppress(DiscoveryError):
+            systemctl(Path("/"), verb, "--no-block", "--", unit)
+
+
+def _is_up(unit: str) -> bool:
+    return unit_state(Path("/"), unit) in RUNNING or _has_job(unit)
+
+
+def _show(unit: str, *properties: str) -> list[str]:
+    """Return the words in the values of a unit's properties. No step needs them, so a failure gives none."""
+    try:
+        lines = systemctl(Path("/"), "show", f"--property={','.join(properties)}", unit).splitlines()
+    except DiscoveryError:
+        return []
+    pairs = (line.partition("=") for line in lines)
+    return [word for name, _, value in pairs if name in properties for word in value.split()]
+
+
+def _has_job(unit: str) -> bool:
+    """Return whether a start is queued, as for a unit that waits for etcd. Old releases of systemd print `Job=0`."""
+    return _show(unit, "Job") not in ([], ["0"])
+
+
+def _state(unit: str) -> str:
+    if (state := unit_state(Path("/"), unit)) is None:
+        raise DiscoveryError(f"systemctl does not show the state of {unit}")
+    return state
+
+
+class _StaticPod:
+    """A static pod of kubeadm. The kubelet runs it while its manifest is in `manifests`, and not while in `stopped`."""
+
+    def __init__(self, manifest: Path) -> None:
+        self._name = manifest.name
+        self._started, self._stopped = (manifest.parent.with_name(name) for name in ("manifests", "stopped"))
+
+    def obstacles(self) -> list[str]:
+        return [
+            _describe_twins(self._started / name, self._stopped / name)
+            for name in dict.fromkeys((self._name, *_CONTROL_PLANE, *self.dependents()))
+            if (self._started / name).exists() and (self._stopped / name).exists()
+        ]
+
+    def is_started(self) -> bool:
+        return (self._started / self._name).exists()
+
+    def has_failed(self) -> bool:
+        return False
+
+    def dependents(self) -> tuple[str, ...]:
+        # The kubelet runs a copy such as `kube-apiserver.yaml.bak` as soon as the original is gone.
+        names = {*_CONTROL_PLANE, *pods.list_control_plane(Machine(Path("/")), str(self._started))} - {self._name}
+        return tuple(name for name in sorted(names) if (self._started / name).exists())
+
+    def parked(self) -> tuple[str, ...]:
+        return tuple(name for name in _CONTROL_PLANE if (self._stopped / name).exists())
+
+    def stopped_dependents(self, expected: Collection[str]) -> tuple[str, ...]:
+        return tuple(name for name in dict.fromkeys((*expected, *self.parked())) if not (self._started / name).exists())
+
+    def stop_dependents(self, names: Collection[str]) -> None:
+        self._stopped.mkdir(mode=0o700, exist_ok=True)
+        _move(names, self._started, self._stopped)
+
+    def are_stopping(self, names: Collection[str]) -> bool:
+        return bool(names) and any(map(_is_control_plane, Path("/proc").glob("[0-9]*")))
+
+    def stop(self) -> None:
+        self.stop_dependents((*self.dependents(), self._name))
+
+    def start(self) -> None:
+        _move([self._name], self._stopped, self._started)
+        self.start_dependents(())
+
+    def start_dependents(self, names: Iterable[str]) -> None:
+        for name in names:
+            with suppress(RecoveryError, OSError):
+                _move([name], self._stopped, self._started)
+        with suppress(OSError):  # it is not empty
+            self._stopped.rmdir()
+
+
+def _is_control_plane(process: Path) -> bool:
+    """Return whether a process is a program of the control plane in the network of this machine, as static pods are."""
+    try:
+        program = os.fsdecode((process / "cmdline").read_bytes().partition(b"\0")[0])
+        return Path(program).name in pods.CONTROL_PLANE and (process / "ns/net").samefile("/proc/self/ns/net")
+    except OSError:
+        return False
+
+
+def _move(names: Iterable[str], source: Path, target: Path) -> None:
+    """Move the files that are still in `source`. A file is never replaced."""
+    for name in names:
+        if (source / name).exists():
+            if (target / name).exists():
+                raise RecoveryError(_describe_twins(source / name, target / name))
+            # The directory of the manifests can be a file system of its own.
+            shutil.move(source / name, target / name)
+            sync_dir(target)
+
+
+def _describe_twins(first: Path, second: Path) -> str:
+    return f"{first} and {second} both exist; move the outdated one to another directory"

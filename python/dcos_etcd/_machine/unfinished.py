@@ -1,0 +1,77 @@
+"""Reports an unfinished recovery on this machine. Other repairs would do harm before it is resumed or undone."""
+
+import shlex
+from dataclasses import replace
+
+from dcos_etcd._machine.journal import PATH, Journal, read_journal
+from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import Diagnosis, Finding
+
+
+def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
+    """Put a finding about an unfinished recovery first, and withhold the advice of the critical findings."""
+    try:
+        journal = read_journal()
+    except (OSError, RecoveryError) as error:
+        if diagnosis.healthy:
+            return diagnosis
+        findings = sorted((_unknown(error), *diagnosis.findings), key=lambda one: one.severity != "critical")
+        return replace(diagnosis, findings=tuple(findings))
+    if journal is None or journal.is_finished or _is_other_cluster(diagnosis, journal):
+        return diagnosis
+    # While the data is only staged, the old cluster may serve as always.
+    healthy = diagnosis.healthy and journal.state in ("staging", "staged")
+    resume = f"Finish what was begun:\n  {_command('--resume', journal)}\nOr go back to the old data:"
+    if healthy and journal.recovery.is_old:
+        resume = "Its data is outdated, so remove it:"
+    finding = Finding(
+        id="recovery-unfinished",
+        severity="warning" if healthy else "critical",
+        message=f"the recovery {journal.recovery.id} is unfinished",
+        evidence=f"{PATH}: {journal.setup.name} is in the state {journal.state}; the data is from "
+        f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
+        advice="Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
+        "'dcos-etcdctl recover' still runs, wait for it. Each command below only prints its plan until you add --yes.\n"
+        f"{resume}\n  {_command('--undo', journal)}\n"
+        f"Only if you have restored all members by hand since then, delete {PATH} on each.",
+    )
+    later = "First end the recovery, and run this diagnosis again."
+    others = (replace(one, advice=later) if one.severity == "critical" else one for one in diagnosis.findings)
+    return replace(diagnosis, findings=(finding, *others), healthy=healthy)
+
+
+def recovery_warnings() -> tuple[str, ...]:
+    """Return the warning for a restore on a member with an unfinished recovery."""
+    try:
+        journal = read_journal()
+    except (OSError, RecoveryError):
+        return ()
+    if journal is None or journal.is_finished:
+        return ()
+    warning = (
+        f"the recovery {journal.recovery.id} is unfinished on this machine, and can't be resumed or undone after a "
+        f'restore to {journal.setup.data_dir}; first end it with "{_command("--resume", journal)} --yes", or with '
+        "--undo instead of --resume"
+    )
+    return (warning,)
+
+
+def _command(action: str, journal: Journal) -> str:
+    hosts = ",".join(member.host for member in journal.recovery.members)
+    return shlex.join(["dcos-etcdctl", "recover", action, "--hosts", hosts, "--id", journal.recovery.id])
+
+
+def _is_other_cluster(diagnosis: Diagnosis, journal: Journal) -> bool:
+    listed = {url for member in diagnosis.members for url in member.peer_urls}
+    return bool(listed) and listed.isdisjoint(url for member in journal.recovery.members for url in member.peer_urls)
+
+
+def _unknown(error: OSError | RecoveryError) -> Finding:
+    is_damaged = isinstance(error, RecoveryError)
+    return Finding(
+        id="recovery-unknown",
+        severity="warning",
+        message="it is unknown whether a recovery is unfinished on this machine",
+        evidence=f"{PATH}: {error.strerror}" if isinstance(error, OSError) else str(error),
+        advice=f"Before you repair anything, run this diagnosis {'on another member' if is_damaged else 'as root'}.",
+    )

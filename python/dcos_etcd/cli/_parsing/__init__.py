@@ -1,0 +1,1 @@
+"""Turns the command line and the variables into flags."""

@@ -1,0 +1,83 @@
+"""The flag `--env-file`, which sets variables from a file in the format of systemd's `EnvironmentFile=`."""
+
+import argparse
+import os
+import re
+import time
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from dcos_etcd import _core
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd.cli._output import UsageError, print_stderr
+from dcos_etcd.cli._parsing.defaults import REPOSITORY, warn_about_typos
+
+_MAX_SIZE = 64 << 10
+_TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_TOKEN")
+
+
+def add_env_flag(parser: argparse.ArgumentParser) -> None:
+    """Add `--env-file`. Only the help of the program lists it, because all commands have it."""
+    parser.add_argument("--env-file", dest="env_files", action="append", default=[], help=argparse.SUPPRESS)
+
+
+@contextmanager
+def load_env_files(paths: Sequence[str]) -> Generator[None]:
+    """Set the variables of the files in this process, where the core and `ssh` see them too. A later file wins."""
+    changes: dict[str, str | None] = {}
+    for path in paths:
+        variables = _read(clean_local_path("--env-file", path))
+        if "AWS_ACCESS_KEY_ID" in variables:
+            changes |= dict.fromkeys(_TOKENS)  # they belong to the key that is replaced
+        changes |= variables
+    before = {name: os.environ.get(name) for name in changes}
+    try:
+        _apply(changes)
+        yield
+    finally:
+        _apply(before)
+
+
+def _apply(changes: Mapping[str, str | None]) -> None:
+    for name, value in changes.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environb[name.encode()] = value.encode(errors="surrogateescape")
+    if "TZ" in changes:
+        time.tzset()
+
+
+def _read(path: str) -> dict[str, str]:
+    """Return the variables of a file. No message quotes a value or a whole line, because it can be a secret."""
+    from dcos_etcd._machine.discovery import quoting  # noqa: PLC0415 - few commands need its patterns
+
+    variables: dict[str, str] = {}
+    for line in quoting.scan_env_file(_read_text(path)):
+        place = f"--env-file: line {line.number} of {path}"
+        name = re.sub(r"^export\s+", "", line.name.lstrip())
+        if line.value is None or "\0" in line.value or not re.fullmatch(quoting.NAME, name):
+            raise UsageError(f"{place} is not NAME=value", "correct the line, or put # before it")
+        if line.is_open:
+            raise UsageError(f"{place} opens a quote that is never closed", "close it at the end of the value")
+        if line.has_remark:
+            print_stderr("warning", f"{place}: as in systemd, the text after # is part of {name}; move it or quote it")
+        variables[name] = line.value
+    # The units in `deploy/` pass this variable as an argument.
+    if "REPOSITORY" in variables:
+        variables.setdefault(REPOSITORY, variables["REPOSITORY"])
+    warn_about_typos((name for name in variables if name != "REPOSITORY"), prefix="")
+    return variables
+
+
+def _read_text(path: str) -> str:
+    try:
+        with Path(path).open("rb") as file:
+            content = file.read(_MAX_SIZE + 1)
+    except OSError as error:
+        hint = "run the command as its owner, for example with sudo" if isinstance(error, PermissionError) else None
+        raise UsageError(f"--env-file: cannot read {path}: {error.strerror}", hint) from None
+    if len(content) > _MAX_SIZE:
+        raise UsageError(f"--env-file: {path} is larger than {_MAX_SIZE >> 10} KiB", "give a file of NAME=value lines")
+    return _core.decode_text(content)

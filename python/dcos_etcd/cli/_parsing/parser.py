@@ -1,0 +1,232 @@
+"""Parses the command line. The module of a command is imported only when the command is used."""
+
+import argparse
+import os
+import re
+import textwrap
+from collections.abc import Sequence
+from functools import partial
+from importlib import import_module
+from itertools import takewhile
+from typing import Any, NoReturn
+
+from dcos_etcd import _core
+from dcos_etcd._base import compat as _compat
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.arguments import check_text
+from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
+from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
+from dcos_etcd.cli._parsing.env_file import add_env_flag
+from dcos_etcd.cli._parsing.etcdctl import (
+    command_hint,
+    flag_hint,
+    run_like_etcdctl,
+    translate_command,
+)
+from dcos_etcd.cli._parsing.help import COMMANDS, HIDDEN_COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._parsing.shared import (
+    GivenFlags,
+    accept_global_flags,
+    add_cluster_flags,
+    add_log_flags,
+    choose_format,
+    is_debug,
+    normalize_bools,
+)
+
+# Maps commands to the module that contains them. Each other command has a module with its own name.
+_SHARED_MODULES = {
+    "agent": "recover",
+    "log": "changes",
+    "status": "verify",
+    "objects": "kubernetes.objects",
+    "serve": "kubernetes.serve",
+    **dict.fromkeys(("keys", "get", "stats"), "reading"),
+    **dict.fromkeys(("list", "prune", "check", "drill"), "repository"),
+}
+
+
+class _Store(argparse.Action):
+    """Stores the value of an argument, and notes that of a flag in `flags.given`."""
+
+    def __call__(
+        self, _parser: argparse.ArgumentParser, flags: argparse.Namespace, value: object, flag: str | None = None
+    ) -> None:
+        if flag and hasattr(flags, "given"):
+            flags.given.add(self, value)
+        setattr(flags, self.dest, value)
+
+
+class CommandLineParser(argparse.ArgumentParser):
+    """An argument parser that raises `UsageError` for invalid arguments."""
+
+    def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
+        super().__init__(allow_abbrev=False, formatter_class=FixedFormatter, **options)
+        self.register("action", None, _Store)
+        self.register("action", "store", _Store)
+        # `-5m` is a value and not a flag, as it is from Python 3.14 on.
+        self._negative_number_matcher = re.compile(r"-\.?\d")
+
+    def error(self, message: str) -> NoReturn:
+        help_command = f"'{self.prog} --help' explains all arguments"
+        is_argument_missing = message.startswith("the following arguments are required")
+        raise UsageError(message, f"usage: {self.usage}; {help_command}" if is_argument_missing else help_command)
+
+
+class _GlobalParser(CommandLineParser):
+    def format_help(self) -> str:
+        return PROGRAM_HELP
+
+
+class FixedFormatter(argparse.RawDescriptionHelpFormatter):
+    """A help formatter whose output does not depend on the terminal width or the Python version."""
+
+    def __init__(self, prog: str, **_options: object) -> None:
+        super().__init__(prog, max_help_position=30, width=80)
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        return textwrap.wrap(" ".join(text.split()), width, break_on_hyphens=False)
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        """Wrap each line on its own, so that line breaks in the text are kept."""
+        options: dict[str, Any] = {"initial_indent": indent, "subsequent_indent": indent, "break_on_hyphens": False}
+        return "\n".join("\n".join(textwrap.wrap(line, width, **options)) for line in text.splitlines())
+
+    def _format_action_invocation(self, action: argparse.Action) -> str:
+        if not action.option_strings:
+            return super()._format_action_invocation(action)
+        value = "" if action.nargs == 0 else f" {action.metavar or action.dest.upper()}"
+        return ", ".join(action.option_strings) + value
+
+
+class PrintVersionAction(argparse.Action):
+    """The action of `--version`."""
+
+    def __call__(self, *_arguments: object) -> NoReturn:
+        print(f"{PROGRAM} {_core.__version__}")
+        raise SystemExit(DONE)
+
+
+def build_global_parser() -> CommandLineParser:
+    parser = _GlobalParser(prog=PROGRAM, usage=f"{PROGRAM} COMMAND [flags]")
+    parser.add_argument("--version", action=PrintVersionAction, nargs=0, help="print the version and exit")
+    add_cluster_flags(parser, before_command=True)
+    accept_global_flags(parser)
+    add_log_flags(parser)
+    add_env_flag(parser)
+    return parser
+
+
+def build_command_parser(command: str) -> CommandLineParser:
+    """Create the parser for the arguments after a command, and import the module of the command.
+
+    The module has two functions, here for the command `put-back`: `add_put_back_args(parser)`, and
+    `run_put_back(flags)`, which returns the exit status.
+    """
+    name = command.replace("-", "_")
+    module = import_module(f"dcos_etcd.cli._{_SHARED_MODULES.get(command, name)}")
+    parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=(COMMANDS | HIDDEN_COMMANDS)[command])
+    parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED, is_service=False)
+    getattr(module, f"add_{name}_args")(parser)
+    accept_global_flags(parser)
+    add_log_flags(parser)
+    add_env_flag(parser)
+    for flag in _compat.SWITCHES.get(command, ()):
+        parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
+    required = [
+        " ".join([*action.option_strings, str(action.metavar)]) for action in parser._actions if action.required
+    ]
+    parser.usage = parser.usage or " ".join([parser.prog, *required, "[flags]"])
+    return parser
+
+
+def find_env_files(arguments: Sequence[str]) -> list[str]:
+    """Return the values of `--env-file`. They are needed first, because variables can replace arguments."""
+    parser = CommandLineParser(prog=PROGRAM, add_help=False)
+    add_env_flag(parser)
+    paths: list[str] = parser.parse_known_args(arguments)[0].env_files
+    return paths
+
+
+def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the flags before the command, the command, and its own flags.
+
+    Raises:
+        UsageError: The command or one of its flags is unknown or invalid.
+        SystemExit: `--help` or `--version` was given, and its text is printed.
+    """
+    parser_before_command = build_global_parser()
+    parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
+    leading = list(takewhile(lambda word: word not in (*COMMANDS, *_compat.COMMANDS, "snapshot"), arguments))
+    given = GivenFlags()
+    normalized = [*normalize_bools(leading, parser_before_command, given), *arguments[len(leading) :]]
+    flags, unknown = parser_before_command.parse_known_args(normalized, argparse.Namespace(given=given))
+    _reject_unknown(unknown, parser_before_command)
+    if flags.command[0] in ("help", "version"):  # commands of etcdctl
+        return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
+    flags.is_etcdctl_command = flags.command[0] == "snapshot"
+    command, *rest = translate_command(flags.command)
+    command = _compat.COMMANDS.get(command, command)
+    if command not in COMMANDS | HIDDEN_COMMANDS:
+        raise UsageError(f"unknown command: {command}", command_hint(command, COMMANDS))
+    parser = build_command_parser(command)
+    warn_about_typos(os.environ)
+    positionals = allow_omitted_path(parser, os.environ)
+    flags, unknown = parser.parse_known_args(normalize_bools(rest, parser, given), flags)
+    given.apply(flags)
+    if hasattr(flags, "words"):
+        # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
+        flags.words = [*flags.words, *(word for word in unknown if not word.startswith("-"))]
+        unknown = [word for word in unknown if word.startswith("-")]
+    _reject_unknown(unknown, parser)
+    fill_path(flags, positionals, os.environ)
+    fill_keys(flags, os.environ)
+    _clean_paths(flags, parser)
+    _check_texts(flags, parser)
+    is_offline = parser._option_string_actions["--cacert"].dest != "cacert"
+    # `log` passes the endpoints on to the command that it prints.
+    is_offline &= command != "log"
+    flags.ignores_endpoints = is_offline and (hasattr(flags, "endpoints") or hasattr(flags, "unused_endpoints"))
+    if flags.is_etcdctl_command:
+        flags.run = partial(run_like_etcdctl, flags.run)
+    flags.quiet = getattr(flags, "quiet", False)
+    flags.verbose = getattr(flags, "verbose", False)
+    flags.debug = is_debug(given, os.environ)
+    if hasattr(flags, "output_formats"):
+        flags.write_out = choose_format(flags, os.environ)
+        # JSON output has no progress line. The line contains control characters, which would reach a script that reads
+        # the JSON from a terminal.
+        flags.progress = flags.write_out != "json" and not flags.quiet
+    return flags
+
+
+def _clean_paths(flags: argparse.Namespace, parser: CommandLineParser) -> None:
+    """Expand `~` in the flags for files and directories, which the shell does not do after `=`, and refuse URLs."""
+    for action in parser._actions:
+        # The core checks `--identity`, whose value must not be printed: it can be a private key by mistake.
+        if (
+            action.metavar in ("FILE", "DIR")
+            and action.dest != "identity"
+            and (value := getattr(flags, action.dest, ""))
+        ):
+            clean = partial(clean_local_path, action.option_strings[0])
+            setattr(flags, action.dest, clean(value) if isinstance(value, str) else list(map(clean, value)))
+
+
+def _check_texts(flags: argparse.Namespace, parser: CommandLineParser) -> None:
+    """Refuse bytes that are not UTF-8, except in paths, commands and keys."""
+    for action in parser._actions:
+        if action.option_strings and action.metavar not in (None, "FILE", "DIR", "COMMAND"):
+            check_text(action.option_strings[-1], getattr(flags, action.dest, None))
+
+
+def _reject_unknown(unknown: list[str], parser: CommandLineParser) -> None:
+    if not unknown:
+        return
+    if not unknown[0].startswith("-"):
+        is_endpoint = "://" in unknown[0] and "--endpoints" in parser._option_string_actions
+        hint = f"did you mean --endpoints {unknown[0]}?" if is_endpoint else f"usage: {parser.usage}"
+        raise UsageError(f"unexpected argument: {unknown[0]}", hint)
+    flag = unknown[0].partition("=")[0]
+    hint = flag_hint(flag, parser.prog, parser._option_string_actions)
+    raise UsageError(f"unknown flag: {flag}", hint)

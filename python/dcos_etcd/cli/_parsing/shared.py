@@ -1,0 +1,320 @@
+"""The flags that several commands share, and the conversion of their values."""
+
+import argparse
+import os
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from typing import Literal, TypeVar
+
+from dcos_etcd._calls import moments, quantities, times
+from dcos_etcd.cli._output import UsageError, print_stderr
+from dcos_etcd.cli._parsing.etcdctl import accept_etcdutl_flags, add_switch
+from dcos_etcd.exceptions import InvalidArgumentError
+
+T = TypeVar("T")
+
+_GLOBAL_FLAGS_OF_ETCDCTL = (
+    "--endpoints", "--cacert", "--cert", "--key", "--user", "--password", "--dial-timeout", "--command-timeout",
+    "--keepalive-time", "--keepalive-timeout", "--max-recv-bytes", "--max-request-bytes",
+)  # fmt: skip
+_TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
+
+def _parse_value(parse: Callable[[str], T], text: str) -> T:
+    """Parse the value of a flag. argparse would replace the message of a `ValueError`."""
+    try:
+        return parse(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+parse_rate = partial(_parse_value, quantities.parse_rate)
+parse_integer = partial(_parse_value, quantities.parse_integer)
+
+
+def parse_time(text: str) -> datetime | str:
+    """Convert a time. Other text is kept, because only the repository shows whether it is the name of a backup."""
+    try:
+        return times.parse_time(text)
+    except quantities.UnknownFormError:
+        return text
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def parse_duration(text: str, *, allow_zero: bool = False) -> float:
+    seconds = _parse_value(quantities.parse_duration, text)
+    if not (seconds or allow_zero):
+        raise argparse.ArgumentTypeError(f"{text!r} is too short; it must be more than 0")
+    return seconds
+
+
+def parse_bool(text: str) -> bool:
+    """Convert `true`, `T`, `1` and the other spellings of Go's boolean flags to a boolean."""
+    if text in _TRUE:
+        return True
+    if text in _FALSE:
+        return False
+    raise ValueError(f"{text!r} is neither true nor false")
+
+
+def parse_uint(text: str) -> int:
+    number = parse_integer(text)
+    if not 0 <= number < 1 << 64:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number between 0 and 2^64 - 1")
+    return number
+
+
+def parse_revision(text: str) -> int | Literal["latest"]:
+    if times.is_newest(text):
+        return "latest"
+    try:
+        return quantities.parse_integer(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a revision; write a number, or latest") from None
+
+
+def parse_revisions(text: str) -> tuple[int, int | None]:
+    try:
+        return moments.check_revisions("revisions", text)
+    except InvalidArgumentError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+class GivenFlags:
+    """The values that one command line has given to its flags. The last value of a flag counts, as in etcdctl.
+
+    Attributes:
+        values: The last value of each flag, by its `dest`.
+        overridden: The name of each flag that had different values, by its `dest`.
+    """
+
+    def __init__(self) -> None:
+        self.values: dict[str, object] = {}
+        self.overridden: dict[str, str] = {}
+
+    def add(self, action: argparse.Action, value: object) -> None:
+        if self.values.get(action.dest, value) != value:
+            self.overridden.setdefault(action.dest, max(action.option_strings, key=len))
+        self.values[action.dest] = value
+
+    def apply(self, flags: argparse.Namespace) -> None:
+        """Turn off each switch whose last value is `false`. `normalize_bools` has hidden this value from argparse."""
+        vars(flags).update({name: False for name in self.overridden if self.values[name] is False})
+
+    @property
+    def warnings(self) -> list[str]:
+        # The values are not printed, because they can be secrets.
+        return [f"{flag} is given with different values; the last one counts" for flag in self.overridden.values()]
+
+
+def normalize_bools(
+    arguments: Sequence[str], parser: argparse.ArgumentParser, given: GivenFlags | None = None
+) -> list[str]:
+    """Replace `--dry-run=true` by `--dry-run` and remove `--dry-run=false`, because etcdutl accepts both spellings.
+
+    `given` gets the value of each switch.
+    """
+    switches = {
+        flag: action
+        for action in parser._actions
+        if action.nargs == 0 and isinstance(action.const, bool)
+        for flag in action.option_strings
+    }
+    normalized: list[str] = []
+    rest = iter(arguments)
+    for argument in rest:
+        if argument == "--":
+            normalized.append(argument)
+            break
+        flag, equals, text = argument.partition("=")
+        if flag not in switches or (equals and not switches[flag].const):
+            normalized.append(argument)
+            continue
+        try:
+            value = parse_bool(text) if equals else switches[flag].const
+        except ValueError as error:
+            raise UsageError(f"argument {flag}: {error}") from None
+        if given:
+            given.add(switches[flag], value)
+        if value or not equals:
+            normalized.append(flag)
+        elif (opposite := f"--no-{flag[2:]}") in switches:
+            normalized.append(opposite)
+    return [*normalized, *rest]
+
+
+def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool = False) -> None:
+    """Add etcdctl's flags for the connection to a cluster, such as `--endpoints`.
+
+    Set `before_command` if `parser` parses the arguments before the command name. `--help` then hides the flags.
+    """
+    about = "Environment variables work too, except for --server-name: --dial-timeout is ETCDCTL_DIAL_TIMEOUT."
+    group: argparse._ActionsContainer = parser if before_command else parser.add_argument_group("cluster flags", about)
+
+    def add(
+        flag: str, metavar: str, help_text: str, action: str = "store", value_type: Callable[[str], object] = str
+    ) -> None:
+        help_text = argparse.SUPPRESS if before_command else help_text
+        # An omitted flag gets no default value here, so that an environment variable can set it later.
+        group.add_argument(
+            flag, metavar=metavar, help=help_text, action=action, type=value_type, default=argparse.SUPPRESS
+        )
+
+    add(
+        "--endpoints",
+        "URL,...",
+        "client URLs of the members; can be repeated (default http://127.0.0.1:2379, or else the etcd of this machine)",
+        action="append",
+    )
+    if before_command:
+        # The flags `--write-out` and `--quiet` belong to every command. etcdctl also accepts them before the command.
+        add("--write-out", "FORMAT", "")
+        group.add_argument("-w", dest="write_out", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+        group.add_argument("-q", "--quiet", action="store_true", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+    add("--cacert", "FILE", "CA certificate to verify the servers with (PEM)")
+    add("--cert", "FILE", "client certificate (PEM)")
+    add("--key", "FILE", "private key of the client certificate (PEM)")
+    add("--server-name", "NAME", "host name to expect in the servers' certificates")
+    skip_help = argparse.SUPPRESS if before_command else "do not check the servers' certificates"
+    add_switch(group, "--insecure-skip-tls-verify", skip_help)
+    add("--user", "NAME[:PASSWORD]", "user name; prompts for a missing password")
+    add("--password", "PASSWORD", "password of --user; other users can see it, so better set ETCDCTL_PASSWORD")
+    timeout = parse_duration
+    add("--dial-timeout", "DURATION", "timeout for connecting, such as 500ms or 1m30s (default 2s)", value_type=timeout)
+    add("--command-timeout", "DURATION", "timeout for one request (default 5s)", value_type=timeout)
+
+
+def accept_global_flags(parser: argparse.ArgumentParser) -> None:
+    """Accept the global flags of etcdctl that the command does not need, because etcdctl accepts them everywhere."""
+    add = partial(parser.add_argument, help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+    for name in _GLOBAL_FLAGS_OF_ETCDCTL:
+        if name not in parser._option_string_actions:
+            add(name, dest=f"unused_{name[2:]}", action="append" if name == "--endpoints" else "store")
+    for name in ("--insecure-skip-tls-verify", "--insecure-transport", "--insecure-discovery"):
+        if name not in parser._option_string_actions:
+            add_switch(parser, name)
+    accept_etcdutl_flags(parser)
+
+
+def add_log_flags(parser: argparse.ArgumentParser) -> None:
+    """Add `--verbose` and `--debug`. Only the help of the program lists them, because all commands have them."""
+    add = partial(parser.add_argument, action="store_true", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+    add("-v", "--verbose")
+    add("--debug")
+
+
+def is_debug(given: GivenFlags, environment: Mapping[str, str]) -> bool:
+    """Return the value of `--debug`, or else of `ETCDCTL_DEBUG`. An invalid value gives a warning."""
+    if "debug" in given.values:
+        return bool(given.values["debug"])
+    try:
+        return parse_bool(environment.get("ETCDCTL_DEBUG") or "false")
+    except ValueError as error:
+        print_stderr("warning", f"ETCDCTL_DEBUG is ignored: {error}")
+        return False
+
+
+def _join_choices(names: Sequence[str]) -> str:
+    """Join names, for example to `table, simple or json`."""
+    return f"{', '.join(names[:-1])} or {names[-1]}"
+
+
+def add_output_flags(parser: argparse.ArgumentParser, *output_formats: str) -> None:
+    parser.set_defaults(output_formats=output_formats)
+    parser.add_argument(
+        "-w",
+        "--write-out",
+        metavar="FORMAT",
+        default=argparse.SUPPRESS,
+        help=f"output format: {_join_choices(output_formats)} (default table)",
+    )
+    parser.add_argument(
+        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print no report, warnings or progress"
+    )
+
+
+def choose_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> str:
+    """Return the format from `--write-out` or `ETCDCTL_WRITE_OUT`. The default is a table.
+
+    Formats of etcdctl that contain the same data as a table, such as `fields`, are printed as a table.
+
+    Raises:
+        UsageError: The format is unknown.
+    """
+    source = "--write-out"
+    output_format = getattr(flags, "write_out", None)
+    if output_format is None:
+        source = "ETCDCTL_WRITE_OUT"
+        output_format = environment.get(source) or "table"
+    if output_format in flags.output_formats:
+        return output_format
+    if output_format in ("simple", "fields"):
+        return "table"
+    raise UsageError(
+        f"{source}: {output_format} is not a supported format", f"use {_join_choices(flags.output_formats)}"
+    )
+
+
+def add_duration_flag(
+    parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
+) -> None:
+    names = [flag, alias] if alias else [flag]
+    parse = partial(parse_duration, allow_zero=default == 0)
+    parser.add_argument(*names, metavar="DURATION", type=parse, default=default, help=help_text)
+
+
+def add_hash_flag(parser: argparse.ArgumentParser) -> None:
+    help_text = "do not check the SHA-256 of a db file; needed for a copy from a data directory"
+    parser.add_argument("--skip-hash-check", action="store_true", help=help_text)
+
+
+def add_html_flag(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--html", metavar="FILE", help="also write the report to an HTML file; replaces an existing file"
+    )
+
+
+def add_identity_flag(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--identity",
+        metavar="FILE",
+        action="append",
+        help="file with the private key for an encrypted snapshot; can be repeated",
+    )
+
+
+def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required: bool = False) -> None:
+    """Add `--prefix`. Its value is a list of the original bytes of the arguments, or `None`."""
+    parser.add_argument(
+        "--prefix",
+        metavar="P",
+        type=os.fsencode,
+        action="append",
+        required=required,
+        help=f"{help_text}; can be repeated",
+    )
+
+
+def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "--at") -> None:
+    """Add the flag `--at`. Its help text is `help_start`, followed by "at TIME in UTC, ..."."""
+    parser.add_argument(
+        flag,
+        metavar="TIME",
+        type=parse_time,
+        help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, 2h for two hours ago, the NAME of a backup, "
+        "or now for the newest recorded data; without recorded changes, the newest backup before TIME is used",
+    )
+
+
+def add_revision_flag(parser: argparse.ArgumentParser, help_start: str, *flags: str) -> None:
+    """Add the flag `--revision`, or `flags` in its place. Its help text is `help_start` and "at revision R, ..."."""
+    help_text = f"{help_start} at revision R; latest includes all recorded changes of a repository"
+    parser.add_argument(*flags or ["--revision"], metavar="R", type=parse_revision, help=help_text)
+
+
+def add_moment_flags(parser: argparse.ArgumentParser) -> None:
+    add_revision_flag(parser, "read the keys", "--revision", "--rev")
+    add_at_flag(parser, "read the keys of a repository as they were")

@@ -1,0 +1,1 @@
+"""Reads, generates and runs the pages of the documentation."""

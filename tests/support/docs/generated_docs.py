@@ -1,0 +1,275 @@
+"""Generates the flags in `docs/commands.md` from the parsers, and `docs/reference/` from the docstrings.
+
+`test_docs.py` compares the result with the files. With `DCOS_ETCD_UPDATE_DOCS=1`, it writes them first.
+"""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import inspect
+import re
+import textwrap
+from collections.abc import Iterator
+from datetime import timedelta
+from importlib import import_module
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import dcos_etcd
+from dcos_etcd import aio, dcos, kubernetes, testing
+from dcos_etcd.cli._parsing.parser import build_command_parser
+from support.paths import ROOT
+
+DOCS = ROOT / "docs"
+
+NOTICE = "<!-- Generated from the docstrings: DCOS_ETCD_UPDATE_DOCS=1 pytest tests/docs/test_docs.py -k generated -->"
+
+SECTIONS = {
+    "functions": {
+        "api": "Backup, restore and diagnosis",
+        "repository": "Repositories",
+        "change_log": "Listing changes",
+        "comparing": "Comparing",
+        "putting_back": "Putting keys back",
+        "recovering": "Recovering a cluster",
+        "discovery": "Discovery",
+    },
+    "snapshots": {"reader": "Snapshots"},
+    "models": {
+        "models.arguments": "Arguments",
+        "models.snapshot": "Backups and snapshots",
+        "models.repository": "Repositories",
+        "models.restore": "Restores",
+        "models.recovery": "Recoveries",
+        "models.cluster": "Clusters",
+        "models.diagnosis": "Diagnoses",
+        "models.contents": "Contents of snapshots",
+        "models.change_log": "Changes",
+        "models.comparison": "Comparisons",
+        "models.put_back": "Putting keys back",
+        "models.setup": "Discovery",
+    },
+    "exceptions": {"exceptions": "Classes"},
+}
+"""The sections of each page about `dcos_etcd`, by the module that defines their names."""
+
+INTRODUCTIONS = {
+    "functions": ("Functions", "api"),
+    "snapshots": ("Reading snapshots", "reader"),
+    "models": ("Data classes", "models"),
+    "exceptions": ("Exceptions", "exceptions"),
+    "aio": ("Async functions: `dcos_etcd.aio`", "aio"),
+    "kubernetes": ("Kubernetes objects: `dcos_etcd.kubernetes`", "kubernetes"),
+    "dcos": ("DC/OS masters: `dcos_etcd.dcos`", "dcos"),
+    "testing": ("Test servers: `dcos_etcd.testing`", "testing"),
+}
+"""The title of each page, and the module whose docstring follows it."""
+
+SPECIAL_METHODS = ("__len__", "__iter__", "__contains__", "__getitem__")
+
+
+# Flags
+
+
+def format_flags(command: str) -> str:
+    """Returns the usage and the arguments of a command. `cluster` stands for the flags that several commands share."""
+    parser = build_command_parser("backup" if command == "cluster" else command)
+    rows, shared = ["| Argument | Meaning |", "|---|---|"], ""
+    for group in parser._action_groups:
+        if (group.title == "cluster flags") != (command == "cluster"):
+            shared = "\n\nIt also has the [cluster flags](#cluster-flags)." if command != "cluster" else ""
+            continue
+        for action in group._group_actions:
+            if action.help != argparse.SUPPRESS and action.dest != "help":
+                invocation = parser._get_formatter()._format_action_invocation(action)
+                where = "on a DC/OS master: " if "DC/OS" in str(group.title) else ""
+                meaning = re.sub(r"(?<![\w-])(--?[a-z][\w-]*|\*[.\w]+|https?://[^\s),]+)", r"`\1`", str(action.help))
+                rows.append(f"| `{invocation}` | {where}{meaning} |")
+    usage = "" if command == "cluster" else f"`{parser.usage}`: {parser.description}.\n\n"
+    return usage + "\n".join(rows) + shared
+
+
+def insert_flags(page: str) -> str:
+    return re.sub(
+        r"(<!-- generated: flags of (\S+) -->\n).*?(<!-- end -->)",
+        lambda found: f"{found[1]}\n{format_flags(found[2])}\n\n{found[3]}",
+        page,
+        flags=re.DOTALL,
+    )
+
+
+# Docstrings
+
+
+def format_docstring(docstring: str | None, types: dict[str, str] | None = None) -> str:
+    """Converts a docstring in Google's style to Markdown. `types` has the annotations of the attributes."""
+
+    def format_item(found: re.Match[str]) -> str:
+        annotation = (types or {}).get(found[1])
+        return f"- `{found[1]}`{f' (`{annotation}`)' if annotation else ''}:"
+
+    def format_section(found: re.Match[str]) -> str:
+        title, body = found[1].replace("Args", "Arguments"), textwrap.dedent(found[2])
+        if title in {"Returns", "Yields"}:
+            return f"**{title}:** {body}"
+        items = re.sub(r"^([\w*., ]+?):", format_item, re.sub(r"(?m)^    ", "\t", body), flags=re.MULTILINE)
+        return f"**{title}:**\n\n" + items.replace("\t", "  ")
+
+    def format_example(found: re.Match[str]) -> str:
+        code = re.sub(r" *# doctest: .*", "", textwrap.dedent(found[0]))
+        return f"```pycon\n{code}```\n"
+
+    text = inspect.cleandoc(docstring or "") + "\n"
+    text = re.sub(r"::\n\n((?:    .*\n)+)", lambda found: f":\n\n```text\n{textwrap.dedent(found[1])}```\n", text)
+    text = re.sub(r"(?m)^ *>>> .*\n(?:.+\n)*", format_example, text)
+    return re.sub(r"(?m)^(Args|Attributes|Returns|Yields|Raises|Warns):\n((?:    .*\n)+)", format_section, text).strip()
+
+
+def parse_definition(item: Any) -> Any:
+    """Returns the syntax tree of a function or class. Its annotations are the same text in every version of Python."""
+    return ast.parse(textwrap.dedent(inspect.getsource(item))).body[0]
+
+
+def format_default(value: object) -> str:
+    if isinstance(value, timedelta):
+        return f"timedelta(seconds={value.total_seconds():.0f})"
+    return repr(value).replace("'", '"')
+
+
+def format_signature(name: str, function: Any, *, is_method: bool = False) -> str:
+    """Returns the signature of a function. Blocking functions return the result of the task that they wrap."""
+    tree = parse_definition(inspect.unwrap(function))
+    annotations = {one.arg: one.annotation for one in ast.walk(tree.args) if isinstance(one, ast.arg)}
+    signature, parts = inspect.signature(function), []
+    for one in list(signature.parameters.values())[is_method:]:
+        if one.kind == one.KEYWORD_ONLY and not any(part.startswith("*") for part in parts):
+            parts.append("*")
+        stars = {one.VAR_POSITIONAL: "*", one.VAR_KEYWORD: "**"}.get(one.kind, "")
+        default = "" if one.default is one.empty else f" = {format_default(one.default)}"
+        parts.append(f"{stars}{one.name}: {ast.unparse(annotations[one.name])}{default}")
+    returns = signature.return_annotation
+    returns = returns if isinstance(returns, str) else ast.unparse(tree.returns)
+    result = "" if function.__name__ == "__init__" else " -> " + re.sub(r"^StartableTask\[(.*)\]$", r"\1", returns)
+    line = f"{name}({', '.join(parts)}){result}"
+    if len(line) > 100:
+        line = f"{name}(\n" + "".join(f"    {part},\n" for part in parts) + f"){result}"
+    return "```py\n" + line.replace("'", '"') + "\n```"
+
+
+def list_own_classes(cls: type) -> list[type]:
+    """Returns the class and its base classes in this package, without those that have their own entry."""
+    own = [base for base in cls.__mro__ if base.__module__.startswith("dcos_etcd")]
+    return [cls, *(base for base in own[1:] if not any(base in other.__mro__ for other in own[1:] if is_public(other)))]
+
+
+def is_public(cls: type) -> bool:
+    return any(cls.__name__ in module.__all__ for module in (dcos_etcd, testing, dcos, kubernetes))
+
+
+def list_members(cls: type) -> dict[str, Any]:
+    """Returns the public methods and properties. A method with several names appears under the first one."""
+    members: dict[str, Any] = {}
+    for base in list_own_classes(cls):
+        for name, member in vars(base).items():
+            is_shown = not name.startswith("_") or name in SPECIAL_METHODS
+            is_code = inspect.isfunction(member) or isinstance(member, property | classmethod | staticmethod)
+            if is_shown and is_code and member.__doc__ and member not in members.values():
+                members.setdefault(name, member)
+    return members
+
+
+def list_attribute_docstrings(cls: type) -> Iterator[str]:
+    """Returns a list item for each attribute whose assignment is followed by a docstring."""
+    for base in list_own_classes(cls):
+        for node in ast.walk(parse_definition(base)):
+            body = getattr(node, "body", None)
+            for statement, after in pairwise(body if isinstance(body, list) else ()):
+                if isinstance(statement, ast.AnnAssign | ast.Assign) and isinstance(after, ast.Expr):
+                    name = re.split(r"[: ]", ast.unparse(statement))[0].removeprefix("self.")
+                    if isinstance(after.value, ast.Constant) and not name.startswith("_"):
+                        yield f"- `{name}`: {' '.join(after.value.value.split())}"
+
+
+def format_class(name: str, cls: type) -> Iterator[str]:
+    types = {
+        ast.unparse(node.target): ast.unparse(node.annotation).replace("'", '"')
+        for base in list_own_classes(cls)
+        for node in parse_definition(base).body
+        if isinstance(node, ast.AnnAssign)
+    }
+    if bases := [f"`{one.__name__}`" for one in cls.__bases__ if is_public(one) or issubclass(cls, BaseException)]:
+        yield f"A subclass of {' and '.join(bases)}."
+    has_constructor = cls in {dcos_etcd.Repository, testing.Cluster}
+    if has_constructor:
+        yield format_signature(name, cls.__init__, is_method=True)
+    yield format_docstring(cls.__doc__, types)
+    if has_constructor:
+        yield format_docstring(cls.__init__.__doc__)
+    yield "\n".join(list_attribute_docstrings(cls))
+    for member_name, member in list_members(cls).items():
+        yield f"#### `{name}.{member_name}`"
+        if isinstance(member, property):
+            yield f"A property of the type `{ast.unparse(parse_definition(member.fget).returns)}`."
+        else:
+            function = getattr(member, "__func__", member)
+            yield format_signature(member_name, function, is_method=not isinstance(member, staticmethod))
+        yield format_docstring(member.__doc__)
+
+
+def format_entries(items: dict[str, Any]) -> Iterator[str]:
+    for name, item in items.items():
+        yield f"### `{name}`"
+        if inspect.isclass(item):
+            yield from format_class(name, item)
+        else:
+            yield from (format_signature(name, item), format_docstring(item.__doc__))
+
+
+def group_public_names() -> dict[str, dict[str, dict[str, Any]]]:
+    """Returns the functions and classes by page, section and name."""
+    items = {name: getattr(dcos_etcd, name) for name in dcos_etcd.__all__ if name not in {"__version__", "aio"}}
+    pages = {
+        page: {
+            title: {name: item for name, item in items.items() if item.__module__ == f"dcos_etcd.{module}"}
+            for module, title in sections.items()
+        }
+        for page, sections in SECTIONS.items()
+    }
+    for page, module in (("dcos", dcos), ("testing", testing), ("kubernetes", kubernetes)):
+        pages[page] = {"Functions and classes": {name: getattr(module, name) for name in module.__all__}}
+    return pages
+
+
+def link_classes(text: str, page: str, homes: dict[str, str]) -> str:
+    """Turns names of classes into links, except in headings and code blocks."""
+
+    def link(found: re.Match[str]) -> str:
+        home = homes.get(found[1] or "")
+        return f"[{found[0]}]({'' if home == page else f'{home}.md'}#{found[1].lower()})" if home else found[0]
+
+    text = text.replace("`dcos_etcd.api`", "[Functions](functions.md#functions)")
+    return re.sub(r"(?ms)^```.*?^```|^#[^\n]*|`([A-Z]\w+)`", link, text)
+
+
+def generate_pages() -> dict[Path, str]:
+    """Returns the text that each generated page must have."""
+    pages = {DOCS / "commands.md": insert_flags((DOCS / "commands.md").read_text(encoding="utf-8"))}
+    groups = group_public_names()
+    names = {page: [name for items in sections.values() for name in items] for page, sections in groups.items()}
+    for page, (title, module) in INTRODUCTIONS.items():
+        parts = [f"# {title}", NOTICE, format_docstring(import_module(f"dcos_etcd.{module}").__doc__)]
+        for section, items in groups.get(page, {}).items():
+            functions_first = dict(sorted(items.items(), key=lambda item: inspect.isclass(item[1])))
+            parts += [f"## {section}", *format_entries(functions_first)]
+        if page == "aio":
+            methods = [f"Repository.{name}" for name in list_members(aio.Repository)]
+            parts += ["## Coroutines", "\n".join(f"- `{one}`" for one in aio.__all__[1:] + methods)]
+        # A name on the same page comes first. The anchor of `Diagnostic` is that of the function `diagnostic`.
+        homes = {
+            name: home for home in (*reversed(names), page) for name in names.get(home, ()) if name != "Diagnostic"
+        }
+        text = "\n\n".join(filter(None, parts)) + "\n"
+        pages[DOCS / "reference" / f"{page}.md"] = link_classes(text, page, homes)
+    return pages

@@ -1,0 +1,1 @@
+"""Real etcd servers: their flags, clients, data and files."""

@@ -1,0 +1,1 @@
+"""Faults of servers, stores, disks and processes."""

@@ -1,0 +1,1 @@
+"""A real control plane, and stored and made-up objects of Kubernetes."""

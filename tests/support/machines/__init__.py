@@ -1,0 +1,1 @@
+"""Simulated machines with systemd, sshd and one etcd member each."""

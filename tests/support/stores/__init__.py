@@ -1,0 +1,1 @@
+"""Object stores, keys, and the files of repositories and of other tools."""
