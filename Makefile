@@ -57,21 +57,22 @@ $(MODULE): $(TOOLS) $(CRATE)
 demo: $(MODULE) ## Back up, destroy and restore a real 3-member etcd on loopback, step by step
 	$(BIN)/python demo/demo.py
 
-test: check rust-test py-test ## Run all checks and tests, as CI does
+test: ## Run all checks and tests, as CI does
+	@tools/timed_make.sh build check rust-test py-test
 
 check: $(MODULE) ## Check the formatting, lints, types and documentation
 	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
 
 # All workspaces use one profile and one directory, so that they share the dependencies that they have in common.
+# `fuzz` builds the crate without features.
 CLIPPY := cargo clippy --release --locked --all-targets --target-dir target
 
-check-rust: $(TOOLS) ## Check the formatting, lints and doc links of Rust, for every set of features
+check-rust: $(TOOLS) ## Check the formatting, lints, dead code and doc links of Rust
 	cargo fmt --all --check
 	cargo fmt --check --manifest-path fuzz/Cargo.toml
 	cargo fmt --check --manifest-path benches/libraries/Cargo.toml
-	$(CLIPPY) --workspace --no-default-features -- -D warnings
-	$(CLIPPY) --workspace -- -D warnings
 	$(CLIPPY) --workspace --features python -- -D warnings
+	cargo clippy --release --locked --lib --features python -- --cfg private_modules -D warnings
 	$(CLIPPY) --manifest-path fuzz/Cargo.toml -- -D warnings
 	$(CLIPPY) --manifest-path benches/libraries/Cargo.toml -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --release --no-deps --document-private-items --features python
@@ -116,8 +117,8 @@ fuzz: $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
 	$(BIN)/python fuzz/run.py --seconds $(SECONDS) $(ARGS)
 
 kubernetes-fields: ## Generate the table of the decoder from k8s.io/api, and test it with that module's samples. Needs Go
-	go -C tools/kubernetes_fields run . > src/kubernetes/fields.new
-	mv src/kubernetes/fields.new src/kubernetes/fields.txt
+	go -C tools/kubernetes_fields run . > src/kubernetes/decode/fields.new
+	mv src/kubernetes/decode/fields.new src/kubernetes/decode/fields.txt
 	$(MAKE) --no-print-directory build
 	$(BIN)/python tools/kubernetes_samples.py "$$(go -C tools/kubernetes_fields list -m -f '{{.Dir}}' k8s.io/api)"
 

@@ -9,22 +9,49 @@
 //! Damaged or hostile files never cause a panic in the readers of file formats. The memory use and the recursion depth
 //! of the readers are limited.
 
+// The modules are public only for tests and fuzzers, which hides dead code. So `make check-rust` also compiles them as
+// private ones.
+#![cfg_attr(private_modules, allow(unreachable_pub, unused_imports))]
+
+#[cfg(not(private_modules))]
 pub mod base;
+#[cfg(private_modules)]
+mod base;
 
+#[cfg(not(private_modules))]
 pub mod storage;
+#[cfg(private_modules)]
+mod storage;
 
+#[cfg(not(private_modules))]
 pub mod snapshot;
+#[cfg(private_modules)]
+mod snapshot;
 
+#[cfg(not(private_modules))]
 pub mod member;
+#[cfg(private_modules)]
+mod member;
 
-#[cfg(feature = "client")]
+#[cfg(all(feature = "client", not(private_modules)))]
 pub mod client;
+#[cfg(all(feature = "client", private_modules))]
+mod client;
 
+#[cfg(not(private_modules))]
 pub mod repository;
+#[cfg(private_modules)]
+mod repository;
 
+#[cfg(not(private_modules))]
 pub mod commands;
+#[cfg(private_modules)]
+mod commands;
 
+#[cfg(not(private_modules))]
 pub mod kubernetes;
+#[cfg(private_modules)]
+mod kubernetes;
 
 #[cfg(feature = "python")]
 mod python;

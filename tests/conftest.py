@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import compileall
+import dataclasses
 import functools
 import os
 import random
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import dcos_etcd
+from dcos_etcd.models import _convert
 from dcos_etcd.testing import Cluster, EtcdBinaries
 from support.etcd.flags import GO_VARIABLES
 from support.etcd.releases import SUFFIXES, find_etcd
@@ -38,6 +40,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "any_store: the test runs with each server in $DCOS_ETCD_TEST_STORES")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
+    refuse_unknown_keys()
     os.environ.update(GO_VARIABLES)
     # No test may use the developer's own repository or keys.
     isolated = isolate(os.environ)
@@ -45,6 +48,23 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ.update(isolated)
     for name in ("REPOSITORY", "IDENTITY", "RECIPIENTS", "RECIPIENTS_FILE"):
         os.environ.pop(f"DCOS_ETCD_{name}", None)
+
+
+def refuse_unknown_keys() -> None:
+    """A model ignores keys that it lacks, so a misspelled field would keep its default unnoticed."""
+    find_converter = _convert._converter
+
+    def find_strict(kind):
+        convert = find_converter(kind)
+
+        def check(data):
+            unknown = data.keys() - kind.__dataclass_fields__.keys()
+            assert not unknown, f"{kind.__name__} lacks the fields {sorted(unknown)}"
+            return convert(data)
+
+        return check if dataclasses.is_dataclass(kind) else convert
+
+    _convert._converter = find_strict
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

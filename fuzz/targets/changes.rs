@@ -59,7 +59,7 @@ fuzz_target!(|bytes: &[u8]| {
     ];
     // Each input gets one selection, because building a database takes most of the time.
     let (at, revision) = selections[crc32c::crc32c(bytes) as usize % selections.len()];
-    let selection = Selection { at, revision, flag_suffix: "" };
+    let selection = Selection { at, revision, ..Selection::default() };
     if let Ok((reader, found)) = open_reader(&location, selection, false, &options.identities, &NoProgress) {
         let found = found.unwrap_or(reader.current_revision());
         assert!(revision.is_none_or(|wanted| wanted == found), "revision {found} for {selection:?}");

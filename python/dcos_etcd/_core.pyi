@@ -38,6 +38,7 @@ __all__ = [
     "export_member",
     "export_snapshot",
     "find_backup",
+    "find_kubernetes_roots",
     "find_lock_holder",
     "find_lock_pid",
     "find_times",
@@ -48,6 +49,7 @@ __all__ = [
     "inspect_member_dir",
     "is_mount_point",
     "is_object_url",
+    "is_recreated",
     "is_repository",
     "is_signed_by",
     "kind_of_extension",
@@ -58,8 +60,11 @@ __all__ = [
     "locate_source",
     "make_snapshot",
     "member_inode",
+    "name_arguments",
+    "names_arguments",
     "next_log_record",
     "now_stamp",
+    "open_earlier",
     "open_snapshot",
     "parse_kubernetes_key",
     "parse_yaml",
@@ -80,7 +85,9 @@ __all__ = [
     "request_status",
     "resolve_path",
     "restore_snapshot",
+    "revision_before_deletion",
     "set_log_level",
+    "shell_word",
     "snapshot_status",
     "verify_snapshot",
 ]
@@ -220,6 +227,9 @@ def plan_put_back(
 def diagnose_cluster(
     *, access: ClusterAccess, expected_members: list[str], expect_flag: str, refuse_unknown_members: bool
 ) -> StartableTask: ...
+def shell_word(word: str) -> str: ...
+def name_arguments(*, is_on: bool) -> None: ...
+def names_arguments() -> bool: ...
 def now_stamp() -> str: ...
 def locate_source(source: _Source, *, identities: Identities) -> StartableTask: ...
 def find_backup(archive: str) -> StartableTask: ...
@@ -278,6 +288,7 @@ def request_hash_kv(*, access: ClusterAccess, revision: int) -> StartableTask: .
 def request_member_list(*, access: ClusterAccess) -> StartableTask: ...
 def request_peer(url: str, *, access: ClusterAccess) -> StartableTask: ...
 def request_status(*, access: ClusterAccess) -> StartableTask: ...
+def open_earlier(snapshot: SnapshotReader, *, path: str, at: int | None, identities: Identities) -> StartableTask: ...
 def open_snapshot(
     path: _Source, *, at_unix_seconds: int | None, revision: int | None, keep_history: bool, identities: Identities
 ) -> StartableTask: ...
@@ -331,4 +342,9 @@ class KubernetesObject:
 def format_kubernetes(value: object, style: Literal["json", "yaml"], *, in_list: bool) -> str: ...
 def kubernetes_form(value: bytes) -> Literal["protobuf", "json", "cbor", "encrypted"] | None: ...
 def kubernetes_resources() -> list[dict[str, Any]]: ...
+def find_kubernetes_roots(snapshot: SnapshotReader, revision: int, decoder: KubernetesDecoder) -> StartableTask: ...
+def revision_before_deletion(
+    snapshot: SnapshotReader, key: bytes, revision: int, decoder: KubernetesDecoder
+) -> StartableTask: ...
+def is_recreated(resource: str, owner: tuple[str, str, bool], *, is_custom: bool) -> bool: ...
 def parse_kubernetes_key(key: bytes) -> dict[str, Any] | None: ...

@@ -55,7 +55,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, Literal
 
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
 from dcos_etcd._base.notes import add_note
 
 __all__ = [
@@ -564,4 +564,4 @@ class DcosError(EtcdError, RuntimeError):
     """
 
 
-_compat.add_old_names(__name__)
+compat.add_old_names(__name__)

@@ -5,40 +5,34 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 
 /// Returns the current Unix time in seconds. Returns 0 if the system clock is set to a time before 1970.
-#[must_use]
 pub fn now_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 /// Returns the current Unix time in milliseconds. Returns 0 if the system clock is set to a time before 1970.
-#[must_use]
 pub fn now_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Formats a Unix time as text, for example `2026-11-22T23:00:00Z` (RFC 3339).
-#[must_use]
 pub fn format_rfc3339(unix_seconds: u64) -> String {
     let time = DateTime::from_timestamp(unix_seconds.cast_signed(), 0).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 /// Formats a Unix time for use in a file name, for example `20261122T230000Z`.
-#[must_use]
 pub fn format_stamp(unix_seconds: u64) -> String {
     format_rfc3339(unix_seconds).replace(['-', ':'], "")
 }
 
 /// Parses a time from a file name, for example `20261122T230000Z`. Returns `None` for other texts and for times before
 /// 1970.
-#[must_use]
 pub fn parse_stamp(text: &str) -> Option<u64> {
     NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%SZ").ok()?.and_utc().timestamp().try_into().ok()
 }
 
 /// Formats an age in seconds in its largest unit, for example `3 hours`.
-#[must_use]
 pub fn format_age(seconds: u64) -> String {
     let unit = [("day", 86_400), ("hour", 3600), ("minute", 60)].into_iter().find(|(_, len)| seconds >= *len);
     match unit {

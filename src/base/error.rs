@@ -360,7 +360,6 @@ impl Error {
     }
 
     /// Returns whether the error proves that a file is damaged, or does not fit to another one.
-    #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
             // A newer release may have written the manifest, or a limit was reached, and the backup may be good.

@@ -143,7 +143,6 @@ pub(crate) fn known_cluster(id: &str) -> Option<&str> {
 }
 
 /// Returns whether two cluster ids in hex are both known, and differ.
-#[must_use]
 pub fn clusters_differ(a: &str, b: &str) -> bool {
     a != b && known_cluster(a).and(known_cluster(b)).is_some()
 }

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Formats bytes as lower-case hex text, with two digits for each byte.
-#[must_use]
 pub fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digit = |nibble: u8| DIGITS.get(usize::from(nibble)).map_or('?', |&digit| char::from(digit));
@@ -11,7 +10,6 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// Formats the id of a member, a cluster or a lease as etcd prints it: hex without leading zeros.
-#[must_use]
 pub fn hex_id(id: u64) -> String {
     format!("{id:x}")
 }
@@ -20,14 +18,12 @@ pub fn hex_id(id: u64) -> String {
 ///
 /// # Panics
 /// If the system has no generator, as the hash maps of the standard library do.
-#[must_use]
 #[expect(clippy::expect_used, reason = "a name that is not random could overwrite a backup")]
 pub fn random_u64() -> u64 {
     getrandom::u64().expect("the system gives no random numbers")
 }
 
 /// Returns `digit_count` random hexadecimal digits for a unique name. `digit_count` is at most 16.
-#[must_use]
 pub fn random_hex(digit_count: usize) -> String {
     format!("{:016x}", random_u64()).chars().take(digit_count).collect()
 }

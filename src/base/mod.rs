@@ -1,11 +1,13 @@
-//! Errors, progress reports, threads, text files, PEM, YAML, limits for decoding, and the formats of times, sizes and
-//! ids.
+//! Errors, advice, names of options, progress reports, threads, text files, TLS, YAML, limits for decoding, and the
+//! formats of times, sizes and ids.
 
+pub mod advice;
 pub(crate) mod budget;
 pub mod clock;
 pub mod error;
 pub mod facts;
 pub mod hex;
+pub mod option;
 pub mod pem;
 pub mod progress;
 pub(crate) mod size;
@@ -13,6 +15,6 @@ pub mod text;
 pub(crate) mod threads;
 pub(crate) mod timing;
 #[cfg(feature = "client")]
-pub(crate) mod trust;
+pub(crate) mod tls;
 pub mod version;
 pub mod yaml;

@@ -25,7 +25,6 @@ pub enum ProgressStage {
 
 impl ProgressStage {
     /// Returns the name of the stage, for example `receive`, for Python callbacks and progress bars.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Receive => "receive",

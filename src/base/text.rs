@@ -1,4 +1,4 @@
-//! Decodes the small text files that people save, such as keys and settings, and quotes text for their shells.
+//! Decodes the small text files that people save, such as keys and settings.
 
 /// Returns the text of a file in UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or else in Latin-1.
 ///
@@ -6,7 +6,6 @@
 /// of the zero bytes in the first character show the encoding, as in JSON and YAML.
 ///
 /// The result is the only copy that is made, so the caller can erase a private key from memory.
-#[must_use]
 pub fn decode(bytes: &[u8]) -> String {
     let chars: Box<dyn Iterator<Item = char>> = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [1..=0x7f, 0, 0, 0, ..] => Box::new(utf32(bytes, u32::from_le_bytes)),
@@ -24,15 +23,6 @@ pub fn decode(bytes: &[u8]) -> String {
         }
     }
     text
-}
-
-/// Quotes a text, unless a shell reads it as one word anyway.
-#[must_use]
-pub fn shell_word(text: &str) -> String {
-    if text.chars().all(|one| one.is_ascii_alphanumeric() || "/._-+:@=,".contains(one)) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Decodes UTF-8, and takes each byte that is not valid in it as Latin-1.

@@ -5,6 +5,7 @@
 
 use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
+use serde_saphyr::budget::BudgetBreach;
 
 use super::budget::MAX_MAPS;
 use super::error::{Error, Result};
@@ -39,5 +40,13 @@ pub fn parse(text: &str) -> Result<Vec<Value>> {
         legacy_octal_numbers: true,
         with_snippet: false,
     };
-    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| Error::invalid_argument(error.to_string()))
+    serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+        Error::invalid_argument(match error.budget_breach() {
+            Some(BudgetBreach::Depth { .. }) => format!("nested deeper than {MAX_DEPTH} levels"),
+            Some(BudgetBreach::Aliases { .. }) => format!("more than {MAX_ALIASES} aliases"),
+            Some(BudgetBreach::Nodes { .. }) => format!("more than {MAX_MAPS} values"),
+            Some(_) => "too many documents, anchors or values".to_owned(),
+            None => error.to_string(),
+        })
+    })
 }

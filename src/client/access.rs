@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::base::error::{Error, Result};
+use crate::base::option::either;
+use crate::base::option::{CERT, COMMAND_TIMEOUT, DIAL_TIMEOUT, ENDPOINTS, KEY, USER};
 
 /// TLS options for connections to an etcd cluster. All fields are optional. Without a CA file, the client trusts the
 /// root certificates of the system.
@@ -40,6 +42,7 @@ pub struct ClusterAccess {
 
 impl ClusterAccess {
     /// Creates options for `endpoints` with etcdctl's default timeouts, without TLS and without a user.
+    #[allow(dead_code, reason = "for tests and fuzzers")]
     pub fn new(endpoints: Vec<String>) -> Self {
         let (dial_timeout, command_timeout) = (Duration::from_secs(2), Duration::from_secs(5));
         Self { endpoints, tls: None, user: None, dial_timeout, command_timeout }
@@ -55,7 +58,7 @@ impl ClusterAccess {
             }
         }
         if parsed.is_empty() {
-            return Err(Error::invalid_argument("no endpoint given (--endpoints)"));
+            return Err(Error::invalid_argument(format!("no endpoint given ({ENDPOINTS})")));
         }
         Ok(parsed)
     }
@@ -63,17 +66,22 @@ impl ClusterAccess {
     /// Checks the timeouts, the user name, and that a certificate and its private key are given together.
     pub(super) fn validate(&self) -> Result<()> {
         if self.dial_timeout.is_zero() || self.command_timeout.is_zero() {
-            return Err(Error::invalid_argument("--dial-timeout and --command-timeout must be greater than 0"));
+            return Err(Error::invalid_argument(format!(
+                "{DIAL_TIMEOUT} and {COMMAND_TIMEOUT} must be greater than 0"
+            )));
         }
         if self.user.as_ref().is_some_and(|(name, _)| name.is_empty()) {
-            return Err(Error::invalid_argument("the user name is empty (--user name:password)"));
+            return Err(Error::invalid_argument(format!(
+                "the user name is empty ({})",
+                either("--user name:password", "`user`")
+            )));
         }
         match &self.tls {
             Some(TlsOptions { cert: Some(_), key: None, .. }) => {
-                Err(Error::invalid_argument("--cert needs its private key (--key)"))
+                Err(Error::invalid_argument(format!("{CERT} needs its private key ({KEY})")))
             }
             Some(TlsOptions { cert: None, key: Some(_), .. }) => {
-                Err(Error::invalid_argument("--key needs its certificate (--cert)"))
+                Err(Error::invalid_argument(format!("{KEY} needs its certificate ({CERT})")))
             }
             _ => Ok(()),
         }
@@ -110,9 +118,9 @@ impl EndpointUrl {
         }
         if endpoint.contains('@') {
             // The error message does not contain the endpoint, because the text before the `@` may be a password.
-            return Err(Error::invalid_argument(
-                "an endpoint contains a user name or password (`@`): use --user instead",
-            ));
+            return Err(Error::invalid_argument(format!(
+                "an endpoint contains a user name or password (`@`): use {USER} instead"
+            )));
         }
         parse_url(endpoint, tls_if_no_scheme).ok_or_else(|| {
             Error::invalid_argument(format!(

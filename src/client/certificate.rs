@@ -4,21 +4,21 @@ use std::path::Path;
 
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::base::{pem, trust};
+use crate::base::{pem, tls};
 use crate::storage::disk::read_key_file;
 
-pub(super) const PEER_ADVICE: trust::Advice = trust::Advice {
+pub(super) const PEER_ADVICE: tls::Advice = tls::Advice {
     ca_file: "the CA file of the members",
     option: "etcd's peer-trusted-ca-file",
     other_name: "issue one for this peer URL",
-    last_resort: "add --skip-peer-check if etcd accepts it",
+    last_resort: "skip this check",
 };
 
 /// Returns whether a server's certificate is valid for a host name or an IP address.
 pub fn has_name(certificate: &Path, host: &str) -> bool {
     let chain = read_chain(certificate);
     let (Some(first), Ok(name)) = (chain.first(), ServerName::try_from(host)) else { return false };
-    trust::check_name(first, &name).is_ok()
+    tls::check_name(first, &name).is_ok()
 }
 
 /// Returns whether the file `authority` contains a certificate or its CA, for the use by a client or by a server.
@@ -41,13 +41,13 @@ pub fn read_chain(path: &Path) -> Vec<CertificateDer<'static>> {
 pub fn check_peer(chain: &[CertificateDer<'_>], authority: Option<&Path>, host: Option<&str>) -> Result<(), String> {
     check_chain(chain, authority, host.is_none())?;
     let name = host.and_then(|host| ServerName::try_from(host).ok());
-    let checked = chain.first().zip(name).map(|(first, name)| trust::check_name(first, &name));
-    checked.unwrap_or(Ok(())).map_err(|cause| trust::explain(&cause, &PEER_ADVICE))
+    let checked = chain.first().zip(name).map(|(first, name)| tls::check_name(first, &name));
+    checked.unwrap_or(Ok(())).map_err(|cause| tls::explain(&cause, &PEER_ADVICE))
 }
 
 fn check_chain(chain: &[CertificateDer<'_>], authority: Option<&Path>, as_client: bool) -> Result<(), String> {
     let (first, rest) = chain.split_first().ok_or("the certificate can't be read")?;
-    let purpose = if as_client { trust::Purpose::Client } else { trust::Purpose::Server };
-    let roots = authority.map_or_else(trust::system_roots, read_chain);
-    trust::verify(first, rest, &roots, purpose, UnixTime::now()).map_err(|cause| trust::explain(&cause, &PEER_ADVICE))
+    let purpose = if as_client { tls::Purpose::Client } else { tls::Purpose::Server };
+    let roots = authority.map_or_else(tls::system_roots, read_chain);
+    tls::verify(first, rest, &roots, purpose, UnixTime::now()).map_err(|cause| tls::explain(&cause, &PEER_ADVICE))
 }

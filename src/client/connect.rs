@@ -52,7 +52,6 @@ impl EndpointConnector {
 
     /// Makes the servers reject requests while they have no leader. Otherwise, if a server is cut off from its cluster,
     /// a watch on that server stays open and receives no changes.
-    #[must_use]
     pub fn require_leader(self) -> Self {
         Self { requires_leader: true, ..self }
     }

@@ -13,6 +13,7 @@ use tonic::Code;
 
 use super::access::EndpointUrl;
 use crate::base::error::Error;
+use crate::base::option::{CERT, KEY, USER, either};
 
 /// Texts of etcd errors which mean that the request was not executed. The client can send the request again. etcd
 /// returns `ErrLeaderChanged` only for reads, and `ErrTooManyRequests` before it proposes the request. Raft returns
@@ -244,11 +245,11 @@ pub(super) fn server_failure(code: Code, message: &str, connection_state: Connec
         || contains("does not have root role")
         || contains("user name not found")
     {
-        (FailureKind::PermissionDenied, "use a user that has the role root (--user)")
+        (FailureKind::PermissionDenied, &*format!("use a user that has the role root ({USER})"))
     } else if contains(NO_USER) {
-        (FailureKind::Denied, "authentication is enabled: give a user and password (--user)")
+        (FailureKind::Denied, &*format!("authentication is enabled: give a user and password ({USER})"))
     } else if contains("invalid user ID or password") || contains("authentication failed") {
-        (FailureKind::Denied, "check user name and password (--user)")
+        (FailureKind::Denied, &*format!("check user name and password ({USER})"))
     } else if contains("invalid auth token") || code == Code::Unauthenticated {
         (FailureKind::Denied, "the token has expired; try again")
     } else if contains("missing grpc-status trailer") {
@@ -273,9 +274,11 @@ fn connection_failure(message: &str, connection_state: ConnectionState) -> Reque
     let broken_texts =
         ["broken pipe", "Broken pipe", "BrokenPipe", "connection reset", "Connection reset", "closed", "was not ready"];
     let client_certificate_advice = if connection_state.client_certificate {
-        "the server may not accept this client certificate: give one that its trusted CA signed (--cert, --key)"
+        &*format!(
+            "the server may not accept this client certificate: give one that its trusted CA signed ({CERT}, {KEY})"
+        )
     } else {
-        "the server may require a client certificate: give one (--cert, --key)"
+        &*format!("the server may require a client certificate: give one ({CERT}, {KEY})")
     };
     let is_http2_error =
         contains_any(&["frame with invalid size", "FRAME_SIZE_ERROR", "invalid preface", "PROTOCOL_ERROR"]);
@@ -283,12 +286,19 @@ fn connection_failure(message: &str, connection_state: ConnectionState) -> Reque
     let is_socket = connection_state.port == Port::Socket;
     // The texts of TLS alerts and of HTTP/2 errors are names from the code of libraries, so they are replaced.
     let (kind, cause, advice) = if contains_any(&["alert: CertificateExpired"]) {
-        (FailureKind::Denied, "the client certificate is expired or not valid yet", "renew it (--cert, --key)")
+        (
+            FailureKind::Denied,
+            "the client certificate is expired or not valid yet",
+            &*format!("renew it ({CERT}, {KEY})"),
+        )
     } else if contains_any(&["alert: Certificate", "BadCertificate", "UnknownCA", "AccessDenied", "DecryptError"]) {
         (FailureKind::Denied, "the server has refused the TLS connection", client_certificate_advice)
     } else if contains_any(&["InvalidContentType", "corrupt message", "tls handshake eof"]) {
         let advice = if is_socket {
-            "this socket does not use TLS: try unix://, without --cacert, --cert and other flags for TLS"
+            either(
+                "this socket does not use TLS: try unix://, without --cacert, --cert and other flags for TLS",
+                "this socket does not use TLS: try unix://, without `tls`",
+            )
         } else {
             "this port does not use TLS: try http://"
         };

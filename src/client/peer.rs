@@ -11,7 +11,7 @@ use super::access::TlsOptions;
 use super::certificate::PEER_ADVICE;
 use super::tls::load_config;
 use crate::base::error::{Error, Result, root_cause};
-use crate::base::trust::explain_refusal;
+use crate::base::tls::explain_refusal;
 
 /// The largest list of members that is read, in bytes.
 const MAX_ANSWER_LEN: usize = 1 << 20;

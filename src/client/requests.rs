@@ -13,6 +13,7 @@ use super::failure::{FailureKind, RequestFailure, RequestResult};
 use crate::base::error::Result;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader, MemberStatus};
 use crate::base::hex::hex_id;
+use crate::base::option::ENDPOINTS;
 use crate::snapshot::schema::{StoredPermission, StoredRole, StoredUser};
 
 /// Maximum number of times that the client gets a new auth token before a request fails. A request only needs several
@@ -135,7 +136,7 @@ impl Connection {
                 let (expected, found) = (hex_id(expected), hex_id(found));
                 let message = format!(
                     "cluster {found} executed the request {request_name} instead of cluster {expected}: a load \
-                     balancer seems to forward requests to several clusters; give the address of a member (--endpoints)"
+                     balancer seems to forward requests to several clusters; give the address of a member ({ENDPOINTS})"
                 );
                 Err(RequestFailure::new(FailureKind::ServerError, message))
             }

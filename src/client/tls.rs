@@ -16,15 +16,23 @@ use webpki::{anchor_from_trusted_cert, spki_for_anchor};
 use super::access::TlsOptions;
 use super::failure::{FailureKind, RequestFailure};
 use crate::base::error::{Error, Result};
+use crate::base::option::{CACERT, CERT, KEY, Opt, SERVER_NAME, either, join};
 use crate::base::pem;
-use crate::base::trust::{self, Advice};
+use crate::base::tls::{self, Advice};
 use crate::storage::disk::read_key_file;
 
-const ADVICE: Advice = Advice {
+const FLAG_ADVICE: Advice = Advice {
     ca_file: "the cluster's CA file",
     option: "--cacert",
     other_name: "give the name (--server-name)",
     last_resort: "connect without this check (--insecure-skip-tls-verify)",
+};
+
+const PYTHON_ADVICE: Advice = Advice {
+    option: "`Tls.cacert`",
+    other_name: "give the name (`Tls.server_name`)",
+    last_resort: "connect without this check (`Tls.insecure_skip_tls_verify`)",
+    ..FLAG_ADVICE
 };
 
 /// The certificates and the key for all connections to one cluster.
@@ -41,7 +49,7 @@ impl TlsClient {
         config.alpn_protocols = vec![b"h2".to_vec()];
         let server_name = options.server_name.as_ref().map(|name| {
             ServerName::try_from(name.clone())
-                .map_err(|_| Error::invalid_argument(format!("--server-name {name:?} is not a DNS name or IP address")))
+                .map_err(|_| Error::invalid_argument(format!("{SERVER_NAME} {name:?} is not a DNS name or IP address")))
         });
         Ok(Self { connector: Arc::new(config).into(), server_name: server_name.transpose()? })
     }
@@ -55,7 +63,7 @@ impl TlsClient {
         let of_host = || ServerName::try_from(host.to_owned()).or_else(|_| "socket.invalid".try_into());
         let name = self.server_name.clone().map_or_else(of_host, Ok).map_err(io::Error::other)?;
         self.connector.connect(name, stream).await.map_err(|error| {
-            trust::explain_refusal(&error, &ADVICE)
+            tls::explain_refusal(&error, &either(FLAG_ADVICE, PYTHON_ADVICE))
                 .map_or(error, |reason| io::Error::other(RequestFailure::new(FailureKind::Denied, &reason)))
         })
     }
@@ -64,7 +72,7 @@ impl TlsClient {
 /// Returns the settings of a client with the certificates and the key in these files.
 pub(super) fn load_config(options: &TlsOptions) -> Result<ClientConfig> {
     let roots = options.cacert.as_deref().map(read_ca).transpose()?;
-    let builder = trust::config(roots, options.insecure_skip_tls_verify)?;
+    let builder = tls::config(roots, options.insecure_skip_tls_verify)?;
     Ok(match (&options.cert, &options.key) {
         (Some(cert), Some(key)) => {
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(read_identity(cert, key)?)))
@@ -74,52 +82,54 @@ pub(super) fn load_config(options: &TlsOptions) -> Result<ClientConfig> {
 }
 
 fn read_ca(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let file = read_key_file(path).map_err(Error::io("reading --cacert", path))?;
-    let certificates = pem::certificates(&file).map_err(|error| unusable("--cacert", path, error))?;
+    let file = read_key_file(path).map_err(Error::io(either("reading --cacert", "reading the CA file"), path))?;
+    let certificates = pem::certificates(&file).map_err(|error| unusable(CACERT, path, error))?;
     let certificates: Vec<_> = certificates.into_iter().map(CertificateDer::from).collect();
     if certificates.iter().all(|one| anchor_from_trusted_cert(one).is_err()) {
-        return Err(unusable("--cacert", path, pem::Error::Damaged));
+        return Err(unusable(CACERT, path, pem::Error::Damaged));
     }
     Ok(certificates)
 }
 
 fn read_identity(cert_path: &Path, key_path: &Path) -> Result<CertifiedKey> {
-    let cert_file = read_key_file(cert_path).map_err(Error::io("reading --cert", cert_path))?;
+    let cert_file =
+        read_key_file(cert_path).map_err(Error::io(either("reading --cert", "reading the certificate"), cert_path))?;
     // A pipe with both can be read only once.
     let key_file = if key_path == cert_path {
         cert_file.clone()
     } else {
-        read_key_file(key_path).map_err(Error::io("reading --key", key_path))?
+        read_key_file(key_path).map_err(Error::io(either("reading --key", "reading the key"), key_path))?
     };
     let (cert_name, key_name) = (cert_path.display(), key_path.display());
     let (chain, key) = match (pem::certificates(&cert_file), pem::private_key(&key_file)) {
         (Ok(chain), Ok(key)) => (chain.into_iter().map(CertificateDer::from).collect::<Vec<_>>(), key),
         (Err(pem::Error::OnlyKey), Err(pem::Error::OnlyCertificate)) => {
-            let message = format!("--cert and --key are swapped; write --cert {key_name} --key {cert_name}");
+            let (cert, key) = (CERT.text(&key_name.to_string()), KEY.text(&cert_name.to_string()));
+            let message = format!("{CERT} and {KEY} are swapped; write {}", join(&[&cert, &key]));
             return Err(Error::invalid_argument(message));
         }
-        (Err(error), _) => return Err(unusable("--cert", cert_path, error)),
-        (_, Err(error)) => return Err(unusable("--key", key_path, error)),
+        (Err(error), _) => return Err(unusable(CERT, cert_path, error)),
+        (_, Err(error)) => return Err(unusable(KEY, key_path, error)),
     };
     // Unlike the parser for chains, the one for CAs also reads version 1.
     let first = chain.first().and_then(|first| anchor_from_trusted_cert(first).ok());
-    let public_key = spki_for_anchor(&first.ok_or_else(|| unusable("--cert", cert_path, pem::Error::Damaged))?);
+    let public_key = spki_for_anchor(&first.ok_or_else(|| unusable(CERT, cert_path, pem::Error::Damaged))?);
     let key = PrivateKeyDer::try_from(key).ok();
     let key = key.and_then(|key| default_provider().key_provider.load_private_key(key).ok()).ok_or_else(|| {
         let reason = "the key is damaged or of a kind that is not supported; get a certificate for a key of RSA with \
                       2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
-        unusable("--key", key_path, reason)
+        unusable(KEY, key_path, reason)
     })?;
     if key.public_key().is_some_and(|own| own != public_key) {
         let order = if chain.len() > 1 { "; the client's certificate must be the first in its file" } else { "" };
-        let message = format!("--key {key_name} does not belong to the certificate --cert {cert_name}{order}");
+        let message = format!("{KEY} {key_name} does not belong to the certificate {CERT} {cert_name}{order}");
         return Err(Error::invalid_argument(message));
     }
     Ok(CertifiedKey::new(chain, key))
 }
 
-fn unusable(flag: &str, path: &Path, reason: impl std::fmt::Display) -> Error {
-    Error::invalid_argument(format!("{flag} {} can't be used: {reason}", path.display()))
+fn unusable(option: Opt, path: &Path, reason: impl std::fmt::Display) -> Error {
+    Error::invalid_argument(format!("{option} {} can't be used: {reason}", path.display()))
 }
 
 #[cfg(test)]

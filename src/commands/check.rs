@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::list::{ListOptions, survey};
 use crate::base::clock::{format_age, format_rfc3339};
 use crate::base::error::{Error, Result};
+use crate::base::option::{ACCEPT_RESET, AT, MAX_DRILL_AGE};
 use crate::base::progress::Progress;
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
@@ -99,7 +100,7 @@ pub fn accept_reset(
     } else {
         format!("this is not the first backup after a reset. Pass {}", names.join(" or "))
     };
-    Err(Error::invalid_argument(format!("--accept-reset {name}: {reason}")))
+    Err(Error::invalid_argument(format!("{ACCEPT_RESET} {name}: {reason}")))
 }
 
 fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Check {
@@ -201,9 +202,11 @@ fn is_older(time: u64, max_age: u64, now: u64) -> bool {
 
 fn drill_alarm(timeline: &Timeline, last_success: Option<&DrillResult>, max_age: u64) -> Option<Alarm> {
     if timeline.is_foreign() {
-        let message = "the time of the last test restore is not known, because 'drill' stores no result in the directory \
-                       of another tool: omit --max-drill-age, and watch the exit status of 'dcos-etcdctl drill REPO'";
-        return Some(Alarm { id: "drill-too-old", message: message.to_owned() });
+        let message = format!(
+            "the time of the last test restore is not known, because 'drill' stores no result in the directory of \
+             another tool: omit {MAX_DRILL_AGE}, and watch the exit status of 'dcos-etcdctl drill REPO'"
+        );
+        return Some(Alarm { id: "drill-too-old", message });
     }
     let now = timeline.now();
     let since = match last_success {
@@ -265,7 +268,7 @@ fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
     alarms.extend(timeline.lost_end().map(|message| Alarm { id: "changes-missing", message }));
     if let Some(time) = timeline.future_end() {
         let message = format!(
-            "changes were recorded at {}, which is in the future, so --at can choose wrong data: correct the clock of \
+            "changes were recorded at {}, which is in the future, so {AT} can choose wrong data: correct the clock of \
              the machine that runs {}, or of this one",
             format_rfc3339(time),
             if timeline.is_foreign() { "Gardener" } else { "'dcos-etcdctl record'" }

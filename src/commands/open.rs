@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::base::error::Result;
 use crate::base::facts::{Alarm, Member};
+use crate::base::option::Choice;
 use crate::base::progress::Progress;
 use crate::client::ClusterMetadata;
 use crate::repository::{Selection, open_reader};
@@ -42,15 +43,15 @@ pub struct Opened {
 }
 
 impl Input {
-    /// Opens the snapshot. In a repository, `revision` can be any recorded revision. See [`Selection::flag_suffix`].
+    /// Opens the snapshot. In a repository, `revision` can be any recorded revision. See [`Selection::choice`].
     ///
     /// # Errors
     /// Those of [`open_reader`].
-    pub fn open(self, revision: Option<i64>, flag_suffix: &'static str, progress: &dyn Progress) -> Result<Opened> {
+    pub fn open(self, revision: Option<i64>, choice: Choice, progress: &dyn Progress) -> Result<Opened> {
         match self {
             Self::Open(reader) => Ok(Opened { reader, revision, warnings: Vec::new() }),
             Self::Stored { location, at, keep_history, identities } => {
-                let selection = Selection { at, revision, flag_suffix };
+                let selection = Selection { at, revision, choice };
                 let (reader, revision) = open_reader(&location, selection, keep_history, &identities, progress)?;
                 Ok(Opened { warnings: reader.warnings().to_vec(), reader: Arc::new(reader), revision })
             }

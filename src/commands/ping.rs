@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::base::error::root_cause;
 use crate::base::timing::timed;
-use crate::base::trust::{Advice, explain_refusal};
+use crate::base::tls::{Advice, explain_refusal};
 use crate::storage::cloud::client_builder;
 
 /// Time limit for one request. It is short, because the command ends only after the last attempt.

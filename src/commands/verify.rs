@@ -11,14 +11,17 @@ use crate::storage::encryption::Identities;
 
 /// Runs all checks of [`verify::verify`]. Gardener's `Incr` files after the backup are added to it, as in a restore.
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
-    let (archive, mut warnings, last_incr) = newest_archive(location, &options.identities, progress)?;
-    let file = open_snapshot(&archive, &options.identities, progress)?;
-    let verified = timed!(
-        format_args!("verifying {archive}"),
-        VerifiedSnapshot::from_file(&file, options.skip_hash_check, progress)
-    );
-    let mut report = verified?.report();
-    if last_incr.is_some() {
+    let archive = newest_archive(location, &options.identities, progress)?;
+    let verified = open_snapshot(&archive.location, &options.identities, progress).and_then(|file| {
+        timed!(
+            format_args!("verifying {}", archive.location),
+            VerifiedSnapshot::from_file(&file, options.skip_hash_check, progress)
+        )
+        .map(|verified| verified.report())
+    });
+    let mut report = verified.map_err(|error| archive.explain(error))?;
+    let mut warnings = archive.warnings;
+    if archive.last_incr.is_some() {
         let (reader, revision) = open_reader(location, Selection::default(), false, &options.identities, progress)?;
         report.incr_revision = Some(revision.unwrap_or(reader.current_revision()));
         warnings = reader.warnings().to_vec();
@@ -29,12 +32,14 @@ pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progr
 
 /// Returns the values that `etcdutl snapshot status` prints, see [`verify::snapshot_status`].
 pub fn status(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<StatusReport> {
-    let (archive, mut warnings, last_incr) = newest_archive(location, identities, progress)?;
-    warnings.extend(last_incr.map(|last| {
-        format!("these values are those of {archive}. A restore adds the Incr files after it, up to revision {last}")
+    let archive = newest_archive(location, identities, progress)?;
+    let path = &archive.location;
+    let mut report = open_snapshot(path, identities, progress)
+        .and_then(|file| timed!(format_args!("reading {path}"), verify::file_status(&file, progress)))
+        .map_err(|error| archive.explain(error))?;
+    report.warnings.extend(archive.warnings);
+    report.warnings.extend(archive.last_incr.map(|last| {
+        format!("these values are those of {path}. A restore adds the Incr files after it, up to revision {last}")
     }));
-    let file = open_snapshot(&archive, identities, progress)?;
-    let mut report = timed!(format_args!("reading {archive}"), verify::file_status(&file, progress))?;
-    report.warnings.extend(warnings);
     Ok(report)
 }

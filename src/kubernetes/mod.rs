@@ -1,180 +1,23 @@
-//! Decodes the objects that the API server of Kubernetes stores in etcd, to the JSON that `kubectl get` prints.
+//! The rules of Kubernetes about its data in etcd. No other module of the core uses this one.
 //!
-//! A value is protobuf (built-in kinds), JSON or CBOR (custom resources), and each of them can be encrypted. Objects
-//! are decoded as stored: no defaults are added and no webhook is called. `versions` has the few conversions.
-//!
-//! No other module of the core uses this one.
+//! | module | question |
+//! |---|---|
+//! | `decode` | Which object does a value have? |
+//! | `layout` | Is a key of Kubernetes, and below which root? |
+//! | `lifecycle` | Who creates a deleted object again? |
+//! | `log` | Which changes belong to one deletion? |
+//! | `put_back` | Would a put-back harm the cluster? |
 
-mod cbor;
-mod encryption;
-mod failure;
-mod key;
+mod decode;
+mod layout;
+mod lifecycle;
 mod log;
-mod print;
-mod protobuf;
 #[cfg(feature = "client")]
 pub mod put_back;
 mod resources;
-mod table;
-#[cfg(test)]
-mod tests;
-mod versions;
 
-use std::collections::BTreeSet;
-
-use serde_json::{Map, Value};
-
-pub use self::encryption::{Encrypted, Keys};
-pub use self::failure::Failure;
-pub use self::key::ObjectKey;
+pub use self::decode::{Decoder, Encrypted, Failure, Form, Keys, MAX_LEN, Object, Style};
+pub use self::layout::{Layout, ObjectKey, all_roots, is_usual_root};
+pub use self::lifecycle::{Owner, revision_before_deletion};
 pub use self::log::{ObjectNamer, Subject, Teardown};
-pub use self::print::Style;
 pub use self::resources::{Resource, resources};
-use crate::base::budget::Budget;
-
-/// Maximum size of a stored object in bytes. etcd accepts 1.5 MiB by default, and advises at most 10 MiB.
-pub const MAX_LEN: usize = 16 << 20;
-/// Maximum number of collections inside each other. It is also the limit of `serde_json`.
-const MAX_DEPTH: usize = 127;
-
-/// How a value is stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Form {
-    /// A built-in kind.
-    Protobuf,
-    /// A custom resource or its definition. Many other programs store JSON too.
-    Json,
-    /// A custom resource, with the feature gate `CBORServingAndStorage`.
-    Cbor,
-    /// One of the others, encrypted.
-    Encrypted,
-}
-
-impl Form {
-    /// Recognizes the form by the first bytes.
-    pub fn of(value: &[u8]) -> Option<Self> {
-        let prefixes = [
-            (protobuf::PREFIX, Self::Protobuf),
-            (b"{", Self::Json),
-            (cbor::PREFIX, Self::Cbor),
-            (encryption::PREFIX, Self::Encrypted),
-        ];
-        prefixes.into_iter().find(|(prefix, _)| value.starts_with(prefix)).map(|(_, form)| form)
-    }
-}
-
-/// A decoded object.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Object {
-    /// The object as JSON.
-    pub value: Value,
-    /// The fields and the kind that are not in the table, and so are missing from `value`.
-    pub unknown: BTreeSet<String>,
-}
-
-impl Object {
-    /// Returns `apiVersion`, such as `apps/v1`.
-    pub fn api_version(&self) -> &str {
-        self.value.get("apiVersion").and_then(Value::as_str).unwrap_or_default()
-    }
-
-    /// Returns `kind`, such as `Deployment`.
-    pub fn kind(&self) -> &str {
-        self.value.get("kind").and_then(Value::as_str).unwrap_or_default()
-    }
-
-    /// Returns a field of `metadata`, such as `name`, if it is a text that is not empty.
-    pub fn metadata(&self, field: &str) -> Option<&str> {
-        self.value.get("metadata")?.get(field)?.as_str().filter(|text| !text.is_empty())
-    }
-
-    /// Returns the object for printing. Like kubectl, it can leave out `metadata.managedFields`.
-    pub fn view(&self, managed_fields: bool) -> impl serde::Serialize {
-        print::Without { value: &self.value, path: if managed_fields { &[] } else { &["metadata", "managedFields"] } }
-    }
-}
-
-/// Decodes stored values.
-#[derive(Debug, Default)]
-pub struct Decoder {
-    /// `None` if the user gave no configuration.
-    keys: Option<Keys>,
-}
-
-impl Decoder {
-    /// Creates a decoder that decrypts with `keys`.
-    pub fn new(keys: Option<Keys>) -> Self {
-        Self { keys }
-    }
-
-    /// Returns the keys, or `None` if the user gave no configuration.
-    pub fn keys(&self) -> Option<&Keys> {
-        self.keys.as_ref()
-    }
-
-    /// Decodes the value of the etcd key `key`. `revision` is its `mod_revision`, which becomes `resourceVersion`.
-    pub fn decode(&self, key: &[u8], value: &[u8], revision: i64) -> Result<Object, Failure> {
-        self.decode_parts(key, value, revision, true)
-    }
-
-    /// Like [`Self::decode`]. Without `managed_fields`, it does not read them in protobuf, which halves the time.
-    pub fn decode_parts(
-        &self,
-        key: &[u8],
-        value: &[u8],
-        revision: i64,
-        managed_fields: bool,
-    ) -> Result<Object, Failure> {
-        let parse = |plain: &[u8]| parse(plain, managed_fields);
-        if value.len() > MAX_LEN {
-            return Err(Failure::Damaged(format!("it is larger than {} MiB", MAX_LEN >> 20)));
-        }
-        let (mut fields, unknown, mut budget) = match Encrypted::parse(value)? {
-            None => parse(value)?,
-            Some(encrypted) => encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)?,
-        };
-        versions::convert(&mut fields, &mut budget)?;
-        if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
-            metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
-        }
-        Ok(Object { value: fields.into(), unknown })
-    }
-}
-
-/// The fields of an object, what is unknown, and the count of its elements.
-type Parsed = (Map<String, Value>, BTreeSet<String>, Budget);
-
-/// Parses a value that is not encrypted.
-fn parse(value: &[u8], managed_fields: bool) -> Result<Parsed, Failure> {
-    let mut budget = Budget::default();
-    let document = match Form::of(value) {
-        Some(Form::Protobuf) => return protobuf::parse(value, managed_fields),
-        Some(Form::Json | Form::Cbor) => parse_document(value, &mut budget)?,
-        Some(Form::Encrypted) | None => return Err(Failure::NotKubernetes),
-    };
-    let Value::Object(fields) = document else { return Err(Failure::NotKubernetes) };
-    let has = |name, test: fn(&Value) -> bool| fields.get(name).is_some_and(test);
-    if has("apiVersion", Value::is_string) && has("kind", Value::is_string) && has("metadata", Value::is_object) {
-        Ok((fields, BTreeSet::new(), budget))
-    } else {
-        Err(Failure::NotKubernetes)
-    }
-}
-
-/// Parses CBOR or JSON.
-fn parse_document(bytes: &[u8], budget: &mut Budget) -> Result<Value, Failure> {
-    if bytes.starts_with(cbor::PREFIX) {
-        return cbor::parse(bytes, budget);
-    }
-    budget.add_json(bytes)?;
-    // Go replaces invalid UTF-8 in the same way.
-    serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(|error| {
-        let cause = error.to_string();
-        // `serde_json` has no code for this error.
-        if cause.starts_with("recursion limit") {
-            return Failure::too_deep();
-        }
-        Failure::Damaged(format!("its JSON is invalid: {cause}"))
-    })
-}

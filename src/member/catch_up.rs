@@ -6,9 +6,9 @@ use std::path::Path;
 
 use super::copy::copy_quiet;
 use super::replay::{Refusal, Replay};
+use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
-use crate::base::text::shell_word;
 use crate::snapshot::file::{MemberFiles, SnapshotFile};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
@@ -104,7 +104,7 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
         loss @ Refusal::Loss(_) => {
             let path = file.path().to_owned();
             let rest = match file.member_files() {
-                Some(MemberFiles::Dir(dir)) => format!("pass {}", shell_word(&dir.join("snap/db").to_string_lossy())),
+                Some(MemberFiles::Dir(dir)) => format!("pass {}", shell_word(dir.join("snap/db"))),
                 _ => "unpack the archive, and pass its file member/snap/db".to_owned(),
             };
             let message = format!(
@@ -118,7 +118,7 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
         Refusal::NewerDatabase(file) => format!(
             "Its database is out of date: the leader has sent a newer one, which etcd has not installed. To read that \
              one, pass {}",
-            shell_word(&file.to_string_lossy())
+            shell_word(file)
         ),
         other @ (Refusal::TooLarge | Refusal::Entry { .. }) => {
             format!("Its WAL has newer writes, which are missing, because they can't be added: {other}. {BY_ETCD}")

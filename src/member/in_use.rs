@@ -38,7 +38,6 @@ impl MemberLockHolder {
 
     /// Describes the process that holds the lock, for example `etcd (pid 4711)`. Returns `a process` if the process is
     /// unknown.
-    #[must_use]
     pub fn describe(&self) -> String {
         match (&self.process_name, self.pid) {
             (Some(process_name), Some(pid)) => format!("{process_name} (pid {pid})"),
@@ -48,7 +47,6 @@ impl MemberLockHolder {
     }
 
     /// Converts the lock holder to [`Error::InUse`], for functions that need exclusive access to the data directory.
-    #[must_use]
     pub fn into_error(self) -> Error {
         let message = format!(
             "{} is locked by {}: stop it and try again; nothing was changed",

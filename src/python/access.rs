@@ -6,6 +6,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use crate::base::error::{Error, Result};
+use crate::base::option::{COMMAND_TIMEOUT, DIAL_TIMEOUT, Opt};
 use crate::client::{ClusterAccess, TlsOptions};
 use crate::storage::encryption::Identities;
 
@@ -43,8 +44,8 @@ impl PyAccess {
             endpoints: self.endpoints,
             tls,
             user: self.user,
-            dial_timeout: to_duration("--dial-timeout", self.dial_timeout)?,
-            command_timeout: to_duration("--command-timeout", self.command_timeout)?,
+            dial_timeout: to_duration(DIAL_TIMEOUT, self.dial_timeout)?,
+            command_timeout: to_duration(COMMAND_TIMEOUT, self.command_timeout)?,
         })
     }
 }
@@ -61,7 +62,7 @@ pub(super) fn read_identities(py: Python<'_>, paths: Vec<PathBuf>) -> Result<PyI
 }
 
 /// Converts seconds to a [`Duration`]. If the number is not valid, the error contains the name of the option.
-pub(super) fn to_duration(option_name: &str, seconds: f64) -> Result<Duration> {
+pub(super) fn to_duration(option: Opt, seconds: f64) -> Result<Duration> {
     Duration::try_from_secs_f64(seconds)
-        .map_err(|error| Error::invalid_argument(format!("{option_name}: {seconds} s: {error}")))
+        .map_err(|error| Error::invalid_argument(format!("{option}: {seconds} s: {error}")))
 }

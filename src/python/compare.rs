@@ -6,7 +6,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::access::PyAccess;
-use super::snapshot::{PySnapshotInput, SnapshotArgument};
+use super::read::{PySnapshotInput, SnapshotArgument};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::base::progress::Progress;

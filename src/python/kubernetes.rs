@@ -6,13 +6,18 @@ use std::thread;
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::PyDict;
 use pythonize::{depythonize, pythonize};
 use serde_json::Value;
 
 use super::error::exceptions;
+use super::read::PySnapshotReader;
 use super::results::dict;
+use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
-use crate::kubernetes::{Decoder, Failure, Form, Keys, Object, ObjectKey, Style, resources};
+use crate::kubernetes::{
+    self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Owner, Style, all_roots, is_usual_root, resources,
+};
 
 /// Decodes stored values, with the keys of an encryption configuration.
 #[pyclass(name = "KubernetesDecoder", module = "dcos_etcd._core", frozen)]
@@ -144,8 +149,46 @@ pub(super) fn kubernetes_form<'py>(py: Python<'py>, value: &[u8]) -> PyResult<Bo
 }
 
 #[pyfunction]
-pub(super) fn parse_kubernetes_key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-    Ok(pythonize(py, &ObjectKey::parse(key))?)
+pub(super) fn parse_kubernetes_key<'py>(py: Python<'py>, key: &[u8]) -> PyResult<Option<Bound<'py, PyDict>>> {
+    let Some(parts) = ObjectKey::parse(key) else { return Ok(None) };
+    Ok(Some(dict!(py, resource: parts.resource, has_usual_root: is_usual_root(parts.root))))
+}
+
+/// Creates a task that returns the roots of each cluster in a snapshot. The first one is its `--etcd-prefix`.
+#[pyfunction]
+pub(super) fn find_kubernetes_roots(
+    py: Python<'_>,
+    snapshot: &PySnapshotReader,
+    revision: i64,
+    decoder: &PyDecoder,
+) -> PyResult<PyStartableTask> {
+    let (reader, decoder) = (snapshot.reader(py)?, std::sync::Arc::clone(&decoder.0));
+    Ok(PyStartableTask::blocking(move |progress| {
+        let layout = Layout::find(&reader, revision, &decoder, progress)?;
+        Ok(layout.roots.iter().map(|root| all_roots(root)).collect::<Vec<_>>())
+    }))
+}
+
+/// Creates a task that returns the result of [`kubernetes::revision_before_deletion`], or 0.
+#[pyfunction]
+pub(super) fn revision_before_deletion(
+    py: Python<'_>,
+    snapshot: &PySnapshotReader,
+    key: Vec<u8>,
+    revision: i64,
+    decoder: &PyDecoder,
+) -> PyResult<PyStartableTask> {
+    let (reader, decoder) = (snapshot.reader(py)?, std::sync::Arc::clone(&decoder.0));
+    Ok(PyStartableTask::blocking(move |progress| {
+        Ok(kubernetes::revision_before_deletion(&reader, &key, revision, &decoder, progress)?.unwrap_or(0))
+    }))
+}
+
+/// See [`Owner::recreates`]. `owner` has the fields `apiVersion`, `kind` and `controller`.
+#[pyfunction]
+#[pyo3(signature = (resource, owner, *, is_custom))]
+pub(super) fn is_recreated(resource: &str, owner: (String, String, bool), is_custom: bool) -> bool {
+    Owner { api_version: &owner.0, kind: &owner.1, is_controller: owner.2 }.recreates(resource, is_custom)
 }
 
 #[pyfunction]

@@ -11,23 +11,28 @@
 
 mod access;
 mod arrow;
+mod backup;
 mod bridge;
-mod change_log;
-mod cluster;
 mod compare;
+mod diagnose;
 mod discovery;
+mod drill;
 mod error;
-mod export;
 mod files;
 mod kubernetes;
 mod location;
+mod log;
 mod logging;
+mod ping;
 mod put_back;
+mod read;
+mod record;
+mod recover;
 mod repository;
 mod restore;
 mod results;
 mod rules;
-mod snapshot;
+mod verify;
 mod work;
 
 /// Private module with the Rust core of the package. Use the public functions of `dcos_etcd` instead.
@@ -38,23 +43,20 @@ mod _core {
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
+    use super::backup::back_up_cluster;
+    #[pymodule_export]
     use super::bridge::{PyBridge, PyGate};
     #[pymodule_export]
-    use super::change_log::{find_times, list_changes};
-    #[pymodule_export]
-    use super::cluster::{
-        back_up_cluster, diagnose_cluster, record_changes, report_result, request_hash_kv, request_member_list,
-        request_peer, request_status,
-    };
-    #[pymodule_export]
     use super::compare::compare_key_spaces;
+    #[pymodule_export]
+    use super::diagnose::{diagnose_cluster, request_hash_kv, request_member_list, request_peer, request_status};
     #[pymodule_export]
     use super::discovery::{
         certificate_has_name, check_peer_certificate, decode_text, find_lock_pid, is_signed_by, parse_yaml,
         read_certificates,
     };
     #[pymodule_export]
-    use super::export::{export_member, export_snapshot};
+    use super::drill::{add_drill_result, find_backup, plan_drill};
     #[pymodule_export]
     use super::files::{
         discard_side, find_lock_holder, find_users, inspect_member_dir, is_mount_point, member_inode, place_member,
@@ -62,30 +64,47 @@ mod _core {
     };
     #[pymodule_export]
     use super::kubernetes::{
-        PyDecoder, PyObject, format_kubernetes, kubernetes_form, kubernetes_resources, parse_kubernetes_key,
+        PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, is_recreated, kubernetes_form,
+        kubernetes_resources, parse_kubernetes_key, revision_before_deletion,
     };
     #[pymodule_export]
     use super::location::{
         clean_local_path, clean_repository_path, is_object_url, is_repository, locate_source, resolve_path,
     };
     #[pymodule_export]
+    use super::log::{find_times, list_changes};
+    #[pymodule_export]
     use super::logging::{next_log_record, set_log_level};
+    #[pymodule_export]
+    use super::ping::report_result;
     #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_put_back};
     #[pymodule_export]
-    use super::repository::{
-        add_drill_result, check_repository, find_backup, list_repository, plan_drill, prune_backups,
-    };
+    use super::read::{PyKeyCursor, PySnapshotReader, make_snapshot, open_earlier, open_snapshot};
+    #[pymodule_export]
+    use super::record::record_changes;
+    #[pymodule_export]
+    use super::recover::{export_member, export_snapshot};
+    #[pymodule_export]
+    use super::repository::{check_repository, list_repository, prune_backups};
     #[pymodule_export]
     use super::restore::restore_snapshot;
     #[pymodule_export]
-    use super::rules::{check_json_size, format_age, format_size, kind_of_extension, now_stamp, read_recipients};
-    #[pymodule_export]
-    use super::snapshot::{
-        PyKeyCursor, PySnapshotReader, make_snapshot, open_snapshot, snapshot_status, verify_snapshot,
+    use super::rules::{
+        check_json_size, format_age, format_size, kind_of_extension, name_arguments, names_arguments, now_stamp,
+        read_recipients, shell_word,
     };
     #[pymodule_export]
+    use super::verify::{snapshot_status, verify_snapshot};
+    #[pymodule_export]
     use super::work::PyStartableTask;
+
+    #[pymodule_init]
+    #[expect(clippy::unnecessary_wraps, reason = "pyo3 needs this signature")]
+    fn init(_module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
+        crate::base::option::name_arguments(true);
+        Ok(())
+    }
 
     #[pymodule_export]
     const LATEST: u64 = crate::repository::LATEST;

@@ -10,10 +10,11 @@ use pyo3::types::PyDict;
 
 use super::access::PyAccess;
 use super::error::refusal_tuple;
+use super::read::PySnapshotInput;
 use super::results::dict;
-use super::snapshot::PySnapshotInput;
 use super::work::{PyStartableTask, TaskReporter};
 use crate::commands::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
+use crate::kubernetes::Layout;
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
 use crate::kubernetes::{Decoder, Keys};
 
@@ -59,7 +60,8 @@ pub(super) fn plan_put_back(
     let work = move |reporter: Arc<TaskReporter>| async move {
         let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?);
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;
-        let options = CheckOptions { force, decoder, prefixes: options.prefixes, source: shown_path };
+        let options =
+            CheckOptions { layout: Layout::default(), force, decoder, prefixes: options.prefixes, source: shown_path };
         let checked = CheckedPlan::new(plan, options, &*reporter).await?;
         let report = Arc::default();
         if apply_plan {

@@ -9,13 +9,12 @@ use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
 use crate::commands::check::{MaxAges, accept_reset, check};
-use crate::commands::drill;
 use crate::commands::list::{ListOptions, list};
 use crate::commands::prune::{KeepRules, PruneOptions, prune};
-use crate::repository::{DrillResult, Repository, Selection};
+use crate::repository::Repository;
 use crate::storage::Location;
 
-fn open(path: &Path) -> Result<Repository> {
+pub(super) fn open(path: &Path) -> Result<Repository> {
     Ok(Repository::open(&Location::parse(path)?))
 }
 
@@ -74,43 +73,4 @@ pub(super) fn prune_backups(
     let rules = KeepRules { last, hourly, daily, weekly, monthly, within_seconds };
     let options = PruneOptions { rules, identities: identities.0, dry_run };
     PyStartableTask::blocking(move |progress| prune(&open(&path)?, &options, now_seconds(), progress))
-}
-
-/// Creates a task that stores the result of a test restore that has just ended.
-#[pyfunction]
-#[pyo3(signature = (path, *, backup, revision, seconds, members, failure, warnings))]
-pub(super) fn add_drill_result(
-    path: PathBuf,
-    backup: Option<String>,
-    revision: Option<i64>,
-    seconds: f64,
-    members: u32,
-    failure: Option<String>,
-    warnings: Vec<String>,
-) -> PyStartableTask {
-    let result = DrillResult { backup, revision, finished_at: now_seconds(), seconds, members, failure, warnings };
-    PyStartableTask::blocking(move |_| open(&path)?.add_drill_result(&result).map(|()| result))
-}
-
-/// Creates a task that chooses the data for a drill of a repository.
-#[pyfunction]
-#[pyo3(signature = (path, *, at, revision, is_random, identities))]
-pub(super) fn plan_drill(
-    path: PathBuf,
-    at: Option<u64>,
-    revision: Option<i64>,
-    is_random: bool,
-    identities: PyIdentities,
-) -> PyStartableTask {
-    let selection = Selection { at, revision, flag_suffix: "" };
-    PyStartableTask::blocking(move |progress| drill::plan(&open(&path)?, selection, is_random, &identities.0, progress))
-}
-
-/// Creates a task that finds the repository that lists an archive, and its backup.
-#[pyfunction]
-pub(super) fn find_backup(archive: PathBuf) -> PyStartableTask {
-    PyStartableTask::blocking(move |progress| {
-        let found = drill::find_backup(&Location::parse(&archive)?, progress)?;
-        Ok(found.map(|(repository, backup)| (repository.to_path().into_os_string(), backup)))
-    })
 }

@@ -45,3 +45,22 @@ pub(super) fn check_json_size(text: &str) -> Result<()> {
 pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<(Vec<String>, Vec<String>)> {
     py.detach(|| Recipients::read_file(&path))
 }
+
+/// Returns a text as one word of a shell command.
+#[pyfunction]
+pub(super) fn shell_word(word: std::ffi::OsString) -> String {
+    crate::base::advice::shell_word(word)
+}
+
+/// Makes later messages name the arguments of Python, or the flags of the command line.
+#[pyfunction]
+#[pyo3(signature = (*, is_on))]
+pub(super) fn name_arguments(is_on: bool) {
+    crate::base::option::name_arguments(is_on);
+}
+
+/// Returns whether messages name the arguments of Python.
+#[pyfunction]
+pub(super) fn names_arguments() -> bool {
+    crate::base::option::names_arguments()
+}

@@ -61,7 +61,6 @@ pub struct StoredBackup {
 
 impl StoredBackup {
     /// Returns a backup of ours without a known problem.
-    #[must_use]
     pub fn new(name: String, location: Location, created_at: u64, revision: i64, size: u64, encrypted: bool) -> Self {
         let (problem, read_error, tool, time_source, series) = Default::default();
         Self { name, location, created_at, revision, size, encrypted, problem, read_error, tool, time_source, series }
@@ -96,7 +95,6 @@ fn strip_random(name: &str) -> Option<&str> {
 }
 
 /// Returns the name of the backup that has this archive.
-#[must_use]
 pub fn backup_name(archive_path: &Path) -> String {
     let file_name = archive_path.file_name().unwrap_or_default().to_string_lossy();
     file_name.split_once('.').map_or(&*file_name, |(name, _)| name).to_owned()

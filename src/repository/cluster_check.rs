@@ -176,9 +176,10 @@ impl Repository {
         Err(Error::invalid_argument(format!(
             "{repository} contains backups of another cluster: {old_cluster}, and not {}. Give each cluster its own \
              repository, because 'prune' and 'restore' don't distinguish them. If {new_id} has replaced {old_id}, run \
-             'dcos-etcdctl backup {repository} --allow-other-cluster' once, with the other flags and variables of your \
+             'dcos-etcdctl backup {} --allow-other-cluster' once, with the other flags and variables of your \
              backup job (in Python: allow_other_cluster=True)",
-            new.label()
+            new.label(),
+            repository.quoted()
         )))
     }
 }

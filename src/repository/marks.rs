@@ -46,7 +46,6 @@ impl Mark {
 
 impl StoredBackup {
     /// Returns the time and the revision, by which backups are sorted.
-    #[must_use]
     pub fn place(&self) -> (u64, i64) {
         (self.created_at, self.revision)
     }

@@ -17,14 +17,16 @@
 //!
 //! A directory with the backups of another tool is a repository for reading, see [`foreign`].
 //!
-//! A [`Survey`] lists a [`Repository`] once. Its [`Timeline`](timeline::Timeline) decides what can be restored. A
-//! [`Search`] turns the choice of the timeline into a [`Source`], which a command reads or restores.
+//! A [`Survey`] lists a [`Repository`] once. Its [`Timeline`](timeline::Timeline) decides what can be restored.
+//! [`choose()`] turns the choice of the timeline into a [`Source`], which a command reads or restores.
 
 mod catalog;
 pub mod changes;
+mod choose;
 mod cluster_check;
 mod drill;
 pub mod foreign;
+mod history;
 pub mod marks;
 mod named;
 mod rejection;
@@ -44,11 +46,13 @@ use serde::Serialize;
 use self::catalog::{Catalog, manifest_name, new_backup_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
+pub use self::choose::{Chosen, Peers, Policy, Request, SeenRevision, choose, open_reader};
 pub use self::cluster_check::{Admission, ClusterIdentity};
 pub use self::drill::DrillResult;
+pub use self::history::{Earlier, open_earlier};
 pub use self::named::resolve_name;
 pub(crate) use self::rejection::log_rejection;
-pub use self::search::{Search, Selection, means_data_dir, newest_archive, open_reader};
+pub use self::search::{Archive, Selection, means_data_dir, newest_archive};
 pub use self::source::{Composite, Source};
 pub use self::survey::{Budget, Survey};
 pub use self::timeline::LATEST;
@@ -81,7 +85,6 @@ struct ManifestFile<'a> {
 
 impl Repository {
     /// Returns the repository at `location`. Sends no request, and does not check that the repository exists.
-    #[must_use]
     pub fn open(location: &Location) -> Self {
         Self {
             location: location.clone(),
@@ -93,7 +96,6 @@ impl Repository {
 
     /// Returns the repository at `location` if it ends with a slash or is a local directory. Does not check that the
     /// repository exists. Returns `None` for snapshot files, and for data directories of etcd.
-    #[must_use]
     pub fn detect(location: &Location) -> Option<Self> {
         let path = location.as_local();
         let is_dir = location.ends_with_slash() || path.is_some_and(Path::is_dir);
@@ -102,19 +104,16 @@ impl Repository {
     }
 
     /// Returns the location of the repository.
-    #[must_use]
     pub fn location(&self) -> &Location {
         &self.location
     }
 
     /// Returns the recorded changes.
-    #[must_use]
     pub fn changes(&self) -> &ChangeLog {
         &self.changes
     }
 
     /// Returns the repository in which an archive seems to be, and its file name. Follows symbolic links.
-    #[must_use]
     pub fn containing(archive: &Location) -> Option<(Self, String)> {
         let find = |archive: &Location| {
             let root = archive.parent().filter(|dir| dir.file_name() == Some(SNAPSHOT_DIR))?.parent()?;

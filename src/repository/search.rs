@@ -1,6 +1,6 @@
-//! Finds the [`Source`] for a location and the flags `--at` and `--revision`.
+//! The steps of [`choose`](super::choose()), which finds the [`Source`] for a location, `--at` and `--revision`.
 //!
-//! Some damage shows only when a file is used. Then the caller passes the error to [`Search::reject`], and asks for the
+//! Some damage shows only when a file is used. Then `choose` passes the error to [`Search::reject`], and asks for the
 //! next source. It has the same data from other files, or the search ends with an error that says what can be restored.
 
 use std::cell::Cell;
@@ -9,11 +9,12 @@ use std::path::Path;
 use super::catalog::parse_file_name;
 use super::changes::gardener;
 use super::source::open_base;
-use super::survey::{Budget, Survey};
+use super::survey::Survey;
 use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
 use super::{Repository, Source, foreign};
 use crate::base::clock::now_seconds;
 use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result};
+use crate::base::option::{Choice, join};
 use crate::base::progress::Progress;
 use crate::member::open_snapshot;
 use crate::snapshot::file::data_dirs_in;
@@ -30,26 +31,24 @@ pub struct Selection {
     pub at: Option<u64>,
     /// Revision.
     pub revision: Option<i64>,
-    /// Follows the flags in advice, as in `--revision-a`.
-    pub flag_suffix: &'static str,
+    /// The options that advice names.
+    pub choice: Choice,
 }
 
 impl Selection {
     /// Returns the time, unless it is [`LATEST`].
-    #[must_use]
     pub fn time(self) -> Option<u64> {
         self.at.filter(|at| *at != LATEST)
     }
 
     /// Returns whether the newest data is wanted, including recorded changes.
-    #[must_use]
     pub fn is_latest(self) -> bool {
         self.at == Some(LATEST) && self.revision.is_none()
     }
 }
 
 /// A search for the wanted data.
-pub struct Search<'a> {
+pub(super) struct Search<'a> {
     location: &'a Location,
     selection: Selection,
     identities: &'a Identities,
@@ -72,7 +71,7 @@ impl<'a> Search<'a> {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for a time and a single file, and for an `Incr` file. [`Error::Io`].
-    pub fn new(
+    pub(super) fn new(
         location: &'a Location,
         selection: Selection,
         identities: &'a Identities,
@@ -89,14 +88,15 @@ impl<'a> Search<'a> {
         } else if let Some((name, dir)) = gardener::Name::locate(location).filter(|(name, _)| !name.is_full) {
             return Err(Error::invalid_argument(format!(
                 "{location} is an Incr file of Gardener, so it has only the changes after a Full file. For the data at \
-                 its end, pass {dir} --revision{} {}",
-                selection.flag_suffix, name.last_revision
+                 its end, pass {}",
+                join(&[&dir.quoted(), &selection.choice.revision.number(name.last_revision)])
             )));
         } else if selection.time().is_some() {
             let is_dir = location.as_local().is_some_and(Path::is_dir);
             let kind = if is_dir { "stands for a data directory" } else { "is a single file" };
             return Err(Error::invalid_argument(format!(
-                "--at needs a repository, but {location} {kind}: omit --at, or pass the repository"
+                "{at} needs a repository, but {location} {kind}: omit {at}, or pass the repository",
+                at = selection.choice.at
             )));
         } else if let Some((repository, name)) = search.find_later()? {
             // The user may have the right to read only this file. Then the revision is simply not in it.
@@ -113,7 +113,7 @@ impl<'a> Search<'a> {
         if let Some(at) = self.selection.time() {
             survey.reach_back(at)?;
         }
-        survey.timeline_mut().set_flag_suffix(self.selection.flag_suffix);
+        survey.timeline_mut().set_choice(self.selection.choice);
         if self.selection.at.is_some() || self.selection.revision.is_some() {
             survey.add_changes()?;
         }
@@ -136,23 +136,22 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the repository and the plan of the last source. Returns `None` for a snapshot file.
-    pub fn planned(&mut self) -> Option<(&mut Survey<'a>, &mut Plan)> {
+    pub(super) fn planned(&mut self) -> Option<(&mut Survey<'a>, &mut Plan)> {
         self.survey.as_mut().zip(self.plan.as_mut())
     }
 
     /// Returns the repository. Returns `None` for a snapshot file.
-    pub fn survey(&mut self) -> Option<&mut Survey<'a>> {
+    pub(super) fn survey(&mut self) -> Option<&mut Survey<'a>> {
         self.survey.as_mut()
     }
 
     /// Returns the selection, with the default of the repository.
-    #[must_use]
-    pub fn selection(&self) -> Selection {
+    pub(super) fn selection(&self) -> Selection {
         self.selection
     }
 
     /// Chooses the best files that were not rejected.
-    pub fn plan(&mut self) -> Result<()> {
+    pub(super) fn plan(&mut self) -> Result<()> {
         self.choose()?;
         if self.selection.is_latest() {
             self.correct_revision()?;
@@ -208,7 +207,7 @@ impl<'a> Search<'a> {
     }
 
     /// Opens the files of the last [`Self::plan`].
-    pub fn open(&self) -> Result<Source> {
+    pub(super) fn open(&self) -> Result<Source> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
             let file = open_snapshot(self.location, self.identities, self.progress)?;
             return Ok(Source::File { file, revision: self.selection.revision });
@@ -221,7 +220,7 @@ impl<'a> Search<'a> {
     ///
     /// # Errors
     /// The same error, if other files would not help.
-    pub fn reject(&mut self, error: Error) -> Result<()> {
+    pub(super) fn reject(&mut self, error: Error) -> Result<()> {
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.take()) else { return Err(error) };
         // Without a revision, another backup would have other data.
         if plan.revision.is_none() && !survey.timeline().skips_bad() {
@@ -256,7 +255,7 @@ impl<'a> Search<'a> {
 
     /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: later changes, or the data
     /// before a reset.
-    pub fn look_for_other_data(&mut self) -> Result<()> {
+    pub(super) fn look_for_other_data(&mut self) -> Result<()> {
         let at = self.selection.time();
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
         let revision = plan.revision.unwrap_or(survey.timeline().stored(plan.backup).revision);
@@ -277,8 +276,7 @@ impl<'a> Search<'a> {
 
     /// Returns the warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
     /// [`Self::look_for_other_data`]. `verb` begins advice, as in `restore every member with`.
-    #[must_use]
-    pub fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
+    pub(super) fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
             let warnings = self.warn_about_full(revision);
             if !warnings.is_empty() {
@@ -287,9 +285,9 @@ impl<'a> Search<'a> {
             let found = Repository::containing(self.location).filter(|_| self.selection.is_latest());
             return Vec::from_iter(found.map(|(repository, _)| {
                 format!(
-                    "no recorded changes are added to a single backup, so the data ends at revision {revision}. For the \
-                     newest data, pass {} instead",
-                    repository.location()
+                    "no recorded changes are added to a single backup, so the data ends at revision {revision}. For \
+                     the newest data, pass {} instead",
+                    repository.location().quoted()
                 )
             }));
         };
@@ -332,54 +330,42 @@ pub fn means_data_dir(survey: &Survey<'_>) -> bool {
     survey.timeline().positions().is_empty() && path.is_some_and(|path| !data_dirs_in(path).is_empty())
 }
 
-/// Opens the wanted data for reading. Also returns the revision at which it must be read, or `None` for its newest one.
-/// With `keep_history`, versions are kept that the cluster has compacted after the backup.
-pub fn open_reader(
-    location: &Location,
-    selection: Selection,
-    keep_history: bool,
-    identities: &Identities,
-    progress: &dyn Progress,
-) -> Result<(SnapshotReader, Option<i64>)> {
-    let mut search = Search::new(location, selection, identities, progress)?;
-    if let Some(survey) = search.survey().filter(|_| location.as_local().is_none()) {
-        survey.timeline_mut().set_advice_budget(Budget::SMALL);
-    }
-    loop {
-        search.plan()?;
-        let opened = search.open().and_then(|source| {
-            let revision = source.revision_in_file();
-            Ok((source.into_reader(keep_history, progress)?, revision))
-        });
-        match opened {
-            Ok((reader, revision)) => {
-                reader.resolve_revision(revision)?;
-                let looked = search.look_for_other_data();
-                let warnings = search.warnings(&looked, reader.current_revision(), "pass");
-                return Ok((reader.with_warnings(warnings), revision));
-            }
-            Err(error) => search.reject(error)?,
-        }
+/// One archive, without any changes after it.
+pub struct Archive {
+    /// The file.
+    pub location: Location,
+    /// Warnings about its choice.
+    pub warnings: Vec<String>,
+    /// The last revision of Gardener's `Incr` files after the backup of a repository.
+    pub last_incr: Option<i64>,
+    /// The advice in case the file is damaged.
+    advice: Option<String>,
+}
+
+impl Archive {
+    /// Adds the name of an older backup to an error that shows damage.
+    pub fn explain(&self, error: Error) -> Error {
+        with_advice(error, self.advice.clone())
     }
 }
 
-/// Returns the archive of the newest backup in a repository, or `location` itself if it is a file. Also returns warnings
-/// about this choice, and the last revision of Gardener's `Incr` files after the backup of a repository.
-pub fn newest_archive(
-    location: &Location,
-    identities: &Identities,
-    progress: &dyn Progress,
-) -> Result<(Location, Vec<String>, Option<i64>)> {
+/// Returns the newest backup in a repository, or `location` itself if it is a file.
+pub fn newest_archive(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<Archive> {
     let mut search = Search::new(location, Selection::default(), identities, progress)?;
     search.selection = Selection::default();
     search.choose()?;
     let Some((survey, plan)) = search.planned() else {
         let named = gardener::Name::locate(location).map(|(name, _)| name.last_revision);
-        return Ok((location.clone(), named.map(|named| search.warn_about_full(named)).unwrap_or_default(), None));
+        let warnings = named.map(|named| search.warn_about_full(named)).unwrap_or_default();
+        return Ok(Archive { location: location.clone(), warnings, last_incr: None, advice: None });
     };
     let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;
     plan.warnings.extend(reset);
     let timeline = survey.timeline();
-    let last_incr = timeline.last_incr().map(|file| file.last_revision);
-    Ok((timeline.stored(plan.backup).location.clone(), plan.warnings.clone(), last_incr))
+    Ok(Archive {
+        location: timeline.stored(plan.backup).location.clone(),
+        warnings: plan.warnings.clone(),
+        last_incr: timeline.last_incr().map(|file| file.last_revision),
+        advice: timeline.advise_older(plan.backup),
+    })
 }

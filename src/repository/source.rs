@@ -97,7 +97,6 @@ impl Source {
     }
 
     /// Returns the revision at which the file must be read. A database with changes ends at the wanted revision.
-    #[must_use]
     pub fn revision_in_file(&self) -> Option<i64> {
         match self {
             Self::File { revision, .. } | Self::Backup { revision, .. } => *revision,
@@ -106,7 +105,6 @@ impl Source {
     }
 
     /// Returns the path or URL that stands for this data in reports: that of the file, or else of the repository.
-    #[must_use]
     pub fn path(&self) -> PathBuf {
         match self {
             Self::File { file, .. } | Self::Backup { file, .. } => file.given_path(),
@@ -115,7 +113,6 @@ impl Source {
     }
 
     /// Returns the path or URL of the snapshot file or the backup.
-    #[must_use]
     pub fn file_path(&self) -> PathBuf {
         match self {
             Self::File { file, .. } | Self::Backup { file, .. } => file.stored_path(),
@@ -168,7 +165,6 @@ impl Composite {
     }
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.
-    #[must_use]
     pub fn unproven_warning(&self, facts: &BuiltDatabaseFacts) -> Option<String> {
         (!self.is_timely && facts.hashed_revision.is_none()).then(|| {
             format!(

@@ -13,6 +13,7 @@ use super::tail::Tail;
 use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
 use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
+use crate::base::option::READ_ALL;
 use crate::base::progress::Progress;
 use crate::base::threads::{cancel_flag, is_cancelled, set_cancel_flag};
 use crate::storage::encryption::Identities;
@@ -208,7 +209,8 @@ impl<'a> Survey<'a> {
         Some(format!(
             "the file {} is newer, but is not used, because the directory is a repository of dcos-etcdctl. To use it, \
              pass {}",
-            newer.name, newer.location
+            newer.name,
+            newer.location.quoted()
         ))
     }
 
@@ -257,30 +259,31 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the repository.
-    #[must_use]
     pub fn repository(&self) -> &Repository {
         &self.repository
     }
 
     /// Returns the timeline. Use [`Self::ask`] for an answer that can depend on unread files.
-    #[must_use]
     pub fn timeline(&self) -> &Timeline {
         &self.timeline
     }
 
+    /// Adds what a command has found while it used the files.
+    pub fn learn(&mut self, facts: impl IntoIterator<Item = Fact>) {
+        self.timeline.learn(facts);
+    }
+
     /// Returns the timeline, to add facts.
-    pub fn timeline_mut(&mut self) -> &mut Timeline {
+    pub(super) fn timeline_mut(&mut self) -> &mut Timeline {
         &mut self.timeline
     }
 
     /// Returns the manifests without an archive.
-    #[must_use]
     pub fn orphans(&self) -> &[ListedFile] {
         &self.orphans
     }
 
     /// Returns the files with the results of drills.
-    #[must_use]
     pub fn drill_files(&self) -> &DrillFiles {
         &self.drills
     }
@@ -351,7 +354,7 @@ impl<'a> Survey<'a> {
         let contents = if self.contents_budget.spend(stored.size) {
             Contents::read(&stored.location, self.identities, self.progress)
         } else {
-            Err(Error::invalid_argument(format!("{} is too large to be read without --read-all", stored.name)))
+            Err(Error::invalid_argument(format!("{} is too large to be read without {READ_ALL}", stored.name)))
         };
         match contents {
             Err(error @ (Error::Io { .. } | Error::Interrupted)) if !is_refusal(&error) => return Err(error),

@@ -37,19 +37,16 @@ pub struct Dir(Location);
 
 impl Dir {
     /// Returns the directory at `location`. Does not check that it exists.
-    #[must_use]
     pub fn new(location: Location) -> Self {
         Self(location)
     }
 
     /// Returns the location of the directory.
-    #[must_use]
     pub fn location(&self) -> &Location {
         &self.0
     }
 
     /// Returns the location of a file.
-    #[must_use]
     pub fn join(&self, name: &str) -> Location {
         self.0.join(name)
     }

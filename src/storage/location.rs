@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 #[cfg(feature = "client")]
 use super::cloud::{ObjectUrl, Remote};
+use crate::base::advice::shell_word;
 
 /// A local path, or a URL with the client of its object store. The file does not have to exist.
 ///
@@ -42,7 +43,6 @@ impl Location {
     }
 
     /// Returns the location of `name` in this directory.
-    #[must_use]
     pub fn join(&self, name: &str) -> Self {
         #[cfg(feature = "client")]
         if let Some(remote) = &self.remote {
@@ -54,7 +54,6 @@ impl Location {
     }
 
     /// Returns the directory that contains this location. Returns `None` for `/` and for a bucket.
-    #[must_use]
     pub fn parent(&self) -> Option<Self> {
         #[cfg(feature = "client")]
         if let Some(remote) = &self.remote {
@@ -65,7 +64,6 @@ impl Location {
     }
 
     /// Returns the last part of the path. Returns `None` for a bucket, and for a name that is not UTF-8.
-    #[must_use]
     pub fn file_name(&self) -> Option<&str> {
         #[cfg(feature = "client")]
         if let Some(remote) = &self.remote {
@@ -75,19 +73,21 @@ impl Location {
     }
 
     /// Returns whether the location was written with a slash at its end.
-    #[must_use]
     pub fn ends_with_slash(&self) -> bool {
         self.text.as_os_str().as_encoded_bytes().ends_with(b"/")
     }
 
     /// Returns the path or URL for messages and reports.
-    #[must_use]
     pub fn to_path(&self) -> PathBuf {
         self.text.clone()
     }
 
+    /// Returns the path or URL as one word of a shell command.
+    pub fn quoted(&self) -> String {
+        shell_word(&self.text)
+    }
+
     /// Returns the path on this machine, or `None` for a URL.
-    #[must_use]
     pub fn as_local(&self) -> Option<&Path> {
         #[cfg(feature = "client")]
         if self.remote.is_some() {
@@ -98,7 +98,6 @@ impl Location {
 
     /// Returns the place in an object store, or `None` for a local path.
     #[cfg(feature = "client")]
-    #[must_use]
     pub fn as_remote(&self) -> Option<&Remote> {
         self.remote.as_deref()
     }

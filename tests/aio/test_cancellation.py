@@ -185,7 +185,10 @@ started.wait()
     assert not (tmp_path / "etcd.tar.zst").exists()
 
 
-def test_cancelling_a_test_restore_stops_its_servers(archive: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cancelling_a_test_restore_stops_its_servers(
+    member: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dcos_etcd.Repository(tmp_path).backup(**member.access)
     servers: list[Member] = []
 
     def is_never_ready(server: Member) -> bool:
@@ -193,7 +196,7 @@ def test_cancelling_a_test_restore_stops_its_servers(archive: Path, monkeypatch:
         return False
 
     async def check() -> None:
-        task = asyncio.ensure_future(aio._drill(archive, members=1))
+        task = asyncio.ensure_future(aio.Repository(tmp_path).drill(members=1))
         await asyncio.to_thread(wait_until, lambda: servers)
         task.cancel()
         await expect_cancelled(task)

@@ -61,3 +61,15 @@ def test_a_callback_can_stop_the_decompression(tmp_path: Path, function: Callabl
 
     with pytest.raises(LookupError):
         function(path, progress=stop)
+
+
+@pytest.mark.parametrize("user", ["root:secret", "ab", ("root",), ("root", None), ["root", "secret", "more"]])
+def test_user_needs_a_name_and_a_password(user: Any) -> None:
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r'write user=\("name", "password"\)$'):
+        dcos_etcd.member_list(ENDPOINT, user=user)
+
+
+@pytest.mark.parametrize("owner", ["root:root", ("root", "root"), 0])
+def test_owner_needs_two_ids(owner: Any, tmp_path: Path) -> None:
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"write owner=\(user_id, group_id\)$"):
+        dcos_etcd.restore(tmp_path / "backup.db", data_dir=tmp_path / "data", owner=owner)

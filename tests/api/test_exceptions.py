@@ -119,4 +119,7 @@ def test_the_module_imports_almost_nothing_from_the_package() -> None:
     program = "import sys, dcos_etcd.exceptions; sys.exit(sorted(m for m in sys.modules if m.startswith('dcos_etcd.')))"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
 
-    assert result.stderr == "['dcos_etcd._base.compat', 'dcos_etcd._base.notes', 'dcos_etcd.exceptions']\n"
+    assert (
+        result.stderr
+        == "['dcos_etcd._base', 'dcos_etcd._base.compat', 'dcos_etcd._base.notes', 'dcos_etcd.exceptions']\n"
+    )

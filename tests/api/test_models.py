@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from dcos_etcd import display, models
+from dcos_etcd import models
 from dcos_etcd._base.output.formats import dump_json, format_size, to_json_value
 from dcos_etcd._base.output.text import format_blocks
-from dcos_etcd.cli._diagnostic import diagnosis_json
+from dcos_etcd.cli._commands.diagnostic import diagnosis_json
 from dcos_etcd.models import (
     BackupManifest,
     BackupReport,
@@ -24,6 +24,7 @@ from dcos_etcd.models import (
     VerifyReport,
 )
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.snapshot import status_cells
 from support import sample_reports
 from support.sample_reports import copy_with_fields
 
@@ -141,7 +142,7 @@ def test_diagnosis_json_begins_like_the_member_list_of_etcdctl() -> None:
 def test_the_status_table_has_the_columns_of_etcdutl() -> None:
     status = SnapshotStatus(hash=0xA3B1DDFF, revision=2, total_key=7, total_size=20480, version="")
 
-    assert display.status_cells(status) == ("a3b1ddff", "2", "7", "20 kB", "")
+    assert status_cells(status) == ("a3b1ddff", "2", "7", "20 kB", "")
     assert format_blocks(status._printable().blocks) == (
         "+----------+----------+------------+------------+-----------------+\n"
         "|   HASH   | REVISION | TOTAL KEYS | TOTAL SIZE | STORAGE VERSION |\n"

@@ -93,7 +93,7 @@ def test_repositories_contain_encrypted_backups(cluster: Cluster, tmp_path: Path
 
     assert report.path.name.endswith(".tar.zst.age")
     assert [backup.encrypted for backup in repository.list().snapshots] == [True]
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="--identity"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match='identity="FILE"'):
         repository.drill()
     assert repository.list().drills == ()
     assert repository.drill(members=1, identity=pair.path).failure is None
@@ -138,7 +138,7 @@ def test_commands_name_the_missing_key_in_one_line(cluster: Cluster, tmp_path: P
 @pytest.mark.parametrize(
     ("name", "recipient", "message"),
     [
-        ("backup.tar.zst.age", None, "give a public key: --recipient age1..."),
+        ("backup.tar.zst.age", None, 'give a public key: recipients="age1..."'),
         ("backup.tar.zst", "public", "must end with .age"),
         ("backup.tar.zst.age", "private", "the text is not a public key"),
     ],

@@ -8,7 +8,7 @@ import pytest
 
 from dcos_etcd import cli
 from dcos_etcd.cli._output import UsageError
-from dcos_etcd.cli._parsing import shared as _flags
+from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.models import Tls
 from support.command_line import run
@@ -17,7 +17,7 @@ from support.fake_api import FakeApiFunction
 
 def parse_cluster_flags(arguments: list[str], **environment: str) -> dict[str, Any]:
     parser = argparse.ArgumentParser()
-    _flags.add_cluster_flags(parser)
+    shared.add_cluster_flags(parser)
     return read_connection(parser.parse_args(arguments), environment)
 
 

@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from dcos_etcd import cli
+from dcos_etcd import api, cli
+from dcos_etcd._commands.diagnose import build_diagnosis
 from support import sample_reports
 from support.fake_api import FakeApiFunction, replace_api_function
 from support.sample_models import REPORTS
@@ -43,15 +44,24 @@ def test_diagnostic_prints_one_json_document(diagnose: FakeApiFunction, capsys: 
 def test_advised_commands_contain_the_given_flags(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    diagnosis = REPORTS["diagnosis"]
-    advice = (
-        "Replace it:\n  ETCDCTL_ENDPOINTS=https://b:2379 etcdctl member remove 7 && etcdctl alarm disarm\n"
-        "  dcos-etcdctl backup a.db --endpoints https://b:2379\n"
-        "  dcos-etcdctl recover --from-member b\n"
-        "  dcos-etcdctl diagnostic --endpoints https://b:2379"
-    )
-    finding = dataclasses.replace(diagnosis.findings[0], advice=advice)
-    replace_api_function(monkeypatch, "diagnose", dataclasses.replace(diagnosis, findings=(finding,)))
+    def command(line, *needs, endpoint=None):
+        program, *arguments = line.split()
+        return {"program": program, "arguments": arguments, "needs": needs, "endpoint": endpoint}
+
+    steps = [
+        "Replace it:\n  ",
+        command("etcdctl member remove 7", "endpoints", "login", endpoint="https://b:2379"),
+        " && ",
+        command("etcdctl alarm disarm", "endpoints", "login"),
+        "\n  ",
+        command("dcos-etcdctl backup a.db --endpoints https://b:2379", "login"),
+        "\n  ",
+        command("dcos-etcdctl recover --from-member b", "members"),
+        "\n  ",
+        command("dcos-etcdctl diagnostic --endpoints https://b:2379", "login"),
+    ]
+    result = sample_reports.DIAGNOSIS | {"findings": [sample_reports.DIAGNOSIS["findings"][0] | {"advice": steps}]}
+    monkeypatch.setattr(api, "diagnose", lambda **_: build_diagnosis(result))
 
     flags = "--endpoints https://a:2379 --cacert ca.pem --user root:secret"
     assert cli.main(["diagnostic", *flags.split()]) == 1

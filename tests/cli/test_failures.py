@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from dcos_etcd import api, cli, comparing, exceptions
-from dcos_etcd.cli import _put_back
+from dcos_etcd import api, cli, exceptions
+from dcos_etcd.cli._commands import put_back
 from dcos_etcd.testing import make_snapshot
 from support.command_line import environment
 from support.fake_api import replace_api_function
@@ -99,7 +99,7 @@ def test_put_back_asks_for_confirmation_if_stdout_is_closed(
     monkeypatch.setattr("sys.stdin", io.StringIO("yes\n"))
     monkeypatch.setattr("sys.stdout", None)
 
-    assert _put_back._confirm(3)
+    assert put_back._confirm(3)
     assert capsys.readouterr().err == "\nMake 3 changes? [y/N] "
 
 
@@ -141,7 +141,7 @@ def test_unexpected_exception_in_diff_exits_2(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     make_snapshot(tmp_path / "a.db", {"/a": "1"})
-    monkeypatch.setattr(comparing, "is_live_cluster", lambda _: 1 / 0)
+    monkeypatch.setattr("dcos_etcd._commands.compare.is_live_cluster", lambda _: 1 / 0)
 
     assert cli.main(["diff", str(tmp_path / "a.db"), str(tmp_path / "a.db"), "-w", "json"]) == 2
     shown = capsys.readouterr().err

@@ -348,7 +348,8 @@ def test_connects_with_tls_1_2_where_etcdctl_does(old_server, kind):
 
 
 @pytest.mark.parametrize(
-    ("kind", "advice"), [("expired", "renew it"), ("expired CA", "renew it"), ("expired client", "(--cert, --key)")]
+    ("kind", "advice"),
+    [("expired", "renew it"), ("expired CA", "renew it"), ("expired client", "(`Tls.cert`, `Tls.key`)")],
 )
 def test_diagnostic_advises_the_cure_for_a_refused_certificate(server, kind, advice):
     install(server.directory, CASES[kind]())

@@ -114,9 +114,9 @@ def diagnose_as_root(tester: AdviceTester) -> None:
     cluster = tester.start_single_member(binaries=find_etcd("3.5"), auth=("root", "password"))
     cluster.etcdctl("user", "add", "nobody:password")
 
-    tester.wait_for_advice("access-denied", "a user with the role root (--user)")
+    tester.wait_for_advice("access-denied", "a user with the role root (`user`)")
     tester.options = {"user": ("nobody", "password")}
-    tester.wait_for_advice("facts-incomplete", "a user with the role root (--user)")
+    tester.wait_for_advice("facts-incomplete", "a user with the role root (`user`)")
     tester.options = {"user": cluster.user}
 
 

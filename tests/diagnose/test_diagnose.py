@@ -109,12 +109,12 @@ def test_compares_the_members_with_the_expected_ones(etcd_state: Cluster) -> Non
     assert finding_ids(diagnose_cluster(etcd_state, expected_members="127.0.0.1,10.9.9.9")) == [
         ("critical", "expected-member-missing")
     ]
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no member") as caught:
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="^`expected_members` .* matches no member") as caught:
         diagnose_cluster(etcd_state, expected_members=["10.9.9.9"])
     result = call_main("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9")
 
     assert (result.returncode, result.stdout) == (2, "")
-    assert result.stderr == f"dcos-etcdctl: error: {caught.value.message}\n"
+    assert result.stderr == f"dcos-etcdctl: error: {caught.value.message.replace('`expected_members`', '--expect')}\n"
 
 
 def test_two_urls_of_one_server_are_not_duplicate_members(etcd_state: Cluster) -> None:

@@ -155,5 +155,5 @@ def test_yaml_is_read_as_kubernetes_does():
     ids=["size", "nesting", "aliases", "repetitions"],
 )
 def test_yaml_has_limits(text):
-    with pytest.raises(InvalidArgumentError):
+    with pytest.raises(InvalidArgumentError, match=r"4 MiB|deeper than 64 levels|1000 aliases|alias replay|values"):
         _core.parse_yaml(text)

@@ -119,7 +119,7 @@ def search_sources(pattern: str, *paths: Path) -> set[str]:
 
 def test_every_finding_is_listed() -> None:
     ids = list_core_finding_ids()
-    ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos_etcd.__file__).parent.glob("*/*.py"))
+    ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos_etcd.__file__).parent.rglob("*.py"))
 
     assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids)
 

@@ -103,7 +103,7 @@ def test_a_traceback_shows_the_users_line_the_message_and_a_hint(kernel: Kernel)
     lines = kernel.run_and_get_traceback(FAILING_CALL)
 
     assert f"----> 1 {FAILING_CALL}" in lines
-    assert "    [... skipping hidden 1 frame]" in lines
+    assert "    [... skipping hidden 2 frame]" in lines
     assert lines[-2].startswith("NoEndpointAvailableError: ")
     assert lines[-1].startswith("hint: check the endpoints")
 

@@ -9,7 +9,7 @@ import pickle
 import pytest
 
 import dcos_etcd
-from dcos_etcd.kubernetes import KubernetesWarning, _cluster, _secrets
+from dcos_etcd.kubernetes import KubernetesWarning, _secrets, _store
 from dcos_etcd.testing import make_snapshot
 from support.kubernetes.stored_cluster import identify
 from support.kubernetes.values import config_map, definition, json_value, protobuf_field, protobuf_value
@@ -73,7 +73,7 @@ def test_selects_by_kinds_category_and_labels(cluster):
 
 def test_reads_across_pages(cluster, monkeypatch):
     whole = cluster.list("configmaps")
-    monkeypatch.setattr(_cluster, "_PAGE_ENTRIES", 2)
+    monkeypatch.setattr(_store, "_PAGE_ENTRIES", 2)
 
     assert len(whole) > 6
     assert cluster.list("configmaps") == whole

@@ -116,6 +116,11 @@ def test_selects_by_labels():
     assert [text for text in matching + others if parse_labels(text)(found)] == matching
 
 
+def test_a_label_selector_is_a_text():
+    with pytest.raises(InvalidArgumentError, match='write selector="app=web'):
+        parse_labels({"app": "web"})
+
+
 @pytest.mark.parametrize("text", ["a,", ",a", "a b", "a in (b", "a in b", "a=b=c", "=b", "!a=b", "a>b", "a in (b c)"])
 def test_refuses_a_bad_label_selector(text):
     with pytest.raises(InvalidArgumentError, match="is not a label selector"):

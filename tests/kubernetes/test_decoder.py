@@ -65,7 +65,7 @@ def test_a_wrong_cbc_key_is_named_even_if_the_padding_fits(tmp_path):
 def test_says_what_is_missing_to_decrypt(tmp_path):
     keys = decoder(tmp_path, config("aesgcm", SECRET))
     cases = [
-        (_core.KubernetesDecoder(None), encrypt("aesgcm"), "no-key", "--encryption-config"),
+        (_core.KubernetesDecoder(None), encrypt("aesgcm"), "no-key", "`encryption_config`"),
         (keys, encrypt("aesgcm", name="old"), "no-key", 'aesgcm key "old", which is not in'),
         (keys, encrypt("aescbc"), "no-key", 'aescbc key "key1"'),
         (keys, encrypt("aesgcm", OTHER), "wrong-key", "another secret"),

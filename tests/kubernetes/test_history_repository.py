@@ -153,8 +153,8 @@ def test_the_history_ends_at_a_restore(recorded: Path, tmp_path: Path) -> None:
     history = read(repository.path, "a")
 
     assert summarize(history) == [(None, 5, "found"), (None, 1006, "changed", (2, 7, "helm"))]
-    assert "the cluster was restored; --at " in history.not_read
-    advised = history.not_read.split("--at ")[1].split()[0]
+    assert "the cluster was restored; at=" in history.not_read
+    advised = history.not_read.split("'")[1]
     assert (
         "read:       revisions 1 to "
         in call_main("objects", repository.path, "cm", "--history", "--at", advised).stdout
@@ -173,3 +173,35 @@ def test_older_backups_in_an_object_store_are_decrypted(object_store, tmp_path: 
     assert (done.returncode, done.stderr) == (0, "")
     assert "created\n" in done.stdout
     assert "helm     data.x  0 -> 1\n" in done.stdout
+
+
+def test_versions_that_a_restore_with_the_old_ids_gave_up_are_no_history(tmp_path: Path) -> None:
+    repository = dcos_etcd.Repository(tmp_path / "repository")
+    with Cluster(members=1) as cluster:
+        [member], gateway = cluster.members, connect(cluster)
+        arguments = member.restore_arguments | {"initial_cluster_token": "same", "existing": "discard"}
+
+        def restore(path) -> None:
+            member.kill()
+            dcos_etcd.restore(path, **arguments)
+            cluster.start()
+
+        put(gateway, "a", 1)
+        restore(first := dcos_etcd.backup(tmp_path / "first.db", **cluster.access).path)
+        repository.backup(**cluster.access)
+        put(connect(cluster), "a", 98)
+        put(connect(cluster), "a", 99)
+        wait_for_next_second()
+        repository.backup(**cluster.access)
+        restore(first)
+        connect(cluster).put(b"/other", b"")
+        wait_for_next_second()
+        repository.backup(**cluster.access)
+        connect(cluster).put(b"/other", b"")
+        put(connect(cluster), "a", 2)
+        back_up(repository, cluster)
+
+    with pytest.warns(dcos_etcd.SnapshotWarning, match="gone back from revision 4 to 3"):
+        history = read(repository.path, "a", at=None)
+
+    assert summarize(history) == [(None, 2, "created"), (None, 5, "changed", (1, 2, "helm"))]

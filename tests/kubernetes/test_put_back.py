@@ -55,8 +55,8 @@ def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
     scene.delete(NAMESPACE, SETTINGS, "/registry/clusterroles/view")
     backup, before = scene.stored.backup, connect(scene.etcd).read_revision()
     options = {"prefix": [SETTINGS, "/registry/clusterroles/"], **scene.etcd.access}
-    advice = f"put it back too, with --prefix {NAMESPACE}"
-    message = f"{SETTINGS}: its namespace shop does not exist in the cluster; {advice}"
+    refusal = f"{SETTINGS}: its namespace shop does not exist in the cluster; put it back too, with"
+    message, printed = f'{refusal} prefix="{NAMESPACE}"', f"{refusal} --prefix {NAMESPACE}"
     plan = dcos_etcd.plan_put_back(backup, **options)
 
     for call in (
@@ -68,22 +68,22 @@ def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
         with pytest.raises(PutBackRefusedError, match=f"nothing was written: refused {message}") as caught:
             call()
         assert caught.value.refusals == plan.refusals
-    assert message in plan._repr_html_()
+    assert refusal in plan._repr_html_()
     for flag in ("--dry-run", "--yes", "--yes --quiet"):
         done = scene.run(backup, f"--prefix={SETTINGS}", *flag.split())
-        assert (done.returncode, done.stderr.splitlines()[0]) == (1, f"dcos-etcdctl: error: refused {message}")
+        assert (done.returncode, done.stderr.splitlines()[0]) == (1, f"dcos-etcdctl: error: refused {printed}")
         assert "--force" in done.stderr
         assert flag != "--dry-run" or SETTINGS in done.stdout
     done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "-w", "json")
     assert done.returncode == 1
     assert json.loads(done.stdout.splitlines()[-1])["plan"]["refusals"] == [
-        {"code": "no-namespace", "message": message, "keys": [SETTINGS], "count": 1}
+        {"code": "no-namespace", "message": printed, "keys": [SETTINGS], "count": 1}
     ]
     assert connect(scene.etcd).read_revision() == before
 
     assert asyncio.run(aio.plan_put_back(backup, force=True, **options)).warnings == (f"forced {message}",)
     done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "--force")
-    assert (done.returncode, done.stderr) == (0, f"dcos-etcdctl: warning: forced {message}\n")
+    assert (done.returncode, done.stderr) == (0, f"dcos-etcdctl: warning: forced {printed}\n")
     assert scene.read(SETTINGS) == scene.values[SETTINGS]
 
 
@@ -131,7 +131,7 @@ def test_a_deletion_that_began_before_the_snapshot_needs_an_older_backup(scene: 
     [refusal] = scene.plan(CACHE, old={CACHE: scene.edit("Cache", "sessions", metadata=DELETING)}).refusals
 
     assert refusal.code == "being-deleted"
-    assert refusal.message.endswith("use an older backup, or an earlier --at for a repository")
+    assert refusal.message.endswith("use an older backup, or an earlier `at` for a repository")
 
 
 def test_a_plan_is_reviewed_again_when_it_is_applied(scene: Scene) -> None:
@@ -317,3 +317,13 @@ def test_similar_data_of_other_programs_gets_no_checks_and_no_requests(scene: Sc
         return count_requests(scene.etcd.members[0], "Range") - before
 
     assert count_reads(similar) == count_reads({"/team": "1"})
+
+
+def test_a_root_with_a_dot_is_checked_like_any_other(scene: Scene) -> None:
+    root = "/clusters/prod.example.com"
+    namespace, settings, other = (key.replace("/registry", root) for key in (NAMESPACE, SETTINGS, f"{NAMESPACE}-test"))
+    scene.put(other, scene.values[NAMESPACE])
+
+    plan = scene.plan(settings, old={namespace: scene.values[NAMESPACE], settings: scene.values[SETTINGS]})
+
+    assert refused(plan) == {"no-namespace": [settings]}

@@ -127,7 +127,7 @@ def test_the_old_configuration_is_no_proof(scene: Scene) -> None:
 
     [refusal] = scene.plan(SECRET, encryption_config=scene.stored.encryption_config).refusals
 
-    assert f"--encryption-config does not fit the live value {SECRETS}" in refusal.message
+    assert f"`encryption_config` does not fit the live value {SECRETS}" in refusal.message
 
 
 def test_a_broken_configuration_is_an_error(scene: Scene, tmp_path: Path) -> None:

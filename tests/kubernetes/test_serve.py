@@ -232,8 +232,8 @@ def test_objects_without_their_key_are_named_in_tables_and_fail_elsewhere(stored
     assert table.cells[0] == ["db", "<unknown>", "<unknown>", "<unknown>"]
     [warning] = table.warnings
     assert warning.startswith('299 - "secrets: only the name is known of 3 objects: ')
-    assert "--encryption-config" in warning
-    assert [(one.status, "--encryption-config" in one.json["message"]) for one in refused] == [(500, True)] * 4
+    assert "`encryption_config`" in warning
+    assert [(one.status, "`encryption_config`" in one.json["message"]) for one in refused] == [(500, True)] * 4
 
 
 def test_warns_at_the_start_about_encrypted_objects(stored):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from dcos.fake_master.master import FakeMaster
-from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import local_master
 from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
@@ -49,7 +49,7 @@ def diagnose_files(member: Member, tmp_path: Path) -> dict[str, Finding]:
     machine = FakeMaster(tmp_path / "root")
     machine.data_dir.symlink_to(member.data_dir)
     _, findings = _diagnostic._diagnose_local(
-        _local_master.read_local_master(machine.root), (), other_masters_have_quorum=False, others_may_be_empty=False
+        local_master.read_local_master(machine.root), (), other_masters_have_quorum=False, others_may_be_empty=False
     )
     return {finding.id: finding for finding in findings if finding.id.startswith("data-dir")}
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import pytest
 
 import dcos_etcd
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._commands.recover.export import export_member
 from dcos_etcd.testing import Cluster
@@ -269,7 +270,7 @@ def test_a_change_of_users_is_refused_with_advice_that_works(etcd_cluster):
     cluster.start()
     cluster.stop()
 
-    result, data = export(member, changes={"disable_auth": True})
+    result, data = export(member, changes=Rewrite(disable_auth=True))
     assert (data, result.auth_enabled) == (expected, False)
 
 

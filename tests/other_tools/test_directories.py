@@ -150,8 +150,9 @@ def test_never_skips_a_damaged_newest_backup(layout, damage, sample, tmp_path):
     _, older, newest = fill(tmp_path, layout, sample)
     newest.write_bytes(damage(newest.read_bytes()[:-40]))
 
-    assert f"For the backup before it, pass {older}" in fail("restore", tmp_path, "--data-dir", tmp_path / "new")
-    assert newest.name in fail("verify", tmp_path)
+    for error in fail("restore", tmp_path, "--data-dir", tmp_path / "new"), fail("verify", tmp_path):
+        assert newest.name in error
+        assert f"For the backup before it, pass {older}" in error
     assert f"{newest.name} can't be restored" in fail("check", tmp_path)
     assert Repository(tmp_path).list().snapshots[-1].problem == "not-restorable"
     assert Repository(tmp_path).drill(members=1).failure
@@ -162,7 +163,7 @@ def test_a_recovery_names_the_damaged_backup_that_it_skips(sample, tmp_path):
     newest.write_bytes(newest.read_bytes()[:-40])
 
     with tempfile.NamedTemporaryFile() as target:
-        export = run_task(export_snapshot(tmp_path, target, changes={}))
+        export = run_task(export_snapshot(tmp_path, target))
 
     assert export.revision == 5
     assert any(f"the newer backup {newest.name} is left out" in warning for warning in export.warnings)

@@ -125,7 +125,7 @@ def test_etcd_starts_with_the_keys_versions_and_revisions(moment, revision, hist
 
     assert (state.revision, state.keys) == (revision, history.keys[revision])
     assert (state.leases[BIG_LEASE].granted_ttl, state.leases[BIG_LEASE + 1].granted_ttl) == (3600, 60)
-    assert any("Incr files have no leases" in warning and "--drop-leases" in warning for warning in report.warnings)
+    assert any("Incr files have no leases" in warning and "drop_leases=True" in warning for warning in report.warnings)
 
 
 def test_keys_of_unknown_leases_can_be_kept(history, store, scratch):
@@ -258,7 +258,7 @@ def test_overlapping_files_must_agree(histories, tmp_path):
     histories.first.write(tmp_path, 10, (11, 25))
     histories.restored.write(tmp_path, (23, 30))
 
-    with pytest.raises(dcos_etcd.EtcdError, match=r"other changes with revision 23.*--revision 25"):
+    with pytest.raises(dcos_etcd.EtcdError, match=r"other changes with revision 23.*revision=25"):
         read(tmp_path)
 
 
@@ -280,7 +280,7 @@ def test_nothing_is_restored_across_a_gap(name, damage, cause, alarm, history, s
     last_good = int(name.split("-")[1]) - 1
     damage(find(store, name))
 
-    with pytest.raises(dcos_etcd.EtcdError, match=f"{cause}.*use --revision {last_good} "):
+    with pytest.raises(dcos_etcd.EtcdError, match=f"{cause}.*use revision={last_good} "):
         dcos_etcd.restore(store, data_dir=tmp_path / "new")
     for moment in ({"revision": 40}, {"at": time_of(last_good + 5)}, {"at": time_of(39)}):
         with pytest.raises(dcos_etcd.EtcdError, match=cause):
@@ -300,7 +300,7 @@ def test_the_changes_before_a_full_can_be_missing(history, tmp_path):
     assert read(tmp_path) == (history.keys[40], ())
     assert read(tmp_path, revision=23) == (history.keys[23], ())
     assert read(tmp_path, at=time_of(20) + timedelta(seconds=2)) == (history.keys[20], ())
-    with pytest.raises(dcos_etcd.EtcdError, match="--revision 20"):
+    with pytest.raises(dcos_etcd.EtcdError, match="revision=20"):
         read(tmp_path, at=time_of(23))
     assert [gap.revisions for gap in dcos_etcd.Repository(tmp_path).list().gaps] == [(21, 26)]
     assert "before a Full file" in call_main("list", tmp_path).stdout
@@ -365,7 +365,7 @@ def test_check_and_drill_take_the_highest_full(histories, tmp_path):
 
 def follow(advice, store):
     """Returns the keys that the advice in a warning gives."""
-    if flags := re.match(r"pass --revision (\d+) --at (\S+Z)", advice):
+    if flags := re.match(r'pass revision=(\d+), at="(\S+Z)"', advice):
         return read(store, revision=int(flags[1]), at=flags[2])[0]
     return read(advice.split()[1])[0]
 
@@ -447,7 +447,7 @@ def test_revisions_repeat_after_a_restore(histories, store):
     assert read(store, at=time_of(28, restored.delay)) == (restored.keys[28], ())
     keys, [warning] = read(store, revision=28)
     assert keys == restored.keys[28]
-    revision, at = re.search(r"pass --revision (\d+) --at (\S+)", warning).groups()
+    revision, at = re.search(r'pass revision=(\d+), at="(\S+)"', warning).groups()
     assert read(store, revision=int(revision), at=at)[0] == first.keys[28]
     assert [gap.reason for gap in dcos_etcd.Repository(store).list().gaps] == ["cluster-restored"]
     assert list_alarms(store) == []
@@ -496,7 +496,7 @@ def test_changes_of_another_cluster_are_refused(histories, tmp_path):
     histories.first.write(tmp_path, 26)
     histories.restored.write(tmp_path, (27, 30))
 
-    with pytest.raises(dcos_etcd.EtcdError, match=r"revision 27: an earlier version.*use --revision 26"):
+    with pytest.raises(dcos_etcd.EtcdError, match=r"revision 27: an earlier version.*use revision=26"):
         read(tmp_path)
     keys, [warning] = read(tmp_path, revision="latest")
     assert keys == histories.first.keys[26]
@@ -520,7 +520,7 @@ def test_an_archive_of_the_directory_names_the_changes_in_it(form, history, stor
     history.write(store / "v2", 20)
 
     assert keys == history.keys[10]
-    assert re.search("recorded changes .* are left out.* unpack it.* --revision latest", warning)
+    assert re.search('recorded changes .* are left out.* unpack it.* revision="latest"', warning)
     with pytest.raises(dcos_etcd.EtcdError, match=r"several snapshots.*recorded changes .* are left out"):
         read(shutil.make_archive(str(tmp_path / "two"), form, store))
     assert read(store, revision="latest")[0] == history.keys[40]

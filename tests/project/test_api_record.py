@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from dcos.fake_master.master import UNREACHABLE_URL
-from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import local_master
 from dcos_etcd.testing import Cluster
 from support import api_record
 from support.etcd.flags import QUICK_START
@@ -18,9 +18,9 @@ RECORD = TESTS / "public_api.txt"
 
 def test_the_package_offers_what_is_recorded(tmp_path, monkeypatch):
     """With DCOS_ETCD_UPDATE_API=1, new lines are added to the record first."""
-    monkeypatch.setattr(_local_master, "CLIENT_PORT", 1)
-    monkeypatch.setattr(_local_master, "LEADER", "127.0.0.1")
-    monkeypatch.setattr(_local_master, "MESOS_DNS", UNREACHABLE_URL)
+    monkeypatch.setattr(local_master, "CLIENT_PORT", 1)
+    monkeypatch.setattr(local_master, "LEADER", "127.0.0.1")
+    monkeypatch.setattr(local_master, "MESOS_DNS", UNREACHABLE_URL)
     with Cluster(1, extra_args=QUICK_START) as cluster:
         offered = {*api_record.list_names(), *api_record.list_flags(), *api_record.list_results(cluster, tmp_path)}
     recorded = set(RECORD.read_text(encoding="utf-8").splitlines())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import graphlib
 import re
 from pathlib import Path
 
@@ -14,7 +15,7 @@ PACKAGE = ROOT / "python" / "dcos_etcd"
 SOURCES = ROOT / "src"
 
 
-RUST_LAYERS = re.findall(r"^(?:pub )?mod (\w+);", (SOURCES / "lib.rs").read_text(encoding="utf-8"), re.MULTILINE)
+RUST_LAYERS = re.findall(r"^mod (\w+);", (SOURCES / "lib.rs").read_text(encoding="utf-8"), re.MULTILINE)
 """The folders of `src`, lowest first."""
 
 # The only folders and files that may use these crates.
@@ -95,82 +96,78 @@ def test_find_used_modules_reads_all_forms_of_paths() -> None:
     assert find_used_modules(strip_tests_and_comments(text)) == {"base", "snapshot", "storage", "member"}
 
 
-# Layers of the Python package, lowest first. A row of the table in docs/design.md can have several of these layers.
-# `_core` and `exceptions` are one layer, because the core raises them.
-
+# Layers of the Python package, lowest first, as in docs/design.md. Imports within a layer form no circle.
 PYTHON_LAYERS = (
-    {"_notes"},
-    {"_compat"},
-    {"exceptions", "_core"},
-    {"_output", "_paths", "_system"},
-    {"models"},
-    {"_calls", "display"},
-    {"plots"},
-    {"api", "reader"},
-    {"kubernetes"},
-    {"_change_log"},
-    {"change_log", "comparing", "putting_back"},
-    {"_servers"},
-    {"_drill"},
-    {"drilling"},
-    {"repository"},
-    {"dcos"},
-    {"_discovery"},
-    {"discovery"},
-    {"_recovery"},
-    {"recovering"},
-    {"aio"},
-    {"cli"},
-    {"__main__"},
+    {"_base", "_core", "exceptions"},
+    {"models", "_calls", "kubernetes"},
+    {"_machine"},
+    {"_commands", "_servers"},
+    {
+        "api",
+        "change_log",
+        "comparing",
+        "discovery",
+        "display",
+        "drilling",
+        "plots",
+        "putting_back",
+        "reader",
+        "recovering",
+        "repository",
+    },
+    {"aio", "dcos"},
+    {"cli", "__main__"},
+    {"testing", "pytest_plugin"},
 )
-
-# Allowed imports of higher layers. Methods that display an object in a notebook import them when they are called.
-PYTHON_EXCEPTIONS = {
-    "models/_report_display.py": {"display"},
-    "models/change_log.py": {"plots"},
-    "models/contents.py": {"plots"},
-    "models/diagnosis.py": {"plots"},
-    "display.py": {"kubernetes"},
-    "reader.py": {"kubernetes"},
-}
-
-# Modules for tests may import every layer. Other modules must not import them.
-PYTHON_TEST_MODULES = {"testing", "pytest_plugin"}
 
 
 def list_python_files() -> list[Path]:
-    files = (path for path in PACKAGE.rglob("*.py") if path != PACKAGE / "__init__.py")
-    return sorted(path for path in files if python_module(path) not in PYTHON_TEST_MODULES)
+    return sorted(path for path in PACKAGE.rglob("*.py") if path != PACKAGE / "__init__.py")
 
 
-def python_module(path: Path) -> str:
-    """Returns the top-level module or package of `dcos_etcd` that contains a file."""
-    return path.relative_to(PACKAGE).parts[0].removesuffix(".py")
-
-
-def find_imported_modules(source: str) -> set[str]:
+def find_imports(source: str, modules: set[str]) -> set[str]:
+    """Finds the imported modules of the package, also inside functions and for type checking."""
     imported = set()
     for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.ImportFrom) and node.module == "dcos_etcd":
-            imported |= {alias.name for alias in node.names}
-        elif isinstance(node, ast.ImportFrom) and (node.module or "").startswith("dcos_etcd."):
-            imported.add((node.module or "").split(".")[1])
-        elif isinstance(node, ast.ImportFrom) and node.level:
-            pytest.fail(f"relative import of {node.module}")
+        if isinstance(node, ast.ImportFrom):
+            assert not node.level, f"relative import of {node.module}"
+            names = (f"{node.module}.{alias.name}" for alias in node.names)
+            imported |= {name if name in modules else node.module for name in names}
         elif isinstance(node, ast.Import):
-            imported |= {alias.name.split(".")[1] for alias in node.names if alias.name.startswith("dcos_etcd.")}
-    return imported
+            imported |= {alias.name for alias in node.names}
+    return imported & modules
 
 
-def test_python_files_import_only_lower_layers() -> None:
-    wrong = []
-    for path in list_python_files():
-        module, name = python_module(path), path.relative_to(PACKAGE).as_posix()
-        layer_number = next(number for number, layer in enumerate(PYTHON_LAYERS) if module in layer)
-        allowed = {module}.union(*PYTHON_LAYERS[:layer_number], PYTHON_EXCEPTIONS.get(name, set()))
-        wrong += [(name, used) for used in find_imported_modules(path.read_text(encoding="utf-8")) - allowed]
+@pytest.fixture(scope="module")
+def imports() -> dict[str, set[str]]:
+    paths = {
+        ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__"): path
+        for path in list_python_files()
+    }
+    return {name: find_imports(path.read_text(encoding="utf-8"), set(paths)) for name, path in paths.items()}
 
-    assert wrong == []
+
+def test_python_files_import_no_higher_layer(imports) -> None:
+    def layer(module):
+        return next(number for number, names in enumerate(PYTHON_LAYERS) if module.split(".")[1] in names)
+
+    assert [(name, one) for name, used in imports.items() for one in used if layer(one) > layer(name)] == []
+
+
+def test_python_files_import_each_other_in_no_circle(imports) -> None:
+    """Only a cluster of test servers and its members know each other."""
+    member = "dcos_etcd._servers.member"
+
+    order = graphlib.TopologicalSorter(imports | {member: imports[member] - {"dcos_etcd._servers.cluster"}})
+
+    assert sorted(order.static_order()) == sorted(imports)
+
+
+def test_released_modules_only_import() -> None:
+    trees = {name: ast.parse((PACKAGE / f"{name}.py").read_text(encoding="utf-8")) for name in PYTHON_LAYERS[4]}
+
+    definitions = ast.FunctionDef | ast.ClassDef
+    assert [name for name, tree in trees.items() if any(isinstance(node, definitions) for node in tree.body)] == []
 
 
 TEXT_FIELDS = {"advice", "changes", "evidence", "failure", "message", "read_error", "reason", "steps", "warnings"}

@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 
 import dcos_etcd
 from dcos_etcd import aio
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
 from dcos_etcd.testing import (
     Cluster,
     ClusterFactory,
@@ -28,7 +28,7 @@ from support.etcd.flags import QUICK_START
 from support.paths import ROOT
 from support.sample_models import REPORTS
 
-CLASSES = [(module, old, new) for module, classes in _compat.CLASSES.items() for old, new in classes.items()]
+CLASSES = [(module, old, new) for module, classes in compat.CLASSES.items() for old, new in classes.items()]
 
 
 @pytest.fixture(scope="module")
@@ -59,7 +59,7 @@ def test_an_old_class_is_the_new_one(module, old, new):
         assert old not in (*dir(home), *home.__all__)
 
 
-@pytest.mark.parametrize("module", ["dcos_etcd", *_compat.CLASSES])
+@pytest.mark.parametrize("module", ["dcos_etcd", *compat.CLASSES])
 def test_importing_everything_includes_the_old_classes_without_a_warning(module):
     names = {}
 
@@ -196,12 +196,12 @@ def test_old_flags_and_json_keys(snapshot, cluster, tmp_path):
 def test_only_the_upgrade_page_shows_old_names():
     page = ROOT / "docs" / "upgrade.md"
     tables = (
-        *_compat.CLASSES.values(),
-        *_compat.MEMBERS.values(),
-        *_compat.PARAMETERS.values(),
-        *_compat.JSON_KEYS.values(),
+        *compat.CLASSES.values(),
+        *compat.MEMBERS.values(),
+        *compat.PARAMETERS.values(),
+        *compat.JSON_KEYS.values(),
     )
-    names = {old.rpartition(".")[2] for table in (*tables, *_compat.SWITCHES.values()) for old in table}
+    names = {old.rpartition(".")[2] for table in (*tables, *compat.SWITCHES.values()) for old in table}
     assert sorted(name for name in names if not re.search(rf"[`.(]{name}[`=(]", page.read_text())) == []
 
     # Ordinary words, such as `Status` and `at`, can't be searched.

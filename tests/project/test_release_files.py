@@ -15,7 +15,7 @@ from dcos_etcd._commands.recover import wire
 from dcos_etcd._commands.recover.agent import Agent
 from dcos_etcd._commands.recover.survey import Status, Survey
 from dcos_etcd._machine import journal
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 
@@ -155,3 +155,15 @@ def test_answers_of_a_released_agent_have_all_required_fields():
     assert list_required(Status) == {
         *("answers", "cluster_id", "member_id", "leader", "revision", "has_quorum", "denied", "error")
     }
+
+
+@pytest.mark.parametrize("path", [one for one in JOURNALS if one.stem == "journal-systemd-switching"], ids=name_of)
+def test_python_callers_learn_of_an_unfinished_recovery(path, tmp_path, monkeypatch):
+    monkeypatch.setattr(journal, "PATH", path)
+    make_snapshot(snapshot := tmp_path / "etcd.db", {"/a": "1"})
+
+    report = dcos_etcd.restore(snapshot, data_dir=tmp_path / "data", dry_run=True)
+    diagnosis = dcos_etcd.diagnose("http://127.0.0.1:1")
+
+    assert "is unfinished on this machine" in report.warnings[0]
+    assert diagnosis.findings[0].id == "recovery-unfinished"

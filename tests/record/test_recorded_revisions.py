@@ -81,7 +81,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)
     last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
     assert last_backup.revision < end
-    assert f"restore every member with --revision {end} --at " in last_backup.warnings[-1]
+    assert f"restore every member with revision={end}, at=" in last_backup.warnings[-1]
     assert dcos_etcd.restore(repository, revision=end, **new.members[0].restore_arguments).revision == end
     with new:
         assert connect(new).read_keys() == keys
@@ -146,7 +146,7 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
     assert call_main("diff", repository, repository, "--revision-a", str(old_end), "--only-keys").returncode == 1
 
     (repository / "member" / "wal").mkdir(parents=True)
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="which --discard-old would delete"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match='which existing="discard" would delete'):
         dcos_etcd.restore(repository, revision=old_end, data_dir=repository, existing="discard")
 
 
@@ -206,7 +206,7 @@ def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
     assert f" {compacted} to {last}" in str(repository.list())
     assert repository.restore(revision=last, data_dir=scratch / "data").revision == last
     assert (read_value(path, compacted), read_value(path, last)) == (b"compacted", b"last")
-    with pytest.raises(dcos_etcd.CompactedError, match=f"use --revision {compacted}"):
+    with pytest.raises(dcos_etcd.CompactedError, match=f"use revision={compacted}"):
         repository.restore(revision=pruned, data_dir=scratch / "refused")
 
 

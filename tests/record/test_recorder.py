@@ -248,7 +248,7 @@ def test_refuses_a_time_at_which_the_recorder_was_stalled(scratch: Path) -> None
         recorder.process.send_signal(signal.SIGCONT)
         recorder.wait_for(during)
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"--revision {before} "):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"revision={before} "):
         dcos_etcd.open(repository, at=stalled_at)
 
 

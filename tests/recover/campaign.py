@@ -219,12 +219,14 @@ class Round:
         return self._read(self.site.recover(*words, TIMEOUT))
 
     def _read(self, done: CompletedProcess[str]) -> CompletedProcess[str]:
-        """Add up the loss that a command names after it has acted. Its plan does not count."""
+        """Add up the loss that a command names after it has acted. Its plan counts only for an earlier recovery."""
         self.log.append(f"{done.stdout}{done.stderr}exit status {done.returncode}")
         assert "Traceback" not in done.stderr, self.log
         report = "".join(re.findall(r"(?m)^lost revisions:.*", done.stdout)[1:]) or done.stderr.partition("error: ")[2]
         counts = re.findall(r"(?:at most|has lost up to) (\d+)", report)
         self.named_loss += float("inf") if "the history of" in report else max(map(int, counts), default=0)
+        for earlier in re.findall(r"has already dropped (?:up to (\d+))?", done.stderr):
+            self.named_loss += float(earlier or "inf")
         return done
 
     def _power_on(self) -> bool:

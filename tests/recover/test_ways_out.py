@@ -69,6 +69,18 @@ def test_resume_ends_the_part_of_a_member_that_has_lost_its_new_data(own_site: S
     site.check_new()
 
 
+def test_a_new_recovery_names_the_loss_of_an_unfinished_one(own_site: Site) -> None:
+    site = own_site
+    before = site.succeed(BACKUP, site.hosts)["plan"]
+    kill_at(site, Point("start"), BACKUP)
+    lose_data(site.members[0])
+
+    plan = site.succeed(BACKUP, site.hosts)["plan"]
+
+    assert before["lost_revisions"] > 0
+    assert f"has already dropped up to {before['lost_revisions']} revision" in " ".join(plan["warnings"])
+
+
 def test_undo_ends_the_part_of_a_member_whose_old_data_was_moved_away(own_site: Site) -> None:
     site, member = own_site, own_site.members[2]
     site.succeed(BACKUP, "--yes")

@@ -313,5 +313,5 @@ def test_damaged_changes_are_an_alarm_but_no_problem_of_the_backup(
 
 
 def test_a_random_drill_refuses_a_revision():
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit --revision"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit `revision`"):
         drill_backup_and_store_result("repository", at="random", revision=7)

@@ -82,7 +82,7 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     assert len(repository.list().snapshots) == 2
     assert asyncio.run(dcos_etcd.aio.Repository(repository.path).prune(keep_last=1)).decisions == plan.decisions
     assert [backup.path for backup in repository.list().snapshots] == [reports[1].path]
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="--keep-last"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="`keep_last`"):
         repository.prune()
 
 
@@ -232,7 +232,7 @@ def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -
         (drills / f"{backup.created_at:%Y%m%dT%H%M%SZ}-{backup.name[-6:]}.json").write_text(json.dumps(result))
 
     add_failed_drill(bad)
-    advice = f"pass --revision {bad.revision}. The newest good backup is {good.path}"
+    advice = f"pass revision={bad.revision}. The newest good backup is {good.path}"
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"its last test restore has failed.*{re.escape(advice)}"):
         repository.restore(data_dir=tmp_path / "refused")
 
@@ -329,7 +329,7 @@ def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
     assert " revision 2\n" in put_back.stdout
 
     with dcos_etcd.open(path) as snapshot:
-        for a, message in ((snapshot, "the snapshot is already open"), (cluster.endpoints, "use --revision-a")):
+        for a, message in ((snapshot, "the snapshot is already open"), (cluster.endpoints, "use `revision_a`")):
             with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
                 dcos_etcd.compare(a, path, at_a=datetime.now(timezone.utc))
 

@@ -167,7 +167,7 @@ def test_recorded_changes_show_a_loss_that_the_backups_hide(cluster, repository)
     back_up(cluster, repository)
     repository.prune(keep_last=1)
 
-    flags = advised_words(alarms(repository)["cluster-reset"])
+    flags = advised_words(call_main("check", repository.path).stdout)
 
     keys = call_main("keys", repository.path, *flags).stdout
     assert (keys.count("/old/"), keys.count("/new/")) == (30, 0)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._commands.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
@@ -130,7 +131,7 @@ def test_data_after_a_restore_has_a_warning_with_the_way_back(repository):
 
     assert keys == {b"key": b"restored"}
     [warning] = [warning for warning in result.warnings if "saved after a restore" in warning]
-    revision, time = re.search(r"pass --revision (\d+) --at (\S+)Z$", warning).groups()
+    revision, time = re.search(r'pass revision=(\d+), at="(\S+)Z"$', warning).groups()
     at = datetime.fromisoformat(f"{time}+00:00")
     assert export(repository.path, revision=int(revision), at=at)[1] == {b"key": b"3"}
 
@@ -142,7 +143,7 @@ def test_a_missing_key_is_no_reason_to_take_older_data(repository):
     with Cluster(1, extra_args=QUICK_START) as cluster:
         repository.backup(recipients=[recipient], **cluster.access)
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="--identity"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match='identity="FILE"'):
         export(repository.path)
 
 
@@ -150,12 +151,12 @@ def test_the_options_of_the_members_are_tried(tmp_path):
     path = tmp_path / "snapshot.db"
     make_snapshot(path, {"/a/1": "1", "/a/2": "2", "/b": "3"})
 
-    result, keys = export(path, revision=3, changes={"prefixes": ["/a/2", "/b"]})
+    result, keys = export(path, revision=3, changes=Rewrite((b"/a/2", b"/b")))
 
     assert (result.revision, result.cut_revision, result.highest_revision) == (3, 3, 4)
-    assert (result.time, result.warnings, len(keys)) == (None, ('--prefix "/b" matches no key',), 2)
+    assert (result.time, result.warnings, len(keys)) == (None, ('`prefixes` "/b" matches no key',), 2)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no live key"):
-        export(path, changes={"prefixes": ["/c"]})
+        export(path, changes=Rewrite((b"/c",)))
     with pytest.raises(dcos_etcd.FutureRevisionError):
         export(path, revision=5)
 

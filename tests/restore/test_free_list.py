@@ -6,6 +6,7 @@ import tempfile
 import pytest
 
 import dcos_etcd
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._commands.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
@@ -117,7 +118,7 @@ def test_a_recovery_sends_a_valid_database(database):
     BROKEN_LISTS["points to a leaf"](database)
 
     with tempfile.NamedTemporaryFile() as target:
-        export = run_task(export_snapshot(database.save(), target, changes={"compact": True}))
+        export = run_task(export_snapshot(database.save(), target, changes=Rewrite(compact=True)))
 
         assert any("list of free pages" in warning for warning in export.warnings)
         assert (dcos_etcd.verify(target.name).warnings, read_keys(target.name)) == ((), KEYS)

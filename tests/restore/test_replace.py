@@ -301,7 +301,7 @@ def test_discard_rejects_a_snapshot_in_the_old_directory(
     before = read_tree(data_dir)
 
     for dry_run in (True, False):
-        with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"is in .*, which --discard-old would delete"):
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=r'is in .*, which existing="discard" would delete'):
             dcos_etcd.restore(
                 source, data_dir=destination, existing="discard", skip_hash_check=True, prefixes="zzz", dry_run=dry_run
             )
@@ -318,7 +318,7 @@ def test_discard_finds_the_snapshot_through_a_bind_mount(archive: Path, disk: Pa
     subprocess.run(["mount", "--bind", str(disk / bound), str(window)], check=True)
     try:
         [source] = window.rglob(only.name)
-        with pytest.raises(dcos_etcd.InvalidArgumentError, match="--discard-old would delete"):
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match='"discard" would delete'):
             dcos_etcd.restore(source, data_dir=data_dir, existing="discard")
         assert only.exists()
     finally:
@@ -371,7 +371,7 @@ def test_discard_rejects_a_directory_without_a_member(archive: Path, tmp_path: P
 
     for dry_run in (True, False):
         with pytest.raises(
-            dcos_etcd.RestoreDestinationNotEmptyError, match=r"contains docs but no etcd member.*use --replace"
+            dcos_etcd.RestoreDestinationNotEmptyError, match=r"contains docs but no etcd member.*use existing=.keep"
         ):
             dcos_etcd.restore(archive, data_dir=home, existing="discard", dry_run=dry_run)
     assert read_tree(tmp_path) == before

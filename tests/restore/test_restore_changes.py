@@ -144,9 +144,7 @@ def test_warns_about_missing_leases_and_can_remove_them(
 
     [warning] = [warning for warning in report.warnings if "missing leases" in warning]
     assert warning.startswith("1 live keys refer to missing leases. They never expire")
-    assert all(
-        word in warning for word in ("--ignore-lease", "crashes every member", "--drop-leases (drop_leases=True)")
-    )
+    assert all(word in warning for word in ("--ignore-lease", "crashes every member", "drop_leases=True"))
     [member] = cluster.members
     with pytest.raises(CommandFailedError):
         cluster.etcdctl(*put)

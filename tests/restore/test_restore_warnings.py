@@ -32,7 +32,7 @@ def restore_member(path: Path, cluster: Cluster, bump: int | None = None, **opti
 
 
 def find_advised_bump(report: dcos_etcd.RestoreReport) -> int | None:
-    found = re.search(r"--bump-revision (\d+)", "\n".join(report.warnings))
+    found = re.search(r"bump_revision=(\d+)", "\n".join(report.warnings))
     return int(found[1]) if found else None
 
 
@@ -139,7 +139,7 @@ def test_warns_about_members_that_contradict_the_snapshot(etcd_cluster: ClusterF
 def test_warns_if_other_data_can_join(snapshot: Path, tmp_path: Path) -> None:
     member: dict[str, Any] = {"name": "m1", "initial_cluster": THREE}
     [warning] = restore(snapshot, tmp_path / "given", initial_cluster_token="t", **member).warnings
-    assert warning.startswith("--initial-cluster-token switches off a protection")
+    assert warning.startswith("`initial_cluster_token` switches off a protection")
 
     first, second = (restore(snapshot, tmp_path / "data", **member) for _ in range(2))
     assert first.warnings == ()
@@ -175,7 +175,7 @@ def test_advice_cures_a_quota_that_old_versions_fill(etcd_cluster: ClusterFactor
     cluster = etcd_cluster(1, extra_args=[*QUICK_START, "--quota-backend-bytes=2000000"])
 
     [warning] = restore_member(path, cluster, compact=True, dry_run=True).warnings
-    assert re.match(r"old versions of keys still use 2.\d MB .* --bump-revision 1000000000 --mark-compacted", warning)
+    assert re.match(r"old versions of keys still use 2.\d MB .* bump_revision=1000000000, mark_compacted", warning)
     report = restore_member(path, cluster, BILLION, compact=True)
 
     assert report.warnings == ()
@@ -199,10 +199,10 @@ def test_alarm_advises_the_flags_that_get_space(etcd_cluster: ClusterFactory, tm
     dcos_etcd.backup(path, **cluster.access)
 
     [warning] = restore(path, tmp_path / "data", dry_run=True).warnings
-    assert "restore with --compact --bump-revision 1000000000 --mark-compacted" in warning
+    assert "restore with compact=True, bump_revision=1000000000, mark_compacted=True" in warning
     [warning] = restore(path, tmp_path / "data", BILLION, compact=True).warnings
     assert "NOSPACE" in warning
-    assert "--compact" not in warning
+    assert "compact=" not in warning
 
 
 @pytest.mark.parametrize("keys", [{"/registry/pods/default/web": "{}"}, {"/custom/pods/web": "k8s\0pod"}])

@@ -156,7 +156,7 @@ def test_warns_about_a_lease_with_an_overflowing_ttl(etcd_cluster: ClusterFactor
     edit_database(saved, lambda database: database.replace(b"\x10" + valid, b"\x10" + overflowing))
 
     [warning] = dcos_etcd.verify(saved).warnings
-    assert "--drop-leases" in warning
+    assert "drop_leases=True" in warning
     for drop, expected in ((False, 0), (True, 1)):
         restored = etcd_cluster(1)
         report = dcos_etcd.restore(saved, **restored.members[0].restore_arguments, drop_leases=drop)

@@ -185,7 +185,7 @@ def test_a_snapshot_in_the_old_member_is_not_deleted(archive, volume):
     dcos_etcd.restore(archive, data_dir=volume)
     source = Path(shutil.copy(archive, volume / "member"))
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="volume/member, which --discard-old would delete"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match='volume/member, which existing="discard" would delete'):
         dcos_etcd.restore(source, data_dir=volume, existing="discard")
     report = dcos_etcd.restore(source, data_dir=volume, existing="keep")
 

@@ -139,7 +139,7 @@ def test_asks_for_replace_after_a_kill_before_the_last_rename(archive: Path, tmp
 
     for dry_run in (True, False):
         with pytest.raises(
-            dcos_etcd.RestoreDestinationNotEmptyError, match=r"incomplete WAL in .*wal.* --replace"
+            dcos_etcd.RestoreDestinationNotEmptyError, match=r"incomplete WAL in .*wal.* existing=.keep"
         ) as caught:
             dcos_etcd.restore(archive, dry_run=dry_run, **options)
         assert str(caught.value).startswith(f'data-dir "{data_dir}" is not an empty directory')

@@ -151,7 +151,7 @@ def test_days_and_years_are_those_of_the_zone(zone):
         ("Jan 2 06:00 UTC", "2027-01-02T06:00:00Z is in the future"),
         ("2026-12-07T06:00:00Z  2026-12-07T07:00:00Z  5 to 9", "is a range"),
         ("1 month ago", "write days"),
-        ("1000000022", "may be a --revision"),
+        ("1000000022", "may be a revision"),
         *(
             (text, "is not a time")
             for text in ("", "in 5 minutes", "+5m", "2026-12-07+01:00", "2026-12-07T06:00Z - 2h")

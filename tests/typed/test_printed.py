@@ -66,7 +66,7 @@ def test_a_name_without_its_repository_gets_advice(backups):
 
     for missing in (name, path + other):
         assert "no such file or backup; write REPO/NAME" in call_main("verify", missing).stderr
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"--at-b: .* or the name of a backup in the repository"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"`at_b`: .* or the name of a backup in the repository"):
         dcos_etcd.compare(path, path, at_b=other)
 
 
@@ -152,7 +152,11 @@ def test_advised_commands_have_their_flags():
         if command in COMMANDS
     }
 
-    assert ("restore", "--data-dir") in advised
+    # Commands that are values.
+    for command, rest in re.findall(r'(?:Command\(PROGRAM, |Command::own\(&\[)["\']([a-z-]+)(.*)', text):
+        advised |= {(command, flag) for flag in re.findall(r"""["'](--[a-z-]+)""", rest)}
+
+    assert {("get", "--history"), ("log", "--deleted"), ("backup", "--endpoints")} <= advised
     assert [one for one in advised if one[1] not in build_command_parser(one[0])._option_string_actions] == []
 
 

@@ -1,4 +1,4 @@
-// Prints the table with which dcos-etcd decodes the protobuf objects of Kubernetes: src/kubernetes/fields.txt.
+// Prints the table with which dcos-etcd decodes the protobuf objects of Kubernetes: src/kubernetes/decode/fields.txt.
 //
 // The facts are in the struct tags of k8s.io/api and k8s.io/apimachinery. The release in go.mod is merged over older
 // ones, whose kinds and fields can still be in a backup. One program can link only one release, so the tags are read

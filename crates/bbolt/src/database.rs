@@ -61,19 +61,16 @@ pub struct EntryRef<'a> {
 
 impl Bucket {
     /// Returns the name of the bucket.
-    #[must_use]
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
     /// Returns the sequence number of the bucket. etcd does not use sequence numbers.
-    #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
     /// Returns the id of the root page of the bucket's tree, or `None` if the bucket is stored inline and has no tree.
-    #[must_use]
     pub fn root_page(&self) -> Option<u64> {
         match self.content {
             BucketContent::Tree(root) => Some(root),
@@ -168,7 +165,6 @@ impl<R: ReadAt> Database<R> {
     }
 
     /// Returns the database as if it had no stored freelist. Then all pages that no tree uses are free.
-    #[must_use]
     pub fn without_freelist(self) -> Self {
         let forget = |meta| Meta { freelist: meta::PGID_NO_FREELIST, ..meta };
         Self { source: self.source, meta: forget(self.meta), other_meta: self.other_meta.map(forget) }

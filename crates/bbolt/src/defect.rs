@@ -29,14 +29,12 @@ impl Defect {
     }
 
     /// Sets the page id of the defect.
-    #[must_use]
     pub fn on_page(mut self, page_id: u64) -> Self {
         self.page = Some(page_id);
         self
     }
 
     /// Sets the byte offset of the defect, see [`Defect::offset`].
-    #[must_use]
     pub fn at_offset(mut self, file_offset: u64) -> Self {
         self.offset = Some(file_offset);
         self

@@ -92,7 +92,6 @@ impl Meta {
     }
 
     /// Encodes the complete meta page `page_id` (0 or 1).
-    #[must_use]
     pub fn encode(&self, page_id: u64) -> Vec<u8> {
         let mut meta = [0; META_SIZE];
         write_field(&mut meta, META_MAGIC, &MAGIC.to_le_bytes());

@@ -43,13 +43,11 @@ pub struct FileSource {
 
 impl FileSource {
     /// Creates a source from the first `len` bytes of `file`, for example a snapshot without its trailer.
-    #[must_use]
     pub fn new(file: File, len: u64) -> Self {
         Self { file, len }
     }
 
     /// Returns the underlying file.
-    #[must_use]
     pub fn file(&self) -> &File {
         &self.file
     }

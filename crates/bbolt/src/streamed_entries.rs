@@ -91,7 +91,6 @@ struct StreamedPageIndex {
 impl EntryFinder {
     /// Creates a finder for a database file of `database_len` bytes. `bucket_name` is the bucket for
     /// [`Self::has_valid_tree`] and [`Self::last_key_prefix`].
-    #[must_use]
     pub fn new(database_len: u64, bucket_name: &[u8]) -> Self {
         let pages = StreamedPageIndex {
             bucket_name: bucket_name.to_vec(),
@@ -156,7 +155,6 @@ impl EntryFinder {
 
     /// Returns the first 8 bytes of the last key of the examined bucket as a big-endian number, or 0 if the bucket is
     /// empty. Returns `None` if the bucket was not found.
-    #[must_use]
     pub fn last_key_prefix(&self) -> Option<u64> {
         if let Some(entries) = self.inline_entries(&self.pages.bucket_name) {
             return Some(entries.last().map_or(0, |(key, _)| key_prefix(key)));
@@ -170,7 +168,6 @@ impl EntryFinder {
 
     /// Returns the entries of a small top-level bucket, which is stored inline. Returns `None` if the bucket is not
     /// inline, if it was not found, or if the top-level buckets do not all fit into the root page of the database.
-    #[must_use]
     pub fn inline_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
         let bucket = self.bucket_value(bucket_name)?;
         parse_bucket_header(bucket).filter(|(root_page, _)| *root_page == 0)?;
@@ -179,7 +176,6 @@ impl EntryFinder {
 
     /// Returns the entries of a top-level bucket that is inline, or whose leaf pages were all kept. Otherwise returns
     /// `None`. Free pages are ignored.
-    #[must_use]
     pub fn kept_entries(&self, bucket_name: &[u8]) -> Option<Vec<BucketEntry>> {
         let (root_page, _) = parse_bucket_header(self.bucket_value(bucket_name)?)?;
         if root_page == 0 {
@@ -211,7 +207,6 @@ impl EntryFinder {
     ///
     /// This is false if a page of the bucket is damaged. It is also false for a small bucket that is stored inline,
     /// because such a bucket has no tree. It is true if the database has no such bucket.
-    #[must_use]
     pub fn has_valid_tree(mut self) -> bool {
         let mut pending = vec![self.root_page];
         while let Some(page_id) = pending.pop() {

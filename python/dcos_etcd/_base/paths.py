@@ -4,6 +4,7 @@ The functions that ask raise `InvalidArgumentError` for a text that is most like
 """
 
 import os
+from pathlib import Path
 
 from dcos_etcd import _core
 
@@ -26,3 +27,12 @@ def clean_repository_path(path: str | os.PathLike[str]) -> str:
 def resolve_path(path: str | os.PathLike[str]) -> str:
     """Return the local path or the URL of an object that a text means. A URL with `file://` becomes a path."""
     return _core.resolve_path(expand_path(path))
+
+
+def sync_dir(path: Path) -> None:
+    """Sync a directory, so that a rename in it survives a power loss."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

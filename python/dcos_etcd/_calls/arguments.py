@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from pathlib import Path
-from typing import TypeAlias, TypeGuard, TypeVar, cast
+from typing import Any, TypeAlias, TypeGuard, TypeVar, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import expand_path, resolve_path
@@ -46,7 +46,7 @@ class ClusterAccess:
     ) -> None:
         self.endpoints = to_list(endpoints)
         self.tls = _expand_tls(tls)
-        self.user = user
+        self.user = check_pair("user", user, str, '("name", "password")')
         check_text("endpoints", self.endpoints)
         check_text("user", user)
         self.dial_timeout = to_seconds("dial_timeout", dial_timeout)
@@ -137,6 +137,17 @@ def to_rate(max_rate: Rate) -> int | None:
     if isinstance(max_rate, str):
         return parse_argument("max_rate", parse_rate, max_rate)
     return None if max_rate is None else check_integer("max_rate", max_rate, minimum=1, bits=64)
+
+
+def check_pair(argument_name: str, value: object, kind: type, example: str) -> tuple[Any, Any] | None:
+    """Return a tuple or list of two values as a tuple. The value is not printed, because it can be a secret."""
+    match value:
+        case None:
+            return None
+        case (first, second) if isinstance(first, kind) and isinstance(second, kind):
+            return first, second
+        case _:
+            raise InvalidArgumentError(f"{argument_name}: two values are needed; write {argument_name}={example}")
 
 
 def check_text(argument_name: str, value: object) -> None:

@@ -6,6 +6,7 @@ from datetime import date, datetime, time, timedelta, timezone
 from typing import Literal, TypeAlias
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     StrPath,
@@ -63,7 +64,7 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
             at = parse_time(text)
         except UnknownFormError as error:
             check_text(f"at{suffix}", text)
-            refusal = f"--at{suffix.replace('_', '-')}: {error}, or the name of a backup in the repository"
+            refusal = f"{option('at' + suffix)}: {error}, or the name of a backup in the repository"
             return Moment(revision=number, backup=(text.strip(), refusal))
         except ValueError as error:
             raise InvalidArgumentError(f"at{suffix}: {error}") from None

@@ -1,20 +1,22 @@
-"""Runs tasks of the Rust core, for blocking functions and for coroutines.
+"""Runs tasks, for blocking functions and for coroutines.
 
-Each function of the API checks its arguments and returns a `StartableTask`. The decorator `make_blocking` turns it
-into a function that runs the task and blocks the calling thread. `dcos_etcd.aio` runs the task in an event loop.
+Each function of the API checks its arguments and returns a `Task`. The decorator `make_blocking` turns it into a
+function that runs the task and blocks the calling thread. `dcos_etcd.aio` awaits the same task.
 
-The task runs on its own thread and never calls Python code. It sends events, and the code that waits for the task calls
-their handlers.
+A task of the Rust core runs on its own thread and never calls Python code. It sends events, and the code that waits
+for the task calls their handlers.
 """
 
+import sys
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
 from dcos_etcd._base.notes import add_note, warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
@@ -27,8 +29,20 @@ R = TypeVar("R")
 EventHandler = Callable[[str, tuple[Any, ...]], None]
 
 
+class Task(ABC, Generic[R]):
+    """Work that was not started yet. It has ended when one of these methods returns or raises an exception."""
+
+    @abstractmethod
+    def run(self) -> R:
+        """Do the work, and block the calling thread."""
+
+    @abstractmethod
+    async def run_async(self) -> R:
+        """Do the work without blocking the event loop. A coroutine that is closed only cancels it."""
+
+
 @dataclass(frozen=True)
-class StartableTask(Generic[R]):
+class StartableTask(Task[R]):
     """A task of the Rust core that was not started yet.
 
     Attributes:
@@ -48,6 +62,43 @@ class StartableTask(Generic[R]):
     handlers: Mapping[str, Callable[..., object] | None] = field(default_factory=dict[str, Any])
     completion_note: str | None = None
     ends_by_cancellation: bool = False
+
+    def run(self) -> R:
+        __tracebackhide__ = True
+        return run_task(self)
+
+    async def run_async(self) -> R:
+        if sys.is_finalizing():
+            return self.run()  # no other thread can wake the loop any more
+        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+
+        from dcos_etcd._calls.bridge import Bridge  # noqa: PLC0415
+
+        core_task = self.core_task
+        with closing(Bridge(core_task)) as bridge, self.open_handler() as dispatch:
+            try:
+                core_task.start(pauses=False)
+                is_running = True
+                while is_running:
+                    is_running = core_task.is_running()
+                    while event := core_task.next_event(wait_briefly=False):
+                        dispatch(*event)
+                        await asyncio.sleep(0)
+                    if is_running:
+                        await bridge.wait()
+                return self.build_result(core_task.wait())
+            except GeneratorExit:
+                # A coroutine that is closed can't await anything, so it does not wait for the end of the task.
+                core_task.cancel()
+                raise
+            except BaseException as error:
+                core_task.cancel()
+                while core_task.is_running() and not sys.is_finalizing():
+                    # A second cancellation does not end the wait: the task first deletes its temporary files.
+                    with suppress(asyncio.CancelledError):
+                        await bridge.wait()
+                self.abort(error)
+                raise
 
     @contextmanager
     def open_handler(self) -> Generator[EventHandler]:
@@ -111,18 +162,18 @@ def run_quietly(result_type: type[R], core_task: _core.StartableTask) -> R:
     return run_task(model_task(result_type, core_task))
 
 
-def make_blocking(function: Callable[P, StartableTask[R]]) -> Callable[P, R]:
+def make_blocking(function: Callable[P, Task[R]]) -> Callable[P, R]:
     """Turn a function that returns a task into a function that runs the task and returns its result."""
-    function = _compat.accept_old_parameters(function)
+    function = compat.accept_old_parameters(function)
 
     @wraps(function)
     def blocking(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
-        return run_task(function(*args, **kwargs))
+        return function(*args, **kwargs).run()
 
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
     return_type = function.__annotations__["return"]
-    function.__annotations__["return"] = return_type.removeprefix("StartableTask[").removesuffix("]")
+    function.__annotations__["return"] = return_type.partition("[")[2].removesuffix("]")
     return blocking
 
 

@@ -146,7 +146,7 @@ def _read_age(text: str, words: str) -> float:
         raise ValueError(f"the order of day and month in {text!r} is not certain; write the year first: 2026-12-17")
     if ends := re.fullmatch(r"(\S+Z) (?:to |- |\.\. )?(\S+Z)(?: .*)?", words):
         raise ValueError(f"{text!r} is a range; write one time, such as {ends[1]} or {ends[2]}")
-    what = "a time, but may be a --revision" if words.isdecimal() else "a time"
+    what = "a time, but may be a revision" if words.isdecimal() else "a time"
     raise UnknownFormError(f"{text!r} is not {what}; write 2026-12-17T06:00:00Z, or 2h for two hours ago")
 
 

@@ -25,6 +25,7 @@ from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import MemberSetup
 from dcos_etcd.models._convert import build_model
@@ -158,16 +159,6 @@ class Before:
     voters: int
     dependents: tuple[str, ...]
     committed: int = 0
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class StartFile:
-    """The old content of a file of the start script, in Latin-1, or `None` if the file did not exist."""
-
-    path: Path
-    content: str | None
-    mode: int
-    owner: tuple[int, int] | None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

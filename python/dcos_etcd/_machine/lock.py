@@ -14,12 +14,14 @@ import os
 import time
 from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.recover.wire import SILENCE
 from dcos_etcd._machine.journal import STATE_DIR
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+SILENCE = 20.0
+"""Seconds without a byte after which a coordinator or an agent counts as lost."""
 
 _PATH = STATE_DIR / "recovery.lock"
 # The last bytes of a dead coordinator can still touch the file.
@@ -62,6 +64,19 @@ def wait_until_free(pause: Callable[[], None]) -> None:
         _acquire(descriptor, fcntl.LOCK_SH, pause)
     finally:
         os.close(descriptor)
+
+
+def is_held() -> bool:
+    """Return whether an agent holds the lock now. Creates no file."""
+
+    def give_up() -> None:
+        raise BlockingIOError
+
+    try:
+        wait_until_free(give_up)
+    except BlockingIOError:
+        return True
+    return False
 
 
 def _acquire(descriptor: int, kind: int, pause: Callable[[], None]) -> None:

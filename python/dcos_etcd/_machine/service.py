@@ -6,15 +6,18 @@ A blocking start would hang, because a member is not ready before most members r
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from dcos_etcd._base.output.commands import (
+    Command,
+)
+from dcos_etcd._base.paths import sync_dir
 from dcos_etcd._machine.discovery import pods
 from dcos_etcd._machine.discovery.machine import Machine
-from dcos_etcd._machine.system import RUNNING, sync_dir, systemctl, unit_state
+from dcos_etcd._machine.system import RUNNING, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError, RecoveryError
 
 if TYPE_CHECKING:
@@ -90,7 +93,7 @@ class _Unit:
         # The start would mount the volume over the new data.
         paths = (self._data_dir.resolve(), *self._data_dir.resolve().parents)
         return [
-            f"the volume for {self._data_dir} is not mounted; run {shlex.join(['systemctl', 'start', name])}"
+            f"the volume for {self._data_dir} is not mounted; run {Command('systemctl', 'start', name)}"
             for name in dict.fromkeys(_show(self._name, "Requires", "Wants", "BindsTo"))
             if name.endswith(".mount") and Path(" ".join(_show(name, "Where"))) in paths and not _is_up(name)
         ]

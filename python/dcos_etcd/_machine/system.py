@@ -1,11 +1,10 @@
-"""Calls to the operating system: services, users, addresses and directories. `root` is a prefix for all paths."""
+"""Calls to the operating system: services, users and addresses. `root` is a prefix for all paths."""
 
 from __future__ import annotations
 
 import grp
 import ipaddress
 import json
-import os
 import pwd
 import subprocess
 from pathlib import Path
@@ -81,15 +80,6 @@ def _run(root: Path, words: tuple[str, ...], name: str = "systemctl") -> subproc
         raise DiscoveryError(f"'{name} {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
     except OSError as error:
         raise DiscoveryError(f"{program} could not be run: {error.strerror}") from None
-
-
-def sync_dir(path: Path) -> None:
-    """Sync a directory, so that a rename in it survives a power loss."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def is_loopback(host: str) -> bool:

@@ -1,8 +1,8 @@
 """Reports an unfinished recovery on this machine. Other repairs would do harm before it is resumed or undone."""
 
-import shlex
 from dataclasses import replace
 
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
@@ -56,9 +56,9 @@ def recovery_warnings() -> tuple[str, ...]:
     return (warning,)
 
 
-def _command(action: str, journal: Journal) -> str:
+def _command(action: str, journal: Journal) -> Command:
     hosts = ",".join(member.host for member in journal.recovery.members)
-    return shlex.join(["dcos-etcdctl", "recover", action, "--hosts", hosts, "--id", journal.recovery.id])
+    return Command(PROGRAM, "recover", action, "--hosts", hosts, "--id", journal.recovery.id, Need.MEMBERS)
 
 
 def _is_other_cluster(diagnosis: Diagnosis, journal: Journal) -> bool:

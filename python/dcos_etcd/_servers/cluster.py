@@ -17,15 +17,15 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd import api
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import Duration, to_seconds
+from dcos_etcd._commands.put_back import put_back
+from dcos_etcd._commands.restore import restore as restore_member
 from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError
 from dcos_etcd._servers.processes import ReservedPort
 from dcos_etcd._servers.snapshots import snapshot_path
-from dcos_etcd.putting_back import put_back
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -564,7 +564,7 @@ class Cluster:
         """
         with snapshot_path(snapshot) as path:
             for member in self.members:
-                api.restore(path, **member.restore_arguments)
+                restore_member(path, **member.restore_arguments)
 
     def remove_data(self) -> None:
         """Kill all members and delete their data directories, to simulate a disaster."""

@@ -3,7 +3,7 @@
 Results go to stdout, and errors, warnings and progress to stderr. Exit status: 0 done (`diagnostic`: healthy), 1 failed
 or unhealthy, 2 wrong usage, 130 interrupted, 141 the reader of stdout closed the pipe, 143 terminated.
 
-The module of a command is imported only when the command runs: see `_parser.py`.
+The module of a command is imported only when the command runs: see `_parsing/parser.py`.
 """
 
 import os

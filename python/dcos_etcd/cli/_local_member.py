@@ -1,11 +1,11 @@
 """Connects a command to the etcd of this machine, if the user names no cluster and the default endpoint is silent."""
 
 import os
-import shlex
 from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import quote
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.cli._output import IS_QUIET, print_stderr
@@ -33,7 +33,7 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
         return connection
     if connection["tls"] is not None:
         return connection | {"endpoints": [_DEFAULT.replace("http:", "https:")]}
-    from dcos_etcd.discovery import discover_member  # noqa: PLC0415 - slow, and mostly not needed
+    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and mostly not needed
 
     try:
         setup = discover_member()
@@ -58,10 +58,7 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
 
 def _find_external() -> dict[str, Any]:
     """Return the connection that the API server of this machine has to an etcd on other machines, if there is one."""
-    from dcos_etcd._machine.discovery import (
-        machine,  # noqa: PLC0415 - slow, and mostly not needed
-        pods,  # noqa: PLC0415 - slow, and mostly not needed
-    )
+    from dcos_etcd._machine.discovery import machine, pods  # noqa: PLC0415 - slow, and mostly not needed
 
     try:
         found = pods.find_external(machine.Machine(Path("/")))
@@ -77,7 +74,7 @@ def _find_external() -> dict[str, Any]:
 def _print_note(source: str, endpoints: list[str], tls: Tls | None) -> None:
     if not IS_QUIET.get():
         flags = {"endpoints": ",".join(endpoints)} | _tls_flags(tls)
-        words = " ".join(f"--{name} {shlex.quote(value)}" for name, value in flags.items())
+        words = " ".join(f"--{name} {quote(value)}" for name, value in flags.items())
         print_stderr("note", f"found etcd in {source}; using {words}")
 
 

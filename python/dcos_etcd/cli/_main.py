@@ -11,6 +11,8 @@ from contextvars import copy_context
 from typing import NoReturn
 
 from dcos_etcd._base.notes import get_notes
+from dcos_etcd._base.output.commands import USER_FLAGS
+from dcos_etcd._base.output.options import naming_flags
 from dcos_etcd._calls.log import reporting_settings
 from dcos_etcd.cli._output import (
     BROKEN_PIPE,
@@ -24,6 +26,7 @@ from dcos_etcd.cli._output import (
     silence,
     warn_about_mode,
 )
+from dcos_etcd.cli._parsing.connection import read_user_flags
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import find_env_files, parse_command_line
 from dcos_etcd.cli._ping import ping_usage_error
@@ -42,8 +45,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
             reconfigure(errors="dcos-etcdctl")
     try:
-        # The command runs in a copy of the context, so that its `IS_QUIET` does not affect later calls of `main`.
+        # The command runs in a copy of the context, so that its variables do not affect later calls of `main`.
         with ExitStack() as stack:
+            stack.enter_context(naming_flags())
             code = copy_context().run(_run, arguments, stack)
         _drain_stdout()
     except KeyboardInterrupt as stop:
@@ -97,14 +101,16 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
     try:
         try:
             flags = _parse_flags(arguments, stack)
-            failure_status = flags.failure_status
+            failure_status = flags.spec.failure_status
             IS_QUIET.set(flags.quiet)
+            USER_FLAGS.set(read_user_flags(flags))
             print_warnings(flags.given.warnings)
             for identity in getattr(flags, "identity", None) or ():
                 warn_about_mode(identity)
             # Scripts for etcdctl pass the same cluster flags to all of its commands.
             if flags.ignores_endpoints and not flags.is_etcdctl_command:
-                print_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' does not use your cluster")
+                reason = flags.spec.ignores_endpoints
+                print_stderr("warning", f"--endpoints is ignored: '{flags.command[0]}' {reason}")
             with _open_log(flags), _report_settings(flags), _exit_on_signals():
                 status: int = flags.run(flags)
         except SystemExit as stop:
@@ -129,7 +135,7 @@ def _report_settings(flags: argparse.Namespace) -> AbstractContextManager[None]:
 
 
 def _open_log(flags: argparse.Namespace) -> AbstractContextManager[None]:
-    if not (flags.verbose or flags.debug or (flags.is_service and not flags.quiet)):
+    if not (flags.verbose or flags.debug or (flags.spec.is_service and not flags.quiet)):
         return nullcontext()
     from dcos_etcd.cli._log import print_log  # noqa: PLC0415 - the import of `logging` is slow
 

@@ -1,7 +1,6 @@
 """Exit statuses, and functions that print messages to stderr."""
 
 import os
-import shlex
 import stat
 import sys
 from collections.abc import Generator, Iterable
@@ -11,10 +10,12 @@ from pathlib import Path
 from typing import TextIO
 
 from dcos_etcd._base.notes import add_note, get_notes
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    quote,
+)
 from dcos_etcd._base.output.formats import escape_text
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
-
-PROGRAM = "dcos-etcdctl"
 
 DONE = 0
 FAILED = 1
@@ -77,7 +78,8 @@ def print_stderr(label: str, message: str) -> None:
 
 def format_message(label: str, message: str) -> str:
     prefix = "hint" if label == "hint" else f"{PROGRAM}: {label}"
-    text = " ".join(message.split())
+    # Spaces are kept, because they can be part of a quoted name.
+    text = " ".join(filter(None, map(str.strip, message.split("\n"))))
     return f"{prefix}: {escape_text(text)}"
 
 
@@ -105,7 +107,7 @@ def warn_about_mode(private_key_path: str) -> None:
     except OSError:  # the error is reported later, when the file is opened
         return
     if stat.S_ISREG(mode) and mode & stat.S_IROTH:
-        advice = f"run: chmod o-r {shlex.quote(private_key_path)}"
+        advice = f"run: chmod o-r {quote(private_key_path)}"
         print_stderr("warning", f"every user can read the private key {private_key_path}; {advice}")
 
 

@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from typing import Any
 
-from dcos_etcd import reader
 from dcos_etcd._base.output.formats import encode_base64, escape_bytes, is_base64, unescape_bytes
 from dcos_etcd._calls.arguments import read_identities
+from dcos_etcd._commands import read
 from dcos_etcd.cli._output import print_stderr
 from dcos_etcd.cli._report import hide_warnings
 
@@ -29,7 +29,7 @@ def choose_key(typed: bytes, exists: Callable[[bytes], object]) -> bytes:
     return typed
 
 
-def choose_prefixes(typed: Sequence[bytes], *snapshots: reader.Snapshot) -> list[bytes]:
+def choose_prefixes(typed: Sequence[bytes], *snapshots: read.Snapshot) -> list[bytes]:
     def exists(prefix: bytes) -> bool:
         return any(next(one.range(prefix=prefix, limit=1, keys_only=True), None) for one in snapshots)
 
@@ -47,7 +47,7 @@ def resolve_prefixes(flags: argparse.Namespace, *names: str, sources: Sequence[t
     identity: Any = read_identities(flags.identity)
     with hide_warnings(), ExitStack() as stack:
         snapshots = [
-            stack.enter_context(reader.open(path, identity=identity, **_moment(flags, suffix)))
+            stack.enter_context(read.open(path, identity=identity, **_moment(flags, suffix)))
             for path, suffix in ([(flags.path, "")] if sources is None else sources)
         ]
         for name in names:

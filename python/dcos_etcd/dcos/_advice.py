@@ -10,11 +10,20 @@ A data directory that is a mount point always exists. There DC/OS does the same 
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import add_variables
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    USER_FLAGS,
+    Command,
+    Need,
+    UserFlags,
+    format_steps,
+    quote,
+    using,
+)
 from dcos_etcd._machine.dcos.local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
@@ -36,10 +45,11 @@ If etcd stops again, its log says why (journalctl -u {UNIT}):
 
 
 class Repair(NamedTuple):
-    """The repair that the core advises in a finding. It changes members only if the cluster keeps its quorum."""
+    """The repair and the steps of a finding of the core. Members change only if the cluster keeps its quorum."""
 
     action: Literal["add", "remove", "replace", "restore", "rescue"] | None = None
     member_id: str | None = None
+    steps: tuple[Any, ...] = ()
 
 
 def adapt_advice(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> Finding:
@@ -47,7 +57,13 @@ def adapt_advice(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, re
 
     Commands for etcdctl are kept, and get the endpoints and certificates of the masters.
     """
-    advice = finding.advice
+    user = USER_FLAGS.get()._replace(endpoints=_live_endpoints(diagnosis), login=_login(master))
+    with using(user):
+        return replace(finding, advice=_adapt(master, diagnosis, finding, repair))
+
+
+def _adapt(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> str:
+    advice = format_steps(repair.steps)
     if finding.id == "quorum-lost":
         advice = _quorum_steps(master, diagnosis, repair.member_id)
     elif finding.id in ("member-unreachable", "expected-member-missing"):
@@ -72,18 +88,17 @@ def adapt_advice(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, re
             "One of these masters uses a copy of the other one's data. Run on the master with the copy, to replace its "
             f"data by the data of the others:\n{replace_commands(master)}"
         )
-    endpoints_variable = f"ETCDCTL_ENDPOINTS={_live_endpoints(diagnosis)} "
-    return replace(finding, advice=add_variables(advice, endpoints_variable, _tls_variables(master)))
+    return advice
 
 
 def diagnose_command(masters: Iterable[str]) -> str:
     """Return the command that diagnoses the masters with these addresses, and uses no other list of masters."""
-    return f"  dcos-etcdctl diagnostic --masters {','.join(masters)}"
+    return f"  {Command(PROGRAM, 'diagnostic', '--masters', ','.join(masters))}"
 
 
-def recover_commands(*alternatives: str) -> str:
+def recover_commands(*alternatives: list[str]) -> str:
     """Return a sentence and the `recover` commands, one for each list of arguments. They change nothing."""
-    commands = "".join(f"\n  dcos-etcdctl recover {arguments}" for arguments in alternatives)
+    commands = "".join(f"\n  {Command(PROGRAM, 'recover', *arguments, Need.MEMBERS)}" for arguments in alternatives)
     return f"'recover' needs SSH to all masters, and only prints its plan until you add --yes:{commands}"
 
 
@@ -91,7 +106,7 @@ def open_steps() -> str:
     """Return the end of a sentence, and steps for a cluster in which the operator must find the data."""
     return (
         "recover the cluster from the disk of a HOST that still has the data, or else from a BACKUP. "
-        f"{recover_commands('--from-member HOST', 'BACKUP')}\n"
+        f"{recover_commands(['--from-member', 'HOST'], ['BACKUP'])}\n"
         "Without SSH, stop etcd, and run 'dcos-etcdctl restore' with the same data on every master."
     )
 
@@ -99,16 +114,16 @@ def open_steps() -> str:
 def replace_commands(master: LocalMaster) -> str:
     """Return commands that give a master the data of the other masters. The old data directory is kept."""
     data_dir, stamp = master.data_dir, _core.now_stamp()
-    move = f"mv {data_dir} {data_dir}.old-{stamp}"
+    move = str(Command("mv", str(data_dir), f"{data_dir}.old-{stamp}"))
     if is_mounted(master):
-        kept = data_dir / f"data.old-{stamp}"
-        move = f"mkdir -m 700 {kept} && mv {data_dir}/member {kept}"
+        kept = str(data_dir / f"data.old-{stamp}")
+        move = f"{Command('mkdir', '-m', '700', kept)} && {Command('mv', str(data_dir / 'member'), kept)}"
     return f"  systemctl stop {UNIT} && {move} && {join_command(master)}"
 
 
 def join_command(master: LocalMaster) -> str:
     """Return the command that starts etcd on a master without data, so that DC/OS adds it to the cluster."""
-    return f"rm -f {master.initial_state_path} && {START_COMMAND}" if is_mounted(master) else START_COMMAND
+    return f"rm -f {quote(master.initial_state_path)} && {START_COMMAND}" if is_mounted(master) else START_COMMAND
 
 
 def is_mounted(master: LocalMaster) -> bool:
@@ -125,7 +140,7 @@ def rejoin_steps(diagnosis: Diagnosis, cluster_id: str, outsider: str) -> str:
     steps = (
         "If a backup was restored, this master was skipped or got another one. If 'recover' was interrupted, run it "
         "with --resume. Otherwise stop the programs that write to etcd, and give all masters the data of the others. "
-        f"{recover_commands(f'--from-member {source}')}\n"
+        f"{recover_commands(['--from-member', source])}\n"
         "Without SSH, run on this master, with the ARCHIVE of the other masters. If they were restored with other "
         f"flags, use exactly those:\n  systemctl stop {UNIT} && {restore} && {START_COMMAND}"
     )
@@ -137,9 +152,10 @@ def _unstarted_steps(master: LocalMaster, diagnosis: Diagnosis, repair: Repair) 
         return f"{_empty_cluster_steps(_member_host(diagnosis, repair.member_id))}\nOtherwise: {_START_STEPS}"
     advice = _START_STEPS
     if repair.action == "remove":
+        remove = Command("etcdctl", "member", "remove", str(repair.member_id), Need.ENDPOINTS, Need.LOGIN)
         advice += (
             f"\nOnly if {master.data_dir}/member is missing there, and etcd does not start, remove the member. "
-            f"DC/OS then adds it again:\n  etcdctl member remove {repair.member_id}"
+            f"DC/OS then adds it again:\n  {remove}"
         )
         if is_mounted(master):
             advice += f"\nFor that, also run on that master:\n  {join_command(master)}"
@@ -150,7 +166,7 @@ def _empty_cluster_steps(survivor: str) -> str:
     return (
         "If most masters were started without their data, they have formed a new, empty cluster. Then do not start "
         f"etcd on {survivor}, because it has the only data. Give this data to all masters. "
-        f"{recover_commands(f'--from-member {survivor}')}\n"
+        f"{recover_commands(['--from-member', survivor])}\n"
         "Without SSH, stop etcd on all masters, and restore them from its data or from a backup."
     )
 
@@ -158,15 +174,14 @@ def _empty_cluster_steps(survivor: str) -> str:
 def choice_steps(master: LocalMaster, endpoints: Iterable[EndpointFacts]) -> str:
     """Return steps that save the keys of each master, and restore the correct ones on all masters."""
     name = f"/root/etcd-repair-{_core.now_stamp()}"
-    certificates = _tls_variables(master)
     backups = " && ".join(
-        f"{certificates}dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {facts.endpoint}"
+        _backup_command(master, f"{name}-{number}.tar.gz", facts.endpoint)
         for number, facts in enumerate((facts for facts in endpoints if facts.reachable), 1)
     )
     save = f"Stop all programs that write to etcd, and save the keys of each master:\n  {backups}\n" if backups else ""
     return (
         f"{save}Choose the backup with the correct keys ('dcos-etcdctl diff' compares two backups), rename it to "
-        f"{name}.tar.gz, and restore it on all masters. {recover_commands(f'{name}.tar.gz')}\n"
+        f"{name}.tar.gz, and restore it on all masters. {recover_commands([f'{name}.tar.gz'])}\n"
         f"Without SSH, copy it to every master, and run on each of them:\n{_restore_steps(f'{name}.tar.gz')}"
     )
 
@@ -186,9 +201,9 @@ Only if the data of most masters is lost for good,"""
     )
     return f"""\
 {start} create a new cluster from the data of {survivor}. It lacks the last writes if this master lagged behind. \
-{recover_commands(f"--from-member {survivor}")}
+{recover_commands(["--from-member", survivor])}
 Without SSH, take a backup. Do not stop or restart its etcd before, because it would not answer again:
-  {_tls_variables(master)}dcos-etcdctl backup {archive} --endpoints {endpoint}
+  {_backup_command(master, archive, endpoint)}
 Copy the archive to every master, and run on each of them:
 {_restore_steps(archive)}"""
 
@@ -212,6 +227,11 @@ def _live_endpoints(diagnosis: Diagnosis) -> str:
     return ",".join(facts.endpoint for facts in diagnosis.endpoints if facts.reachable)
 
 
-def _tls_variables(master: LocalMaster) -> str:
+def _backup_command(master: LocalMaster, archive: str, endpoint: str) -> str:
+    with using(UserFlags(login=_login(master))):
+        return str(Command(PROGRAM, "backup", archive, "--endpoints", endpoint, Need.LOGIN))
+
+
+def _login(master: LocalMaster) -> dict[str, str]:
     tls = master.tls
-    return f"ETCDCTL_CACERT={tls.cacert} ETCDCTL_CERT={tls.cert} ETCDCTL_KEY={tls.key} " if tls else ""
+    return {"cacert": str(tls.cacert), "cert": str(tls.cert), "key": str(tls.key)} if tls else {}

@@ -7,8 +7,7 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import api
-from dcos_etcd._machine.dcos import local_master as _local_master
-from dcos_etcd._machine.dcos import master_lists as _masters
+from dcos_etcd._machine.dcos import local_master, master_lists
 from dcos_etcd.exceptions import DcosError
 
 if TYPE_CHECKING:
@@ -35,8 +34,8 @@ def backup(
         EtcdError: As in `dcos_etcd.backup`.
         OSError: The archive could not be written.
     """
-    master = _local_master.read_local_master(root)
-    leader = master.client_url(_local_master.LEADER)
+    master = local_master.read_local_master(root)
+    leader = master.client_url(local_master.LEADER)
     endpoints = [leader, master.client_url(master.address)]
     report = api.backup(path, endpoints=endpoints, tls=master.tls, **options)
     if report.endpoint == leader or not report.skipped:
@@ -64,11 +63,11 @@ def member_list(
         DcosError: This machine is not a DC/OS master, or a setting is missing or invalid.
         EtcdError: As in `dcos_etcd.member_list`.
     """
-    master = _local_master.read_local_master(root)
+    master = local_master.read_local_master(root)
     hosts = [master.address]
     # If the list of masters is unknown, only the etcd on this machine is asked for its members.
     with contextlib.suppress(DcosError):
-        masters = _masters.find_masters(master, None, allow_disagreeing_sources=True)
+        masters = master_lists.find_masters(master, None, allow_disagreeing_sources=True)
         hosts += [host for host in masters.addresses if host != master.address]
     listed = api.member_list([master.client_url(host) for host in hosts], tls=master.tls, **timeouts)
     return {"header": listed.header._to_etcd_json(), "members": [member._to_etcd_json() for member in listed.members]}

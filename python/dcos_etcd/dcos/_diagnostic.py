@@ -11,20 +11,23 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
-from dcos_etcd import _core, display
-from dcos_etcd._base.output.formats import add_recover_flags
+from dcos_etcd import _core
+from dcos_etcd._base.output.commands import (
+    UserFlags,
+    quote,
+    using,
+)
+from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
 from dcos_etcd._calls.tasks import StartableTask, run_task
-from dcos_etcd._machine.dcos import liveness as _service
-from dcos_etcd._machine.dcos import local_master as _local_master
-from dcos_etcd._machine.dcos import master_lists as _masters
-from dcos_etcd._machine.dcos import peers as _peers
+from dcos_etcd._commands.diagnose import build_diagnosis
+from dcos_etcd._machine.dcos import liveness, local_master, master_lists, peers
+from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.dcos import _advice
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
-from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -89,7 +92,7 @@ class Diagnostic(ReportDisplay):
     def _printable(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
         local = self.local._printable().blocks if self.local else ()
-        return display.printable_diagnosis(self.diagnosis, FieldList([("masters", masters)]), *local)
+        return self.diagnosis._printable(FieldList([("masters", masters)]), *local)
 
 
 def diagnostic(
@@ -112,17 +115,32 @@ def diagnostic(
         DcosError: This machine is not a DC/OS master, or a setting is missing or invalid.
         InvalidArgumentError: An argument is invalid.
     """
-    master = _local_master.read_local_master(root)
+    master = local_master.read_local_master(root)
     master_list, findings = _find_masters(master, masters)
+    hosts_flag = () if masters is None else ("--hosts", ",".join(master_list.addresses))
+    with using(UserFlags(members=hosts_flag)):
+        found = _examine(master, master_list, findings, (dial_timeout, command_timeout), is_given=masters is not None)
+    return replace(found, diagnosis=add_recovery_finding(found.diagnosis))
+
+
+def _examine(
+    master: LocalMaster,
+    master_list: master_lists.MasterList,
+    findings: list[Finding],
+    timeouts: tuple[Duration, Duration],
+    *,
+    is_given: bool,
+) -> Diagnostic:
+    """Diagnose the masters of a list. `findings` are those about the list, which the user may have given."""
     # The etcd on this machine is always queried, even if the list of masters does not contain this machine.
     hosts = tuple(dict.fromkeys((*master_list.addresses, master.address)))
     urls = [master.client_url(host) for host in hosts]
-    access = ClusterAccess(urls, master.tls, None, dial_timeout, command_timeout)
+    access = ClusterAccess(urls, master.tls, None, *timeouts)
     repairs: _Repairs = {}
     try:
         diagnosis, repairs, members_findings = _diagnose_masters(access, master_list.addresses)
         findings += members_findings
-        if masters is not None and set(_member_hosts(diagnosis)) == set(master_list.addresses):
+        if is_given and set(_member_hosts(diagnosis)) == set(master_list.addresses):
             # The given masters are the members of the cluster. So it does not matter that another list is outdated.
             findings = [finding for finding in findings if finding.id != "masters-unclear"]
     except OSError as error:
@@ -156,9 +174,6 @@ def diagnostic(
     ]
     # A lost quorum is listed before all other findings, because it is the cause of most of them.
     findings.sort(key=lambda finding: (_SEVERITIES.index(finding.severity), finding.id != "quorum-lost"))
-    if masters is not None:
-        flag = f"--hosts {','.join(master_list.addresses)}"
-        findings = [replace(finding, advice=add_recover_flags(finding.advice, flag)) for finding in findings]
     healthy = diagnosis.healthy and not _has_critical(findings)
     return Diagnostic(
         address=master.address,
@@ -173,11 +188,12 @@ def _diagnose(access: ClusterAccess, masters: Iterable[str]) -> tuple[Diagnosis,
     """Diagnose the cluster like `dcos_etcd.diagnose`, and also return the repair of each finding."""
 
     def build(result: dict[str, Any]) -> tuple[Diagnosis, _Repairs]:
-        repairs = {build_model(Finding, one): _advice.Repair(**one["repair"] or {}) for one in result["findings"]}
-        return build_model(Diagnosis, result), repairs
+        diagnosis = build_diagnosis(result)
+        repairs = (_advice.Repair(**one["repair"] or {}, steps=tuple(one["advice"])) for one in result["findings"])
+        return diagnosis, dict(zip(diagnosis.findings, repairs, strict=True))
 
     core_task = _core.diagnose_cluster(
-        access=access, expected_members=list(masters), expect_flag="--masters", refuse_unknown_members=True
+        access=access, expected_members=list(masters), expect_flag=option("masters"), refuse_unknown_members=True
     )
     return run_task(StartableTask(core_task, build))
 
@@ -210,10 +226,10 @@ def _member_hosts(diagnosis: Diagnosis) -> list[str]:
 
 def _find_masters(
     master: LocalMaster, given_masters: str | Iterable[str] | None
-) -> tuple[_masters.MasterList, list[Finding]]:
+) -> tuple[master_lists.MasterList, list[Finding]]:
     """Find all masters. The findings are problems of the list, for example that its sources disagree."""
     try:
-        master_list = _masters.find_masters(master, given_masters, allow_disagreeing_sources=True)
+        master_list = master_lists.find_masters(master, given_masters, allow_disagreeing_sources=True)
     except DcosError as error:
         finding = Finding(
             id="masters-unknown",
@@ -222,7 +238,7 @@ def _find_masters(
             evidence=error.message,
             advice="Run this diagnosis with the addresses of all masters:\n  dcos-etcdctl diagnostic --masters IP,...",
         )
-        return _masters.MasterList(addresses=(), source="no source"), [finding]
+        return master_lists.MasterList(addresses=(), source="no source"), [finding]
     findings = [
         Finding(
             id="masters-unclear",
@@ -276,7 +292,7 @@ def _find_clusters(
         facts = facts_by_endpoint.get(master.client_url(host))
         if facts is not None and facts.reachable and facts.cluster_id:
             clusters[host] = KnownCluster(facts.cluster_id, "")
-    from_peers = _peers.query_cluster_ids(master, [host for host in hosts if host not in clusters], timeout_seconds)
+    from_peers = peers.query_cluster_ids(master, [host for host in hosts if host not in clusters], timeout_seconds)
     clusters |= {
         host: KnownCluster(found, " (from its peer port: it does not serve clients)")
         for host, found in from_peers.items()
@@ -330,11 +346,11 @@ def _diagnose_local(
 
     `masters` is empty if the list is unknown. The returned inspection is `None` if the data directory can't be read.
     """
-    state = _service.unit_state(master)
-    signs = _service.signs_of_etcd(master)
+    state = liveness.unit_state(master)
+    signs = liveness.signs_of_etcd(master)
     inspection: DataDirInspection | None = None
     try:
-        inspection = _masters.inspect_data_dir(master, check_pages=not signs)
+        inspection = master_lists.inspect_data_dir(master, check_pages=not signs)
         problem = _check_data_dir(
             master, inspection, is_running=bool(signs), other_masters_have_quorum=other_masters_have_quorum
         )
@@ -355,19 +371,19 @@ def _diagnose_local(
         advice = "Before you start it, read the finding member-unstarted."
     elif signs:
         advice = (
-            f"See its log (journalctl -u {_local_master.UNIT}). If it starts again and again, stop it (systemctl stop "
-            f"{_local_master.UNIT}), and run this diagnosis again. It then checks the data."
+            f"See its log (journalctl -u {local_master.UNIT}). If it starts again and again, stop it (systemctl stop "
+            f"{local_master.UNIT}), and run this diagnosis again. It then checks the data."
         )
     else:
         advice = (
-            f"Start it. If it stops again, see its log (journalctl -u {_local_master.UNIT}):\n  {_advice.START_COMMAND}"
+            f"Start it. If it stops again, see its log (journalctl -u {local_master.UNIT}):\n  {_advice.START_COMMAND}"
         )
     silent = Finding(
         id="local-etcd-silent",
         severity="critical",
         message=f"etcd on this master, {master.address}, does not answer",
         evidence="; ".join(signs)
-        or f"the unit {_local_master.UNIT} is {state or 'unknown'}, and nothing listens on its ports",
+        or f"the unit {local_master.UNIT} is {state or 'unknown'}, and nothing listens on its ports",
         advice=advice,
         endpoint=master.client_url(master.address),
     )
@@ -433,14 +449,15 @@ def _check_start_files(master: LocalMaster, masters_for_advice: tuple[str, ...])
     them if etcd has no data. The advice contains a command that writes them for the masters in `masters_for_advice`.
     """
     paths = (master.initial_nodes_path, master.initial_state_path)
+    nodes, state = map(quote, paths)
     missing = [path for path in paths if not path.exists()]
     if not missing or not master.has_wal:
         return None
     write_files = " && ".join(
         (
-            f"echo {_local_master.build_initial_cluster(masters_for_advice or (master.address,))} > {paths[0]}",
-            f"echo existing > {paths[1]}",
-            f"chmod 644 {paths[0]} {paths[1]}",
+            f"echo {local_master.build_initial_cluster(masters_for_advice or (master.address,))} > {nodes}",
+            f"echo existing > {state}",
+            f"chmod 644 {nodes} {state}",
             _advice.START_COMMAND,
         )
     )

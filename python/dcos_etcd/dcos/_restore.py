@@ -43,11 +43,10 @@ from dcos_etcd import _core, api
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
-from dcos_etcd._machine.dcos import liveness as _service
-from dcos_etcd._machine.dcos import local_master as _local_master
-from dcos_etcd._machine.dcos import master_lists as _masters
-from dcos_etcd._machine.dcos import restore_lock as _lock
-from dcos_etcd._machine.dcos import start_file as _files
+from dcos_etcd._machine.dcos import liveness, local_master, master_lists, restore_lock, start_files
+from dcos_etcd._machine.dcos.master_lists import name_masters
+from dcos_etcd._machine.dcos.start_file import StartFile
+from dcos_etcd._machine.lock import is_held
 from dcos_etcd.exceptions import DataDirInUseError, DcosError
 
 if TYPE_CHECKING:
@@ -58,7 +57,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd.models import RestoreReport
 
-_FILE_MODE = 0o644
 _COPY_ENTRIES = ("fixtures",)
 
 
@@ -84,7 +82,7 @@ def restore(
             `progress`. Use the same values on all masters. Names, URLs, directories and the owner can't be changed.
 
     Raises:
-        DataDirInUseError: etcd or another restore runs on this master.
+        DataDirInUseError: etcd, a recovery or another restore runs on this master.
         DcosError: This machine is not a DC/OS master or not in the list of masters, the list is not certain, or a
             setting is missing or invalid.
         PermissionError: This process does not run as root.
@@ -95,26 +93,26 @@ def restore(
         OSError: The archive could not be read, or a file could not be written.
     """
     if os.geteuid() != 0:
-        message = f"only root can restore on a DC/OS master, because the files must belong to {_local_master.USER}"
+        message = f"only root can restore on a DC/OS master, because the files must belong to {local_master.USER}"
         raise PermissionError(errno.EPERM, message)
     if as_local_path(path):
         os.stat(run_task(locate(core_path(path))))  # noqa: PTH116
-    master = _local_master.read_local_master(root)
-    with _lock.RestoreLock(master.state_dir) as lock:
+    master = local_master.read_local_master(root)
+    with restore_lock.RestoreLock(master.state_dir) as lock:
         _check_stopped(master)
-        master_list = _masters.find_masters(master, masters)
+        master_list = master_lists.find_masters(master, masters)
         if master.address not in master_list.addresses:
             raise DcosError(
                 f"this master, {master.address}, is not in the list of masters {', '.join(master_list.addresses)} "
-                f"(from {master_list.source}): restore those masters, or give all masters with --masters IP,..."
+                f"(from {master_list.source}): restore those masters, or give all masters with {name_masters()}"
             )
-        initial_cluster = _local_master.build_initial_cluster(master_list.addresses)
-        hooks = _StartFileWriter(master, initial_cluster, _local_master.etcd_owner(master), lock)
+        initial_cluster = local_master.build_initial_cluster(master_list.addresses)
+        hooks = _StartFileWriter(master, initial_cluster, local_master.etcd_owner(master), lock)
         restore_data_dir = partial(
             api.restore,
             path,
             data_dir=master.data_dir,
-            name=_local_master.member_name(master.address),
+            name=local_master.member_name(master.address),
             initial_cluster=initial_cluster,
             existing="discard" if discard_old else "keep",
             copy_entries=_COPY_ENTRIES,
@@ -129,32 +127,35 @@ def restore(
         return dataclasses.replace(report, steps=(*report.steps, last_step), warnings=warnings)
 
 
-def _count_warning(report: RestoreReport, master_list: _masters.MasterList) -> str:
+def _count_warning(report: RestoreReport, master_list: master_lists.MasterList) -> str:
     return (
         f"the snapshot is from a cluster with {report.snapshot_members} members, but was restored for "
         f"{len(master_list.addresses)}: {', '.join(master_list.addresses)} (from {master_list.source}); if there are "
-        "more masters, restore again with --masters IP,... before you start etcd"
+        f"more masters, restore again with {name_masters()} before you start etcd"
     )
 
 
-def _check_stopped(master: _local_master.LocalMaster) -> None:
+def _check_stopped(master: local_master.LocalMaster) -> None:
+    if is_held():
+        message = "a recovery is running on this master; wait until 'recover' has ended; nothing was changed"
+        raise DataDirInUseError(message, path=str(master.data_dir))
     holder = _core.find_lock_holder(str(master.data_dir), wal_dir=None)
     signs = [f"{master.data_dir} is locked by {holder}"] if holder else []
-    signs += _service.signs_of_etcd(master)
+    signs += liveness.signs_of_etcd(master)
     if signs:
         message = f"etcd runs on this master: {'; '.join(signs)}; stop it on all masters (systemctl stop "
-        raise DataDirInUseError(f"{message}{_local_master.UNIT}); nothing was changed", path=str(master.data_dir))
+        raise DataDirInUseError(f"{message}{local_master.UNIT}); nothing was changed", path=str(master.data_dir))
 
 
 @dataclasses.dataclass
 class _StartFileWriter:
     """Writes `initial-nodes` and `initial-state` before and after the new data directory is moved into place."""
 
-    master: _local_master.LocalMaster
+    master: local_master.LocalMaster
     initial_cluster: str
     owner: tuple[int, int]
-    lock: _lock.RestoreLock
-    _saved_files: tuple[_files.SavedFile, ...] = ()
+    lock: restore_lock.RestoreLock
+    _saved_files: tuple[StartFile, ...] = ()
     _handlers: dict[int, Any] = dataclasses.field(default_factory=dict[int, Any])
     _is_new_dir_in_place: bool = False
 
@@ -187,15 +188,15 @@ class _StartFileWriter:
         self._write(self.master.initial_nodes_path, self.initial_cluster)
         # The new content of `initial-state` is written to a temporary file before the new data directory is moved into
         # place. After that, the file is only renamed, which succeeds even on a full disk.
-        _files.stage_file(self.master.initial_state_path, b"new", mode=_FILE_MODE, owner=self.owner)
+        start_files.stage_file(self.master.initial_state_path, "new", self.owner)
 
     def on_after_move(self) -> None:
         """Change the content of `initial-state` to `new`, like the old DC/OS tool."""
-        _files.commit_file(self.master.initial_state_path)
+        start_files.commit_file(self.master.initial_state_path)
         self._is_new_dir_in_place = True
 
     def _write(self, path: Path, content: str) -> None:
-        _core.replace_file(str(path), content.encode(), mode=_FILE_MODE, owner=self.owner)
+        StartFile(path=path, content=content, owner=self.owner).write()
 
     def _save_old(self) -> None:
         """Keep the old content of `initial-nodes` and `initial-state` in memory, if the state directory is locked.
@@ -204,15 +205,13 @@ class _StartFileWriter:
         """
         if not self._saved_files and self.lock.holds_state_dir:
             paths = (self.master.initial_nodes_path, self.master.initial_state_path)
-            self._saved_files = tuple(map(_files.SavedFile.read, paths))
+            self._saved_files = tuple(map(StartFile.read, paths))
 
     def _roll_back(self) -> None:
         # If no file was saved, none was changed.
         for saved in self._saved_files:
-            _files.discard_staged(saved.path)
-        for saved in self._saved_files:
-            if _files.SavedFile.read(saved.path) != saved:
-                saved.restore()
+            start_files.discard_staged(saved.path)
+        start_files.put_back(self._saved_files)
 
     def _ignore_signals(self) -> None:
         """Ignore SIGINT, SIGTERM and SIGHUP until the restore ends. Python allows this only in the main thread."""

@@ -3,14 +3,18 @@
 from collections.abc import Sequence
 from typing import TypeVar
 
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    Need,
+    flag,
+)
+from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd.exceptions import EtcdError
 
 _E = TypeVar("_E", bound=EtcdError)
 
 _MAX_LISTED = 10
-
-SOURCE = "{PATH}"
-"""In a hint for the command line, the place of the path that was typed."""
 
 
 def with_hints(error: _E, hint: str, shell_hint: str) -> _E:
@@ -23,3 +27,9 @@ def list_some(names: Sequence[str]) -> str:
     """Join names with commas. Of a long list, the rest is only counted."""
     more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     return ", ".join(names[:_MAX_LISTED]) + more
+
+
+def deletion_hint(key: bytes) -> str:
+    """Return the hint of the command line for objects with this prefix that are missing."""
+    command = Command(PROGRAM, "log", Need.SOURCE, "--deleted", *flag("--prefix", escape_bytes(key)))
+    return f"if it was deleted, this shows when: {command}"

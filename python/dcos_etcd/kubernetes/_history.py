@@ -14,16 +14,15 @@ from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, Object
 from dcos_etcd.kubernetes import _diff, _managers
 from dcos_etcd.kubernetes._changes import ObjectChange, ObjectHistory, describe_spans
 from dcos_etcd.kubernetes._spans import Spans
-from dcos_etcd.reader import _encode_range
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd._calls.arguments import ProgressArgument
     from dcos_etcd._calls.moments import Moment, Time
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object, Resource
     from dcos_etcd.kubernetes._spans import Span
+    from dcos_etcd.kubernetes._store import Store
     from dcos_etcd.models import Entry
 
 _HIDDEN_FIELDS = (*_diff.BOOKKEEPING, ("status",))
@@ -54,7 +53,7 @@ def to_time(name: str, time: Time) -> Moment:
 
 
 def read_history(
-    cluster: Cluster,
+    store: Store,
     resource: Resource,
     name: str | None,
     namespace: str | None,
@@ -67,14 +66,14 @@ def read_history(
     """Do the work of `Cluster.history`, without issuing the warnings."""
 
     def is_wanted(key: bytes) -> bool:
-        return name is None or cluster._split_key(resource, key)[1] == name
+        return name is None or store.split_key(resource, key)[1] == name
 
     # The key of one object is used as a prefix too. `is_wanted` drops the longer names.
     has_key = name is not None and (namespace is not None or not resource.namespaced)
-    prefix = cluster._key(resource, namespace, name or "") if has_key else cluster._prefix(resource, namespace)
+    prefix = store.key(resource, namespace, name or "") if has_key else store.prefix(resource, namespace)
     start = None if since.at is None else datetime.fromtimestamp(since.at, timezone.utc)
-    spans = Spans(cluster._snapshot, _encode_range(prefix), is_wanted, start, progress)
-    builder = _Builder(cluster, resource, all_fields=all_fields, show_secrets=show_secrets)
+    spans = Spans(store.snapshot, prefix, is_wanted, start, progress)
+    builder = _Builder(store, resource, all_fields=all_fields, show_secrets=show_secrets)
     for span in spans:
         builder.add(span)
     history = builder.finish(spans, start, with_unchanged=name is not None)
@@ -89,8 +88,8 @@ def read_history(
 class _Builder:
     """Collects the changes in spans, which come newest first."""
 
-    def __init__(self, cluster: Cluster, resource: Resource, *, all_fields: bool, show_secrets: bool) -> None:
-        self._cluster, self._resource = cluster, resource
+    def __init__(self, store: Store, resource: Resource, *, all_fields: bool, show_secrets: bool) -> None:
+        self._store, self._resource = store, resource
         self._all_fields, self._show_secrets = all_fields, show_secrets
         self._ranges: list[tuple[int, int]] = []
         self._times: dict[int, datetime] = {}
@@ -205,7 +204,7 @@ class _Builder:
             return
         differences = _diff.compare(old, new, ignore=[_diff.REVISION] if self._all_fields else _HIDDEN_FIELDS)
         if not (differences or self._all_fields or (version.problem and not _is_status_update(old, new))):
-            name = self._cluster._split_key(self._resource, version.entry.key)
+            name = self._store.split_key(self._resource, version.entry.key)
             self._hidden.append((name, version.entry.mod_revision))
             return
         fields = _diff.to_changes(old, new, differences, show_secrets=self._show_secrets)
@@ -222,7 +221,7 @@ class _Builder:
 
     def _add(self, version: _Version, action: str, **known: Any) -> None:  # noqa: ANN401 - fields of `ObjectChange`
         """Add a change. `known` replaces the facts of the version."""
-        namespace, name = self._cluster._split_key(self._resource, version.entry.key)
+        namespace, name = self._store.split_key(self._resource, version.entry.key)
         facts = {"uid": version.uid, "action": action, "revision": version.entry.mod_revision, **known}
         if facts.get("after") == facts["revision"] - 1:
             facts["after"] = None
@@ -251,7 +250,7 @@ class _Builder:
         if entry.deleted:
             return _Version(entry)
         try:
-            found = self._cluster._decode(entry)
+            found = self._store.decode(entry)
         except ObjectDecodeError as error:
             self._errors.setdefault(error.reason, error)
             self._failed[error.reason].add((entry.key, entry.mod_revision))

@@ -1,105 +1,67 @@
-"""Finds the key prefix of a cluster, and the resources that only their keys show."""
+"""Chooses one of the clusters in a snapshot, and finds the resources that only their keys show."""
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    Need,
+)
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._calls.arguments import encode_key
+from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.exceptions import InvalidArgumentError, NoKubernetesDataError, ObjectDecodeError
-from dcos_etcd.kubernetes._errors import SOURCE, list_some, with_hints
+from dcos_etcd.kubernetes._errors import list_some, with_hints
 from dcos_etcd.kubernetes._resources import Resource
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd._calls.arguments import Key
+    from dcos_etcd.kubernetes._keys import Keys
     from dcos_etcd.models import Entry
-    from dcos_etcd.reader import SnapshotAtRevision
-
-_USUAL_ROOT = b"/registry"
-# OpenShift stores the kinds of Kubernetes below the first prefix, and its own kinds below the second.
-_OPENSHIFT = (b"/kubernetes.io", b"/openshift.io")
-# The number of values that are read in a folder whose keys look like those of Kubernetes. The first can be damaged.
-_MAX_PROBES = 3
 
 
-def find_roots(snapshot: SnapshotAtRevision, decoder: _core.KubernetesDecoder) -> list[bytes]:
-    """Return the `--etcd-prefix` of each cluster in a snapshot, without a final slash."""
-    roots: set[bytes] = set()
-    probes: Counter[bytes] = Counter()
-    done: tuple[bytes, ...] = ()
-    for key in snapshot._keys():
-        if key.startswith(done) or (parts := _core.parse_kubernetes_key(key)) is None:
-            continue
-        root = parts["root"].encode()
-        # Other programs, such as Calico, store keys and values like those of custom resources.
-        if parts["kind"] is None and root != _USUAL_ROOT:
-            continue
-        folder = _folder(key, is_namespaced=parts["namespace"] is not None)
-        probes[folder] += 1
-        if root not in roots and probes[folder] <= _MAX_PROBES and _is_object(snapshot[key], decoder, parts["kind"]):
-            roots.add(root)
-        # Any other folder is only a guess, and can contain the prefix of a cluster.
-        if parts["kind"] is not None and (root in roots or probes[folder] >= _MAX_PROBES):
-            done = (folder,)
-    return sorted(root for root in roots if not any(_is_part(root, other) for other in roots))
+def find_roots(snapshot: Keys, decoder: _core.KubernetesDecoder) -> list[list[bytes]]:
+    """Return the roots of each cluster in a snapshot, without a final slash. The first is its `--etcd-prefix`."""
+    found = run_quietly(list[list[str]], _core.find_kubernetes_roots(snapshot._core, snapshot.revision, decoder))
+    return [[root.encode() for root in roots] for roots in found]
 
 
 def _folder(key: bytes, *, is_namespaced: bool) -> bytes:
     return key.rsplit(b"/", 2 if is_namespaced else 1)[0] + b"/"
 
 
-def _is_object(entry: Entry, decoder: _core.KubernetesDecoder, kind: str | None) -> bool:
-    form = _core.kubernetes_form(entry.value)
-    if form not in ("json", "cbor"):
-        return form is not None
-    try:
-        found = decoder.decode(entry.key, entry.value, entry.mod_revision)
-    except ObjectDecodeError:
-        return False
-    return kind in (None, found.kind)
-
-
-def _is_part(root: bytes, other: bytes) -> bool:
-    """Return whether `root` belongs to the cluster at `other`: as one of its API groups, or as OpenShift's prefix."""
-    is_group = root.startswith(other + b"/") and b"." in root[len(other) + 1 :].partition(b"/")[0]
-    return is_group or root in all_roots(other)[1:]
-
-
-def all_roots(root: bytes) -> list[bytes]:
-    """Return the prefixes below which the cluster at `root` stores objects."""
-    kubernetes, openshift = _OPENSHIFT
-    return [root, root.removesuffix(kubernetes) + openshift] if root.endswith(kubernetes) else [root]
-
-
-def choose_root(roots: list[bytes], etcd_prefix: Key | None, revision: int) -> bytes:
-    """Return the prefix that the user has chosen, or the only one."""
-    if not roots:
+def choose_roots(clusters: list[list[bytes]], etcd_prefix: Key | None, revision: int) -> list[bytes]:
+    """Return the roots of the cluster that the user has chosen, or of the only one."""
+    if not clusters:
         raise with_hints(
             NoKubernetesDataError(f"the snapshot has no Kubernetes objects at revision {revision}"),
             "snapshot.stats() shows which keys it has",
-            f"this shows which keys it has: dcos-etcdctl stats {SOURCE}",
+            f"this shows which keys it has: {Command(PROGRAM, 'stats', Need.SOURCE)}",
         )
-    listed = list_some([escape_bytes(root or b"/") for root in roots])
+    listed = list_some([escape_bytes(root or b"/") for root, *_ in clusters])
     if etcd_prefix is None:
-        if len(roots) == 1:
-            return roots[0]
-        error = InvalidArgumentError(f"the snapshot has {len(roots)} Kubernetes clusters, below the prefixes {listed}")
+        if len(clusters) == 1:
+            return clusters[0]
+        error = InvalidArgumentError(
+            f"the snapshot has {len(clusters)} Kubernetes clusters, below the prefixes {listed}"
+        )
     else:
         # The API server accepts its prefix with and without slashes.
         wanted = encode_key("etcd_prefix", etcd_prefix)
-        for root in roots:
-            if wanted.strip(b"/") in (one.strip(b"/") for one in all_roots(root)):
-                return root
+        for roots in clusters:
+            if wanted.strip(b"/") in (one.strip(b"/") for one in roots):
+                return roots
         error = InvalidArgumentError(f"no Kubernetes cluster has the prefix {escape_bytes(wanted)}; found: {listed}")
     raise with_hints(error, "choose one with etcd_prefix=", "choose one with --etcd-prefix")
 
 
 def discover(
-    snapshot: SnapshotAtRevision, decoder: _core.KubernetesDecoder, root: bytes, explained: Iterable[bytes]
+    snapshot: Keys, decoder: _core.KubernetesDecoder, roots: list[bytes], explained: Iterable[bytes]
 ) -> tuple[list[Resource], list[bytes]]:
     """Return the resources whose keys begin with none of the prefixes `explained`, and the keys that are no objects.
 
@@ -108,7 +70,7 @@ def discover(
     folders, last = set(explained), b"\xff"
     resources: list[Resource] = []
     strays: list[bytes] = []
-    for start in all_roots(root):
+    for start in roots:
         for key in snapshot._keys(start + b"/"):
             if key.startswith(last):
                 continue
@@ -129,7 +91,7 @@ def discover(
 def _is_internal(path: bytes) -> bool:
     """Return whether a path below the root has the API server's own state, such as `ranges/serviceips`."""
     folder, slash, _ = path.partition(b"/")
-    return not slash or _core.parse_kubernetes_key(b"%s/%s/name" % (_USUAL_ROOT, folder)) is None
+    return not slash or _core.parse_kubernetes_key(b"/registry/%s/name" % folder) is None
 
 
 def _from_entry(entry: Entry, decoder: _core.KubernetesDecoder, root: bytes) -> Resource | None:

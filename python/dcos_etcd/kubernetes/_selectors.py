@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.kubernetes._field import Field
@@ -59,6 +59,8 @@ def parse_labels(text: str) -> Predicate:
     Raises:
         InvalidArgumentError: The text is not a label selector.
     """
+    if not isinstance(cast("object", text), str):
+        raise InvalidArgumentError(f'selector: {type(text).__name__} is not a text; write selector="app=web,tier=db"')
     # A comma in parentheses separates values.
     terms = re.findall(r"(?:^|,)((?:[^,(]|\([^)]*\)?)*)", text) if text.strip() else []
     tests = [_parse_label(term.strip()) for term in terms]

@@ -1,29 +1,27 @@
 """Reads the versions of keys back in time, as far as a repository has them.
 
-A snapshot has every version since its last compaction. In a repository, the revision before that one is opened next,
-with an older backup and its recorded changes. Only one more snapshot is open at a time.
+A snapshot has every version since its last compaction. Then the core opens the data before that, in the same history.
+Only that snapshot and the one after it are open at a time.
 """
 
 from __future__ import annotations
 
-import warnings
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Any
 
-from dcos_etcd import _core, reader
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_time
-from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd.exceptions import EtcdError, SnapshotWarning
-from dcos_etcd.models import BackupList, Entry
+from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.tasks import model_task, run_quietly
+from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.models import Entry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from datetime import datetime
 
     from dcos_etcd._calls.arguments import ProgressArgument
-
-# The number of backups that may fail, or belong to another cluster, before the search for older data ends.
-_MAX_MISSES = 3
+    from dcos_etcd.kubernetes._keys import Keys
 
 
 @dataclass(frozen=True)
@@ -43,15 +41,6 @@ class Span:
     times: dict[int, datetime]
 
 
-class _Candidate(NamedTuple):
-    """Older data in a repository. The greatest one is tried first."""
-
-    revision: int
-    is_recorded: bool
-    time: datetime
-    path: str
-
-
 class Spans:
     """The spans of a snapshot and of the older data in its repository, newest first.
 
@@ -62,99 +51,61 @@ class Spans:
 
     def __init__(
         self,
-        snapshot: reader.SnapshotAtRevision,
-        key_range: dict[str, bytes | None],
+        snapshot: Keys,
+        prefix: bytes,
         is_wanted: Callable[[bytes], bool],
         since: datetime | None,
         progress: ProgressArgument,
     ) -> None:
-        self._snapshot, self._range, self._is_wanted = snapshot, key_range, is_wanted
+        self._snapshot, self._prefix, self._is_wanted = snapshot, prefix, is_wanted
         self._since, self._progress = since, progress
-        self._listing: BackupList | None = None
         # The end of the older data that was read last.
         self._read_at: datetime | None = None
         self.not_read: str | None = None
         self.warnings: list[str] = []
 
     def __iter__(self) -> Iterator[Span]:
-        span: Span | None = self._read(self._snapshot, self._snapshot.revision)
-        while span is not None:
-            yield span
-            span = self._read_before(span) if span.first > 1 else None
+        found: tuple[_core.SnapshotReader, int] | None = (self._snapshot._core, self._snapshot.revision)
+        while found is not None:
+            yield (span := self._read(*found))
+            found = self._open_before(found[0], span) if span.first > 1 else None
 
-    def _read(self, snapshot: reader.SnapshotAtRevision, last: int) -> Span:
-        first = max(1, snapshot._core.properties()["compact_revision"])
-        found = run_quietly(tuple[Entry, ...], snapshot._core.versions(self._range, revision=last))
-        entries = [entry for entry in found if self._is_wanted(entry.key)]
-        with warnings.catch_warnings(record=True) as caught:
-            warnings.simplefilter("always", SnapshotWarning)
-            times = reader.recorded_times(snapshot, {first, *(entry.mod_revision for entry in entries)})
-        self.warnings += [str(one.message) for one in caught if one.category is SnapshotWarning]
+    def _read(self, reader: _core.SnapshotReader, last: int) -> Span:
+        first, origin = max(1, reader.properties()["compact_revision"]), self._snapshot._origin
+        task = reader.versions({"prefix": self._prefix, "start": None, "end": None}, revision=last)
+        entries = [entry for entry in run_quietly(tuple[Entry, ...], task) if self._is_wanted(entry.key)]
+        revisions = {first, *(entry.mod_revision for entry in entries)}
+        at = self._snapshot._at if reader is self._snapshot._core else None
+        times, warnings = origin.find_times(reader, revisions, at) if origin else ({}, [])
+        self.warnings += warnings
         return Span(first, last, entries, times)
 
-    def _read_before(self, newer: Span) -> Span | None:
-        """Read the newest data before a span. If there is none, set `not_read`."""
-        before = f"the changes before revision {newer.first}"
-        origin = self._snapshot._origin
+    def _open_before(self, reader: _core.SnapshotReader, newer: Span) -> tuple[_core.SnapshotReader, int] | None:
+        """Open the newest data before a span, and return it with its last revision. Otherwise set `not_read`."""
+        before, origin = f"the changes before revision {newer.first}", self._snapshot._origin
         if origin is None or not _core.is_repository(origin.path):
             self.not_read = f"{before}, which etcd has compacted; an older backup or a repository can have them"
             return None
         if self._since and any(time and time < self._since for time in (self._read_at, newer.times.get(newer.first))):
             self.not_read = f"{before}, which are older than the given time"
             return None
-        self.not_read = f"{before}, which etcd has compacted; the repository has no older data"
-        misses = 0
-        for candidate in self._candidates(origin, newer.first):
-            try:
-                with self._open(origin, candidate) as older:
-                    if max(1, older.compact_revision) >= newer.first:
-                        continue
-                    if _is_same_cluster(self._snapshot, older):
-                        self.not_read, self._read_at = None, candidate.time
-                        self.warnings += older.warnings
-                        return self._read(older, min(older.revision, newer.first - 1))
-                if not misses:
-                    time = format_time(candidate.time)
-                    self.not_read = f"{before}, because the cluster was restored; --at {time} reads the old cluster"
-            except (EtcdError, OSError) as error:
-                self.warnings.append(f"older data can't be read: {error}")
-                self.not_read = f"{before}, because the older data can't be read"
-            misses += 1
-            if misses == _MAX_MISSES:
-                break
-        return None
-
-    def _candidates(self, origin: reader.Origin, first: int) -> list[_Candidate]:
-        if self._listing is None:
-            task = _core.list_repository(origin.path, identities=origin.identities, read_all=False)
-            self._listing = run_quietly(BackupList, task)
-        at = self._snapshot._at
-        recorded = [
-            _Candidate(min(one.last_revision, first - 1), True, one.ended_at, origin.path)
-            for one in self._listing.restorable
-            if one.first_revision < first and (at is None or one.started_at.timestamp() <= at)
-        ]
-        backups = [one for one in self._listing.snapshots if not one.problem]
-        backups = [one for one in backups if at is None or one.created_at.timestamp() <= at]
-        # Of the backups that have reached `first`, the oldest one has compacted the least.
-        later = [one for one in backups if one.revision >= first][:1]
-        stored = [
-            _Candidate(min(one.revision, first - 1), False, one.created_at, str(one.path))
-            for one in (*later, *(one for one in backups if one.revision < first))
-        ]
-        return sorted([*recorded, *stored], reverse=True)
-
-    def _open(self, origin: reader.Origin, candidate: _Candidate) -> reader.Snapshot:
-        identity: Any = origin.identities
-        at, revision = (candidate.time, candidate.revision) if candidate.is_recorded else (None, None)
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore", SnapshotWarning)
-            return reader.open(
-                candidate.path, at=at, revision=revision, keep_history=True, identity=identity, progress=self._progress
+        task = _core.open_earlier(reader, path=origin.path, at=self._snapshot._at, identities=origin.identities)
+        try:
+            result: Any = model_task(object, task, self._progress).run()
+        except (EtcdError, OSError) as error:
+            result = (None, None, [error])
+        found: tuple[_core.SnapshotReader, int] | None = result[0]
+        time, errors = result[1] and datetime.fromtimestamp(result[1], timezone.utc), result[2]
+        self.warnings += [f"older data can't be read: {error}" for error in errors]
+        if found is not None:
+            self._read_at = time
+            self.warnings += found[0].properties()["warnings"]
+        elif errors:
+            self.not_read = f"{before}, because the older data can't be read"
+        elif time:
+            self.not_read = (
+                f"{before}, because the cluster was restored; {option('at', format_time(time))} reads the old cluster"
             )
-
-
-def _is_same_cluster(a: reader.SnapshotAtRevision, b: reader.SnapshotAtRevision) -> bool:
-    """Return whether two snapshots share a member. A restore gives new ids to all members."""
-    ids_a, ids_b = ({member["id"] for member in one._core.metadata()["members"]} for one in (a, b))
-    return ids_a == ids_b or bool(ids_a & ids_b)
+        else:
+            self.not_read = f"{before}, which etcd has compacted; the repository has no older data"
+        return found

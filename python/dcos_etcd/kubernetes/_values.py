@@ -10,13 +10,12 @@ from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes import _diff, _secrets
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import StrPath
+    from os import PathLike
+
     from dcos_etcd.kubernetes._changes import FieldChange
     from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.models import Entry
+    from dcos_etcd.models.contents import Entry
 
-# The ends of the prefixes that API servers usually have.
-_ROOTS = ("/registry", "/kubernetes.io", "/openshift.io")
 # The type of a Secret, as it stands at the beginning of a value in protobuf.
 _SECRET_TYPE = b"\n\x02v1\x12\x06Secret"
 
@@ -48,7 +47,7 @@ class Value(NamedTuple):
 class Values:
     """Decodes and formats values. Those of Secrets are hidden unless `show_secrets` is true."""
 
-    def __init__(self, encryption_config: StrPath | None = None, *, show_secrets: bool = False) -> None:
+    def __init__(self, encryption_config: str | PathLike[str] | None = None, *, show_secrets: bool = False) -> None:
         self._decoder = _core.KubernetesDecoder(encryption_config)
         self._show_secrets = show_secrets
 
@@ -63,12 +62,12 @@ class Values:
         try:
             found = self._decoder.decode(entry.key, entry.value, entry.mod_revision)
         except ObjectDecodeError as error:
-            is_foreign = key is not None and (error.reason == "not-kubernetes" or not _is_usual(key["root"]))
+            is_foreign = key is not None and (error.reason == "not-kubernetes" or not key["has_usual_root"])
             return None if is_foreign else Value(entry, error=error)
         content = found.to_dict()
         # Calico and other programs store JSON with a kind and a name too, but without an API server.
         has_managers = _diff.look_up(content, ("metadata", "managedFields")) is not _diff.ABSENT
-        if key is not None and not (_is_usual(key["root"]) or has_managers or _secrets.is_secret(content)):
+        if key is not None and not (key["has_usual_root"] or has_managers or _secrets.is_secret(content)):
             return None
         return Value(entry, content, unknown=tuple(found.unknown))
 
@@ -113,7 +112,3 @@ def format_cells(a: Entry | None, b: Entry | None) -> list[str | None]:
         sides = zip(*(change._format_values() for change in changes), strict=True)
         return ["; ".join(f"{one.path}: {text}" for one, text in zip(changes, side, strict=True)) for side in sides]
     return [values.format_line(one) if one else None for one in (old, new)]
-
-
-def _is_usual(root: str) -> bool:
-    return root.endswith(_ROOTS)

@@ -6,7 +6,7 @@ Ids of members and clusters are lower-case hexadecimal text, as etcd prints them
 seconds. Times are `datetime` values in UTC.
 """
 
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
 from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange
@@ -116,4 +116,4 @@ __all__ = [
 ]
 
 
-_compat.add_old_names(__name__)
+compat.add_old_names(__name__)

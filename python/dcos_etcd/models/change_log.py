@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, fields
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from dcos_etcd._base.output.formats import escape_bytes, format_age, format_time
+from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.formats import (
+    escape_bytes,
+    format_age,
+    format_time,
+)
 from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+
+
+_SECONDS_PER_DAY = 86400
 
 # A report shows the commands of the largest deletion, and of so many newest ones.
 _NEWEST_UNDOS = 4
@@ -142,9 +151,7 @@ class ChangeLog(ReportDisplay):
         Raises:
             MissingDependencyError: matplotlib is not installed.
         """
-        from dcos_etcd import plots  # noqa: PLC0415 - matplotlib is slow to import
-
-        return plots.plot_changes(self, ax)
+        return plot_changes(self, ax)
 
     def _table(self) -> ReportTable:
         rows = [(format_arrival(one.started_at, is_late=one.is_late), _span(one), _text(one)) for one in self.groups]
@@ -213,5 +220,35 @@ def _explain_others(groups: tuple[ChangeGroup, ...], *, has_hidden: bool) -> str
     }
     texts = [text for kind, text in reasons.items() if kind in kinds]
     if has_hidden or "deletion" in kinds:
-        texts.append("For the command of another deletion, narrow the log with --prefix, --since or --revisions.")
+        filters = f"{option('prefix')}, {option('since')} or {option('revisions')}"
+        texts.append(f"For the command of another deletion, narrow the log with {filters}.")
     return " ".join(texts)
+
+
+def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
+    """Draw the writes above the axis and the deletions below it, so that a few deletions are still seen."""
+    axes = charts.ensure_axes(ax, 8, "log.plot()")
+    starts, width = [float(one.start) for one in log.counts], float(log.step)
+    if log.has_times:
+        from matplotlib import dates  # noqa: PLC0415 - matplotlib is an optional dependency
+
+        starts = [dates.date2num(datetime.fromtimestamp(start, timezone.utc)) for start in starts]  # type: ignore[no-untyped-call]
+        width /= _SECONDS_PER_DAY
+        locator = dates.AutoDateLocator(tz=timezone.utc, minticks=2)  # type: ignore[no-untyped-call]
+        axes.xaxis.set_major_locator(locator)
+        axes.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, tz=timezone.utc))  # type: ignore[no-untyped-call]
+    else:
+        axes.xaxis.set_major_formatter(charts.revision_tick)
+    changed, created = [one.changed for one in log.counts], [one.created for one in log.counts]
+    axes.bar(starts, changed, width, align="edge", color=charts.FREE_COLOR, label="changed")
+    axes.bar(starts, created, width, bottom=changed, align="edge", color=charts.LIVE_COLOR, label="created")
+    axes.bar(
+        starts, [-one.deleted for one in log.counts], width, align="edge", color=charts.HISTORY_COLOR, label="deleted"
+    )
+    axes.set_yscale("symlog", linthresh=1)
+    axes.yaxis.set_major_formatter(lambda count, _position: f"{abs(count):,.0f}")
+    unit = "second" if log.has_times else "revision"
+    axes.set_ylabel(f"keys per {unit}" if log.step == 1 else f"keys per {log.step:,} {unit}s")
+    axes.set_title("Changes over time (UTC)" if log.has_times else "Changes by revision")
+    charts.add_legend(axes, columns=3)
+    return axes

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
+from dcos_etcd._base.output.printable import PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
 
@@ -70,6 +71,23 @@ class MemberList(ReportDisplay):
 
     header: MemberListHeader
     members: tuple[Member, ...]
+
+    def _printable(self) -> PrintableReport:
+        """Show members with the columns of `etcdctl member list`."""
+        columns = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
+        rows = (
+            (
+                member.id,
+                "started" if member.name else "unstarted",
+                member.name,
+                ",".join(member.peer_urls),
+                ",".join(member.client_urls),
+                member.is_learner,
+            )
+            for member in self.members
+        )
+        table = ReportTable("members", columns, rows, right_aligned=["IS LEARNER"], has_borders=True)
+        return PrintableReport("Members", (table,))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

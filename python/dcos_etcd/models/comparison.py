@@ -3,9 +3,18 @@
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
+from dcos_etcd._base.output.formats import (
+    dump_json,
+    escape_bytes,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
+
+KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
+"""The column names for the result of `difference_cells`."""
+_MAX_VALUE_LENGTH = 200
 
 State: TypeAlias = Member | Lease | User | Role | Alarm | str | bool
 
@@ -119,3 +128,56 @@ class Comparison(ReportDisplay):
     def has_all_different_keys(self) -> bool:
         """True if `keys` contains all different keys, and not only the first ones up to the limit."""
         return len(self.keys) >= self.counts.total_different
+
+    def _printable(self, *, with_keys: bool = True) -> PrintableReport:
+        """Show the differences and the summary. Different keys are listed only if `with_keys` is true."""
+        counts = self.counts
+        summary = [
+            ("revisions", f"{self.revision_a} and {self.revision_b}"),
+            ("keys", f"{counts.keys_a} and {counts.keys_b}"),
+            ("added", counts.added),
+            ("removed", counts.removed),
+            ("other value", counts.value),
+            ("other lease", counts.lease),
+            ("rewritten", "counted as unchanged" if self.ignore_rewritten else counts.rewritten),
+            ("unchanged", counts.same),
+            ("compared", ", ".join(self.compared).replace("_", " ")),
+            *(("only with prefix", escape_bytes(prefix)) for prefix in self.prefixes),
+            ("verdict", "equal" if self.equal else "different"),
+        ]
+        keys = self.keys if with_keys else ()
+        has_values = any(entry and entry.value for one in keys for entry in (one.a, one.b))
+        columns = (*KEY_DIFFERENCE_COLUMNS, *(("VALUE A", "VALUE B") if has_values else ()))
+        key_rows = ((*difference_cells(one), *(_format_values(one) if has_values else ())) for one in keys)
+        state_rows = ((one.part, one.name, *map(_format_state, (one.a, one.b))) for one in self.state)
+        tables = (
+            ReportTable("different keys", columns, key_rows, right_aligned=KEY_DIFFERENCE_COLUMNS[1:5]),
+            ReportTable("other differences", ("PART", "NAME", "A", "B"), state_rows),
+        )
+        fields = FieldList(summary, highlight="good" if self.equal else "warning")
+        return PrintableReport("Comparison", (*(table for table in tables if table.rows), fields))
+
+
+def difference_cells(difference: KeyDifference) -> tuple[str, ...]:
+    """Return the kind of difference, the revisions and sizes in A and B, and the key."""
+    a, b = difference.a, difference.b
+    numbers = (a and a.mod_revision, b and b.mod_revision, difference.size_a, difference.size_b)
+    cells = ("-" if number is None else str(number) for number in numbers)
+    return (difference.change, *cells, escape_bytes(difference.key))
+
+
+def _format_values(difference: KeyDifference) -> list[str | None]:
+    """Format the start of both values. Of Kubernetes objects, these are the fields that differ, without Secrets."""
+    from dcos_etcd.kubernetes._values import format_cells  # noqa: PLC0415 - slow, and few reports need it
+
+    entries = (difference.a, difference.b)
+    cells = zip(entries, format_cells(*entries), strict=True)
+    texts = (None if entry is None else cell or escape_bytes(entry.value) for entry, cell in cells)
+    return [f"{text[:_MAX_VALUE_LENGTH]}..." if text and len(text) > _MAX_VALUE_LENGTH else text for text in texts]
+
+
+def _format_state(state: State | None) -> str | None:
+    """Format a member, lease, user, role, alarm or version as JSON. The id of a lease is left out."""
+    if state is None:
+        return None
+    return dump_json({"ttl": state.ttl} if isinstance(state, Lease) else state)

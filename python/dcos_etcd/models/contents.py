@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from dcos_etcd._base.output import charts
+from dcos_etcd._base.output.formats import (
+    escape_bytes,
+    format_bytes,
+    format_size,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models.cluster import Member
 
 if TYPE_CHECKING:
@@ -243,6 +252,128 @@ class SnapshotStats(ReportDisplay):
             MissingDependencyError: matplotlib is not installed.
             InvalidArgumentError: An argument is invalid.
         """
-        from dcos_etcd import plots  # noqa: PLC0415 - matplotlib is slow to import
+        return plot_used_space(self, ax, by=by, max_prefix_bars=max_prefix_bars)
 
-        return plots.plot_used_space(self, ax, by=by, max_prefix_bars=max_prefix_bars)
+    def _printable(
+        self, *, database_size: int | None = None, database_size_in_use: int | None = None
+    ) -> PrintableReport:
+        """Show the statistics of a snapshot, with the largest prefixes first.
+
+        `database_size` and `database_size_in_use` are in bytes.
+        """
+        total = self.total
+        sizes = (("database size", database_size), ("in use", database_size_in_use))
+        summary = [
+            ("revision", self.revision),
+            *((name, format_bytes(size)) for name, size in sizes if size is not None),
+            ("keys", f"{total.keys} ({format_size(total.key_bytes)})"),
+            ("values", format_size(total.value_bytes)),
+            ("versions", f"{total.versions} ({format_size(total.version_bytes)})"),
+            ("deletions", total.tombstones),
+        ]
+        tables = (
+            _prefix_table(largest_prefixes(self)),
+            _key_ranking(("BYTES", "LARGEST VALUES"), self.largest),
+            _key_ranking(("VERSIONS", "MOST REWRITTEN KEYS"), self.most_rewritten),
+            _revision_table(self.spans),
+        )
+        return PrintableReport("Snapshot statistics", (FieldList(summary), *(table for table in tables if table.rows)))
+
+
+def _prefix_table(prefixes: list[PrefixStats]) -> ReportTable:
+    columns = ("KEYS", "LIVE SIZE", "VERSIONS", "TOTAL SIZE", "DELETIONS", "PREFIX")
+    rows = (
+        (
+            group.keys,
+            format_size(group.key_bytes + group.value_bytes),
+            group.versions,
+            format_size(_stored_size(group)),
+            group.tombstones,
+            escape_bytes(group.prefix) or "(none)",
+        )
+        for group in prefixes
+    )
+    sizes = map(_stored_size, prefixes)
+    return ReportTable("by prefix", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
+
+
+def _key_ranking(columns: tuple[str, str], keys_with_numbers: Iterable[tuple[bytes, int]]) -> ReportTable:
+    rows = [(number, escape_bytes(key)) for key, number in keys_with_numbers]
+    return ReportTable("", columns, rows, right_aligned=columns[:-1], bar_lengths=[number for number, _ in rows])
+
+
+def _revision_table(spans: tuple[RevisionRangeStats, ...]) -> ReportTable:
+    columns = ("VERSIONS", "VERSIONS SIZE", "DELETIONS", "WRITTEN IN REVISIONS")
+    rows = (
+        (one.versions, format_size(one.version_bytes), one.tombstones, f"{one.first} to {one.last}") for one in spans
+    )
+    sizes = (one.version_bytes for one in spans)
+    return ReportTable("by revision", columns, rows, right_aligned=columns[:-1], bar_lengths=sizes)
+
+
+def largest_prefixes(stats: SnapshotStats) -> list[PrefixStats]:
+    """Return the statistics of each prefix, with the largest prefix first."""
+    return sorted(stats.prefixes, key=lambda group: (-_stored_size(group), group.prefix))
+
+
+def _stored_size(stats: PrefixStats) -> int:
+    """Return the size of a prefix in the database: its keys, and the values of all versions."""
+    return stats.key_bytes + stats.version_bytes
+
+
+def plot_used_space(
+    stats: SnapshotStats, ax: Axes | None, *, by: Literal["prefix", "revision"], max_prefix_bars: int
+) -> Axes:
+    """Draw the used space by prefix or by revision.
+
+    `max_prefix_bars` is the maximum number of prefixes with their own bar. It has no effect on a chart by revision.
+    """
+    if by not in ("prefix", "revision"):
+        raise InvalidArgumentError(f"by: {by!r} is neither 'prefix' nor 'revision'")
+    if max_prefix_bars < 1:
+        raise InvalidArgumentError(f"max_prefix_bars: {max_prefix_bars} is too small; at least one bar is needed")
+    if by == "revision":
+        return _plot_revisions(stats, ax)
+    return _plot_prefixes(stats, ax, max_prefix_bars)
+
+
+def _plot_prefixes(stats: SnapshotStats, ax: Axes | None, max_prefix_bars: int) -> Axes:
+    prefixes = largest_prefixes(stats)
+    if len(prefixes) == max_prefix_bars + 1:
+        # A single prefix beyond the limit gets its own bar, instead of a summary bar for the remaining prefixes.
+        max_prefix_bars += 1
+    labels = [charts.format_label(escape_bytes(group.prefix) or "(none)") for group in prefixes[:max_prefix_bars]]
+    bars = [[group] for group in prefixes[:max_prefix_bars]]
+    if others := prefixes[max_prefix_bars:]:
+        labels.append(f"{len(others)} others")
+        bars.append(others)
+    live = [sum(group.key_bytes + group.value_bytes for group in bar) for bar in bars]
+    old = [sum(group.version_bytes - group.value_bytes for group in bar) for bar in bars]
+    axes = charts.ensure_axes(ax, len(bars), "stats.plot()")
+    axes.barh(range(len(bars)), live, color=charts.LIVE_COLOR, label="live keys and values")
+    axes.barh(range(len(bars)), old, left=live, color=charts.HISTORY_COLOR, label="old versions")
+    ends = [sum(both) for both in zip(live, old, strict=True)]
+    charts.label_bars(axes, labels, [f" {format_size(end)}" for end in ends], ends)
+    axes.set_title(f"Used space at revision {stats.revision}")
+    charts.add_legend(axes)
+    return axes
+
+
+def _plot_revisions(stats: SnapshotStats, ax: Axes | None) -> Axes:
+    axes = charts.ensure_axes(ax, 10, "stats.plot()")
+    widths = [span.last - span.first + 1 for span in stats.spans]
+    axes.bar(
+        [span.first for span in stats.spans],
+        [span.version_bytes for span in stats.spans],
+        widths,
+        align="edge",
+        color=charts.LIVE_COLOR,
+        edgecolor=axes.get_facecolor(),
+    )
+    axes.yaxis.set_major_formatter(charts.size_tick)
+    axes.xaxis.set_major_formatter(charts.revision_tick)
+    axes.locator_params(axis="y", nbins=5, steps=charts.TICK_STEPS)
+    axes.set_xlabel("revision")
+    axes.set_ylabel("size of the values in the file")
+    axes.set_title(f"Written data by revision, up to revision {stats.revision}")
+    return axes

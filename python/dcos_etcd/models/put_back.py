@@ -3,6 +3,10 @@
 from dataclasses import dataclass
 from typing import Literal
 
+from dcos_etcd._base.output.formats import (
+    escape_bytes,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 
 
@@ -118,3 +122,32 @@ class PutBackReport(ReportDisplay):
     def completed_changes(self) -> int:
         """The number of planned changes that are complete, including those that were already correct."""
         return self.created + self.updated + self.deleted + self.already_correct
+
+    def _printable(self) -> PrintableReport:
+        pairs = [
+            ("created", self.created),
+            ("updated", self.updated),
+            ("deleted", self.deleted),
+            ("already correct", self.already_correct),
+            *([("lease no longer exists", self.lost_lease)] if self.lost_lease else ()),
+            ("conflicts", len(self.conflicts)),
+            *([("created without answer", sum(one.creates for one in self.unanswered))] if self.unanswered else ()),
+            ("transactions", self.transactions),
+        ]
+        warnings = (*self.warnings, *map(conflict_warning, self.conflicts))
+        return PrintableReport("Put-back result", (FieldList(pairs),), warnings)
+
+
+def conflict_warning(conflict: PutBackConflict) -> str:
+    """Describe a key that was skipped, because another client changed it."""
+    planned = f"had revision {conflict.planned}" if conflict.planned else "did not exist"
+    found = f"has revision {conflict.found}" if conflict.found else "does not exist"
+    return f"skipped {escape_bytes(conflict.key)}: another client changed it (it {planned} and now {found})"
+
+
+def unanswered_warning(unanswered: UnansweredWrites) -> str:
+    """Warn about write requests that got no answer and can still be executed."""
+    return (
+        f"a request to {unanswered.endpoint} got no answer and may still be executed. It creates {unanswered.creates} "
+        "keys: if you delete one of them now, it can come back"
+    )

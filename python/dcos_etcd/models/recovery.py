@@ -1,10 +1,15 @@
 """The members, the progress and the result of a recovery of a whole cluster."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd._base.output.formats import (
+    to_json_value,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
 
@@ -102,3 +107,42 @@ class RecoveryReport(ReportDisplay):
     warnings: tuple[str, ...]
     lost_revisions: int | None = None
     replaced: str | None = None
+
+    def _printable(self) -> PrintableReport:
+        pairs = [
+            *recovery_fields(self.id, self.source, self.revision, self.time, self.new_revision),
+            *([("cluster", self.cluster_id)] if self.cluster_id else []),
+            *([] if self.hash is None else [("hash", self.hash)]),
+        ]
+        is_undone = self.outcome == "undone"
+        label = "recovered data" if is_undone else "old data"
+        kept = [(label, f"{member.host}:{member.kept}") for member in self.members if member.kept]
+        result = FieldList([*kept, (self.outcome, self.proof)], highlight="good")
+        lost = lost_field(self.lost_revisions, self.replaced, is_exact=False)
+        blocks = (FieldList([*(pairs[:1] if is_undone else pairs), lost]), recovery_table(self.members), result)
+        return PrintableReport("Recovery", blocks, self.warnings)
+
+
+def recovery_fields(
+    recovery_id: str, source: str, revision: int, time: datetime | None, new_revision: int
+) -> list[tuple[str, object]]:
+    """Return the fields that the plan and the report of a recovery share."""
+    return [
+        ("recovery", recovery_id),
+        ("data from", source),
+        ("time", "unknown" if time is None else to_json_value(time)),
+        ("revision", f"{revision}, raised to {new_revision}"),
+    ]
+
+
+def lost_field(revisions: int | None, replaced: str | None, *, is_exact: bool) -> tuple[str, object]:
+    """Return the field with the loss of a recovery."""
+    if revisions is None:
+        return "lost revisions", f"unknown; other data replaces {replaced}" if replaced else "unknown"
+    return "lost revisions", revisions if is_exact or not revisions else f"at most {revisions}"
+
+
+def recovery_table(members: Iterable[RecoveryMember]) -> ReportTable:
+    """Return the table of the members in the plan or the report of a recovery."""
+    rows = [(member.host, member.name, member.state, member.revision, member.data_dir) for member in members]
+    return ReportTable("members", ("HOST", "MEMBER", "STATE", "REVISION", "DATA DIR"), rows, right_aligned=["REVISION"])

@@ -1,10 +1,67 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timezone
 from pathlib import Path
 
+from dcos_etcd._base.output.formats import (
+    format_age,
+    format_count,
+    format_size,
+    to_json_value,
+)
+from dcos_etcd._base.output.options import either, option, switch
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
+
+_GAP_DESCRIPTIONS = {
+    "recorder-started": "'record' was started again",
+    "cluster-restored": "the cluster was restored",
+    "compacted": "compacted before it was recorded",
+    "too-far-behind": "'record' was too far behind",
+    "server-skipped-revisions": "a server left out revisions",
+    "files-deleted": "deleted, for example by 'prune'",
+    "received-late": "recorded later: use {revision}, not {at}",
+    "clock-set-back": "the clock was set back: use {revision}, not {at}",
+    "file-damaged": "a change file is damaged",
+    "unknown": "changes were not recorded",
+}
+_GARDENER_GAPS = {
+    **_GAP_DESCRIPTIONS,
+    "recorder-started": "no Incr file just before a Full file, as is usual",
+    "files-deleted": "Incr files are missing",
+}
+_UNCHECKED_DESCRIPTIONS = {
+    "age": "the age of the backups (no {max_age})",
+    "drill-age": "the age of the last test restore (no {max_drill_age})",
+    "backup-data": "the data in the newest backup ('drill' tests it)",
+    "change-data": "the data in the recorded changes ({drill} tests it)",
+    "change-files": "old or encrypted change files (needs {read_all}, and {identity} with all keys)",
+    "recording": "whether changes are still recorded (there is no recording status)",
+    "backup-file": "whether the newest backup is whole (needs a SHA-256, {read_all} if large, {identity} if encrypted)",
+    "backup-time": "the real age of the newest backup (only its modification time is known, which a copy changes)",
+    "clusters": "whether all backups are of one cluster",
+}
+_TIME_SOURCES = {
+    "name": "name",
+    "local-name": "name, local time",
+    "day": "name, only the day",
+    "modified": "modification time",
+}
+_NOTES_BY_PROBLEM = {
+    "from-future": "from the future",
+    "not-restorable": "can't be restored",
+    "incomplete": "incomplete",
+    "unreadable": "can't be read",
+}
+
+
+def _fill(template: str) -> str:
+    """Put the names of options into a description."""
+    names = {name: option(name) for name in ("at", "revision", "max_age", "max_drill_age", "identity")}
+    return template.format(
+        **names, read_all=switch("read_all"), drill=either("'drill --at random'", "drill(at='random')")
+    )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,6 +126,17 @@ class DrillResult(ReportDisplay):
     def tested_data(self) -> str:
         """The name of the tested backup, or for example `revision 12890`."""
         return self.backup or f"revision {self.revision}"
+
+    def _printable(self) -> PrintableReport:
+        pairs = [
+            *([("backup", self.backup)] if self.backup else []),
+            ("revision", self.revision),
+            ("members", self.members),
+            ("duration", f"{self.seconds:.1f} s"),
+            ("verdict", f"can't be restored: {self.failure}" if self.failure else "can be restored"),
+        ]
+        fields = FieldList(pairs, highlight="critical" if self.failure else "good")
+        return PrintableReport("Test restore", (fields,), self.warnings)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -181,6 +249,53 @@ class BackupList(ReportDisplay):
     others: tuple[StoredBackup, ...] = ()
     warnings: tuple[str, ...] = ()
 
+    def _printable(self) -> PrintableReport:
+        """Show the backups and the recorded changes. The newest are last, so they stay visible on a terminal."""
+        if not self.snapshots and not self.others:
+            return PrintableReport("Backups", (FieldList((), "no complete backup"),), self.warnings)
+        now = datetime.now(timezone.utc)
+        last_drills = {drill.backup: drill for drill in self.drills}
+        # The table has no columns for the time and the revision, because the name of a backup contains both.
+        columns = ("NAME", "AGE", "SIZE", "NOTES")
+
+        def describe(backup: StoredBackup) -> tuple[str | None, ...]:
+            age = None if backup.problem == "from-future" else format_age(now - backup.created_at)
+            time = (to_json_value(backup.created_at), _TIME_SOURCES[backup.time_source]) if backup.tool else ()
+            return (
+                backup.name,
+                *time,
+                age,
+                format_size(backup.size),
+                _backup_notes(backup, last_drills.get(backup.name)),
+            )
+
+        rows = (describe(backup) for backup in self.snapshots if not backup.tool)
+        foreign = (describe(backup) for backup in (*self.others, *self.snapshots) if backup.tool)
+        foreign_columns = ("FROM OTHER TOOLS" if self.others else "NAME", "TIME", "TIME FROM", *columns[1:])
+        changes = (
+            (to_json_value(one.started_at), to_json_value(one.ended_at), f"{one.first_revision} to {one.last_revision}")
+            for one in self.restorable
+        )
+        texts = _GARDENER_GAPS if any(backup.tool for backup in self.snapshots) else _GAP_DESCRIPTIONS
+        gaps = (
+            (to_json_value(gap.started_at), to_json_value(gap.ended_at), _describe_gap(gap, texts)) for gap in self.gaps
+        )
+        failed = ((drill.tested_data, drill.failure) for drill in self.failed_drills)
+        tables = (
+            ReportTable("backups of other tools", foreign_columns, foreign, right_aligned=["AGE", "SIZE"]),
+            ReportTable("backups", columns, rows, right_aligned=["AGE", "SIZE"]),
+            ReportTable("recorded changes", ("RESTORABLE FROM", "TO", "REVISIONS"), changes),
+            ReportTable("gaps", ("GAP FROM", "TO", "REASON"), gaps),
+            ReportTable("failed test restores", ("NOT RESTORABLE", "REASON"), failed),
+        )
+        blocks: list[ReportBlock] = [table for table in tables if table.rows]
+        if self.unchecked_files:
+            files = format_count(self.unchecked_files, "old or encrypted change file")
+            advice = _fill("pass {read_all}, and {identity} for encrypted ones")
+            blocks.append(FieldList([("not checked", f"{files}, so there may be more gaps ({advice})")]))
+        damage = (file.message + ("; other files have its changes" if file.has_copy else "") for file in self.damaged)
+        return PrintableReport("Backups", tuple(blocks), (*damage, *self.warnings))
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RepositoryAlarm:
@@ -228,6 +343,27 @@ class RepositoryCheck(ReportDisplay):
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
+    def _printable(self) -> PrintableReport:
+        alarms = [FieldList((), f"alarm: {alarm.message} [{alarm.id}]", "critical") for alarm in self.alarms]
+        newest, drill = self.newest, self.last_drill
+        pairs = [
+            ("backups", f"{self.backups} ({format_size(self.total_size)})"),
+            ("newest good backup", newest and newest.name),
+            *([("its time", _describe_time(newest))] if newest and newest.tool else []),
+            ("last good test restore", drill and f"{to_json_value(drill.finished_at)} ({drill.tested_data})"),
+            ("changes recorded until", self.changes_saved_until and to_json_value(self.changes_saved_until)),
+            *(("not checked", _fill(_UNCHECKED_DESCRIPTIONS[name])) for name in self.not_checked),
+        ]
+        verdict = FieldList((), "healthy", "good")
+        if "age" in self.not_checked:
+            verdict = FieldList(
+                (), _fill("healthy, but the age of the backups was not checked: add {max_age}"), "warning"
+            )
+        if self.warnings or {"backup-file", "backup-time", "clusters"} & set(self.not_checked):
+            verdict = FieldList((), "no alarm, but not everything could be checked", "warning")
+        blocks = alarms or [verdict]
+        return PrintableReport("Repository", (*blocks, FieldList(pairs)), self.warnings)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PruneDecision:
@@ -264,3 +400,48 @@ class PruneReport(ReportDisplay):
     change_files: int
     dry_run: bool
     warnings: tuple[str, ...] = ()
+
+    def _printable(self) -> PrintableReport:
+        rows = (
+            (
+                decision.backup.name,
+                format_size(decision.backup.size),
+                ", ".join(decision.keep) or ("delete" if self.dry_run else "deleted"),
+            )
+            for decision in self.decisions
+        )
+        # A terminal table wraps only its last column. The keep rules go there, so that backup names stay on one line.
+        columns = ("NAME", "SIZE", "KEPT BY")
+        deleted = [decision.backup.size for decision in self.decisions if not decision.keep]
+        fate = "to delete" if self.dry_run else "deleted"
+        summary = [
+            ("kept", len(self.decisions) - len(deleted)),
+            (fate, f"{len(deleted)} ({format_size(sum(deleted))})"),
+            *(("manifest without archive", f"{name} ({fate})") for name in self.incomplete),
+            *([("files with changes", f"{self.change_files} ({fate})")] if self.change_files else []),
+        ]
+        table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
+        return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)), self.warnings)
+
+
+def _describe_gap(gap: RecordingGap, texts: dict[str, str]) -> str:
+    revisions = gap.revisions and "revisions {} to {}".format(*gap.revisions)
+    if gap.reason == "no-backup":
+        return f"no good backup for {revisions}"
+    return _fill(texts[gap.reason]) + (f" ({revisions})" if revisions else "")
+
+
+def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -> str:
+    """Return the notes about a backup, for example `encrypted, can be restored`."""
+    notes = [backup.tool] if backup.tool and backup.tool != "unknown" else []
+    if backup.encrypted:
+        notes.append("encrypted")
+    if backup.problem:
+        notes.append(_NOTES_BY_PROBLEM[backup.problem])
+    elif last_drill and not last_drill.failure:
+        notes.append("can be restored")
+    return ", ".join(notes)
+
+
+def _describe_time(backup: StoredBackup) -> str:
+    return f"{to_json_value(backup.created_at)} (from the {_TIME_SOURCES[backup.time_source]})"

@@ -1,9 +1,15 @@
 """The result of `restore`, and the inspection of a data directory without a running server."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from dcos_etcd._base.output.formats import (
+    format_bytes,
+    format_count,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.cluster import Member
@@ -83,6 +89,36 @@ class RestoreReport(ReportDisplay):
     has_recorded_changes: bool = False
     history_at: datetime | None = None
 
+    def _printable(self) -> PrintableReport:
+        database = self.rewritten
+        revision = database.revision if database else self.revision
+        raised = "" if self.bumped_revision is None else f", raised to {self.bumped_revision}"
+        pairs = [
+            ("snapshot", f"{self.path}{' (a backup and recorded changes)' if self.has_recorded_changes else ''}"),
+            ("data dir", self.data_dir),
+            ("wal dir", self.wal_dir),
+            *([("old data dir", self.replaced)] if self.replaced else []),
+            ("member", f"{self.name} ({self.member_id})"),
+            ("cluster", self.cluster_id),
+            *_member_fields("added member", self.members),
+            ("revision", f"{revision}{raised}"),
+            *([("last revision", self.revision)] if revision != self.revision else []),
+            ("snapshot size" if database else "database size", format_bytes(self.database_size)),
+            ("backup sha256" if self.has_recorded_changes else "sha256", self.sha256),
+        ]
+        if database:
+            pairs += [
+                ("restored keys", f"{database.keys} ({format_count(database.versions, 'version')})"),
+                ("left out", format_count(database.versions_dropped, "version")),
+                ("restored size", format_bytes(database.database_size)),
+            ]
+        if not self.dry_run:
+            pairs += [("changed", change) for change in self.changes]
+            return PrintableReport("Restore", (FieldList(pairs),), self.warnings)
+        steps = ((str(number), step) for number, step in enumerate(self.steps, start=1))
+        plan = FieldList(steps, "plan, nothing was written:")
+        return PrintableReport("Restore", (FieldList(pairs), plan), self.warnings)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DataDirInspection(ReportDisplay):
@@ -148,3 +184,30 @@ class DataDirInspection(ReportDisplay):
         if self.storage_version is None:
             return self.log_members or self.members
         return self.members or self.log_members
+
+    def _printable(self) -> PrintableReport:
+        data_dir = self.data_dir
+        pairs = [
+            ("data dir", data_dir if self.exists else f"{data_dir} (does not exist)"),
+            ("in use by", self.in_use or "no process"),
+            ("member", f"{self.name or '-'} ({self.member_id or '-'})"),
+            ("cluster", self.cluster_id),
+            *_member_fields("cluster member", self.members_at_start),
+            ("raft term", self.term),
+            ("raft commit index", self.commit),
+            ("raft applied index", self.applied_index),
+            ("revision", self.revision),
+            ("keys", self.total_key),
+            ("database size", format_bytes(self.database_size)),
+            *(("defect", f"{defect.code}: {defect}") for defect in self.defects),
+            *(("repaired at start", f"{defect.code}: {defect}") for defect in self.repaired_at_start),
+        ]
+        return PrintableReport("Data directory", (FieldList(pairs),))
+
+
+def _member_fields(label: str, members: Iterable[Member]) -> list[tuple[str, object]]:
+    """Return one field for each member, sorted by name. All fields have the same label."""
+    return [
+        (label, f"{one.name or '-'} ({one.id}) {','.join(one.peer_urls)}")
+        for one in sorted(members, key=lambda member: member.name)
+    ]

@@ -5,8 +5,22 @@ from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd._base.output.formats import (
+    format_bytes,
+    format_count,
+    format_size,
+    to_json_value,
+)
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models.cluster import Member
+
+_FORMAT_DESCRIPTIONS = {
+    "tar.gz": "tar archive, compressed with gzip",
+    "tar.zst": "tar archive, compressed with zstd",
+    "tar": "tar archive",
+    "db": "plain snapshot, like that of etcdctl",
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -28,6 +42,11 @@ class SnapshotStatus(ReportDisplay):
     total_size: int
     version: str
     warnings: tuple[str, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
+
+    def _printable(self) -> PrintableReport:
+        columns = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "STORAGE VERSION")
+        table = ReportTable("snapshot", columns, [status_cells(self)], right_aligned=columns, has_borders=True)
+        return PrintableReport("Snapshot status", (table,))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -107,6 +126,24 @@ class BackupReport(ReportDisplay):
     warnings: tuple[str, ...]
     kind: Literal["tar.gz", "tar.zst", "tar", "db"] | None = None
 
+    def _printable(self) -> PrintableReport:
+        manifest = self.manifest
+        pairs = [
+            ("snapshot", self.path),
+            ("format", self.kind and _FORMAT_DESCRIPTIONS[self.kind]),
+            ("file size", format_bytes(self.archive_size)),
+            ("database size", format_bytes(manifest.size)),
+            ("sha256", manifest.sha256),
+            ("endpoint", self.endpoint),
+            *(("skipped", f"{skipped.endpoint}: {skipped.reason}") for skipped in self.skipped),
+            ("cluster", manifest.cluster_id),
+            ("member", f"{manifest.member_id or 'unknown'} (etcd version {manifest.etcd_version or 'unknown'})"),
+            ("members", len(manifest.members)),
+            ("revision", f"at least {manifest.revision}"),
+            ("duration", f"{self.duration_seconds:.1f} s"),
+        ]
+        return PrintableReport("Backup", (FieldList(pairs),), self.warnings)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class VerifyReport(ReportDisplay):
@@ -144,3 +181,35 @@ class VerifyReport(ReportDisplay):
     warnings: tuple[str, ...]
     entry: str | None = None
     incr_revision: int | None = None
+
+    def _printable(self) -> PrintableReport:
+        hash_result = "matches the hash in the snapshot" if self.hash_checked else "not checked"
+        pairs: list[tuple[str, object]] = [
+            ("snapshot", self.path),
+            ("format", self.kind),
+            *([("entry", self.entry)] if self.entry else []),
+            ("file size", format_bytes(self.file_size)),
+            ("database size", format_bytes(self.database_size)),
+            ("pages", f"{self.pages} ({self.pages_free} free)"),
+            ("sha256", f"{self.sha256} ({hash_result})"),
+            ("hash", f"{self.status.hash:x}"),
+            ("revision", self.status.revision),
+            ("total keys", self.status.total_key),
+            ("storage", f"version {self.status.version}" if self.status.version else "no version (etcd before 3.6)"),
+        ]
+        if self.incr_revision:
+            pairs.append(("Incr files", f"checked up to revision {self.incr_revision}"))
+        if manifest := self.manifest:
+            members = format_count(len(manifest.members), "member")
+            pairs += [
+                ("created", f"{to_json_value(manifest.created_at)} by {manifest.tool} from {manifest.endpoint}"),
+                ("cluster", f"{manifest.cluster_id} (etcd {manifest.etcd_version}, {members})"),
+            ]
+        fields = FieldList([*pairs, ("verdict", "valid")], highlight="good")
+        return PrintableReport("Verified snapshot", (fields,), self.warnings)
+
+
+def status_cells(status: SnapshotStatus) -> tuple[str, ...]:
+    """Format the values of a snapshot status like `etcdutl snapshot status`."""
+    size = format_size(status.total_size)
+    return (f"{status.hash:x}", str(status.revision), str(status.total_key), size, status.version)

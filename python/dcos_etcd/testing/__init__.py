@@ -30,7 +30,7 @@ process that started them ends, even if it is killed. Only `Certificates.create`
 `EtcdBinaries.find` describes where the etcd programs are searched.
 """
 
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
 from dcos_etcd._servers.binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.cluster import Cluster
@@ -57,4 +57,4 @@ __all__ = [
 ]
 
 
-_compat.add_old_names(__name__)
+compat.add_old_names(__name__)

@@ -25,6 +25,7 @@ use self::reset::ResetCheck;
 use self::sender::{StartedDownload, open_download};
 use self::writer::{BackupFileWriter, PendingFile, SnapshotChunks, WriterChannels};
 use crate::base::error::{Error, Result};
+use crate::base::option::{MAX_RATE, RECIPIENT, STALL_TIMEOUT};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, uncancellable};
 use crate::base::timing::timed;
@@ -124,10 +125,10 @@ pub struct BackupReport {
 pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
     if options.stall_timeout.is_zero() {
-        return Err(Error::invalid_argument("--stall-timeout must be greater than 0"));
+        return Err(Error::invalid_argument(format!("{STALL_TIMEOUT} must be greater than 0")));
     }
     if options.max_rate == Some(0) {
-        return Err(Error::invalid_argument("--max-rate must be greater than 0"));
+        return Err(Error::invalid_argument(format!("{MAX_RATE} must be greater than 0")));
     }
     let connector = EndpointConnector::new(&options.access)?;
     let recipients = Recipients::parse(&options.recipients)?;
@@ -245,9 +246,10 @@ impl BackupDestination {
 fn choose_format(path: &Path, options: &BackupOptions) -> Result<SnapshotFileFormat> {
     let plain_path = strip_age(path);
     let message = match (plain_path != path, options.recipients.is_empty()) {
-        (true, true) => {
-            "the name ends with .age, but the file would not be encrypted; give a public key: --recipient age1..."
-        }
+        (true, true) => &format!(
+            "the name ends with .age, but the file would not be encrypted; give a public key: {}",
+            RECIPIENT.text("age1...")
+        ),
         (false, false) => "the name of an encrypted file must end with .age, for example backup.tar.zst.age",
         _ => return Ok(options.format.unwrap_or_else(|| SnapshotFileFormat::from_path(&plain_path))),
     };

@@ -15,6 +15,7 @@ use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::base::hex::hex_id;
+use crate::base::option::{CERT, ENDPOINTS, KEY};
 use crate::base::version::EtcdVersion;
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
@@ -174,7 +175,7 @@ fn check_one_cluster(sources: &[SenderCandidate]) -> Result<()> {
         .map(|source| format!("{} is in cluster {:x}", source.connection.endpoint(), source.status.cluster_id))
         .collect();
     Err(Error::invalid_argument(format!(
-        "the endpoints belong to different clusters: {}; pass only the endpoints of one cluster (--endpoints). \
+        "the endpoints belong to different clusters: {}; pass only the endpoints of one cluster ({ENDPOINTS}). \
          'dcos-etcdctl diagnostic' shows which one is wrong",
         each.join(", ")
     )))
@@ -183,7 +184,7 @@ fn check_one_cluster(sources: &[SenderCandidate]) -> Result<()> {
 fn denied_error(connection: &Connection, mut failure: RequestFailure) -> Error {
     if let Some(reason) = connection.login_failure() {
         failure.message = format!(
-            "{reason}, and etcd rejects the backup without a token. A client certificate (--cert, --key) works \
+            "{reason}, and etcd rejects the backup without a token. A client certificate ({CERT}, {KEY}) works \
              without a leader, if its common name is a user with the role root"
         );
     }

@@ -41,7 +41,6 @@ pub struct KeySpaceComparer {
 
 impl KeySpaceComparer {
     /// Creates a comparer for two key spaces. With `with_values`, each difference is returned with its values.
-    #[must_use]
     pub fn new(a: KeySource, b: KeySource, with_values: bool) -> Self {
         Self {
             a,
@@ -54,13 +53,11 @@ impl KeySpaceComparer {
     }
 
     /// Adds ranges that are compared after the range of the two sources, at the same revisions.
-    #[must_use]
     pub fn followed_by(self, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
         Self { later_ranges: ranges.into_iter().collect(), ..self }
     }
 
     /// Returns the two revisions at which the key spaces A and B are compared.
-    #[must_use]
     pub fn revisions(&self) -> (i64, i64) {
         (self.a.revision(), self.b.revision())
     }
@@ -88,7 +85,6 @@ impl KeySpaceComparer {
 
     /// Returns the number of keys that were compared so far, by kind of change. Differences that were found and not
     /// returned yet are included.
-    #[must_use]
     pub fn counts_so_far(&self) -> KeyDiffCounts {
         self.finder.counts
     }
@@ -184,7 +180,6 @@ impl KeySource {
     }
 
     /// Creates a source for the keys of a cluster.
-    #[must_use]
     pub fn from_cluster(reader: ClusterKeyReader) -> Self {
         Self::Cluster { keys: Box::new(reader), page: Vec::new(), received: 0 }
     }
@@ -201,7 +196,6 @@ impl KeySource {
     }
 
     /// Returns the revision at which the keys are read.
-    #[must_use]
     pub fn revision(&self) -> i64 {
         match self {
             Self::Snapshot { revision, .. } => *revision,
@@ -282,7 +276,6 @@ pub enum KeyChangeKind {
 
 impl KeyChangeKind {
     /// Returns the name of the kind of change, for example `added`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Added => "added",

@@ -8,6 +8,7 @@ pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceC
 
 use super::open::{Input, Opened, read_metadata};
 use crate::base::error::{Error, Result};
+use crate::base::option::Choice;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
@@ -71,8 +72,8 @@ pub async fn compare(
     let newest_a = a.probe(range, options.revision_a).await?;
     let newest_b = b.probe(range, options.revision_b).await?;
     let mut warnings = Vec::new();
-    let a = timed!("opening A", a.open(options.revision_a, "-a", &mut warnings, progress))?;
-    let b = timed!("opening B", b.open(options.revision_b, "-b", &mut warnings, progress))?;
+    let a = timed!("opening A", a.open(options.revision_a, Choice::A, &mut warnings, progress))?;
+    let b = timed!("opening B", b.open(options.revision_b, Choice::B, &mut warnings, progress))?;
     let with_metadata = options.with_metadata
         && options.prefixes.iter().all(Vec::is_empty)
         && a.is_newest(newest_a)
@@ -121,13 +122,13 @@ impl Side {
     fn open(
         self,
         revision: Option<i64>,
-        flag_suffix: &'static str,
+        choice: Choice,
         warnings: &mut Vec<String>,
         progress: &dyn Progress,
     ) -> Result<OpenSide> {
         match self {
             Self::Snapshot(input) => {
-                let Opened { reader, revision, warnings: found } = input.open(revision, flag_suffix, progress)?;
+                let Opened { reader, revision, warnings: found } = input.open(revision, choice, progress)?;
                 warnings.extend(found);
                 Ok(OpenSide::Snapshot(reader, revision))
             }

@@ -9,6 +9,7 @@ mod rules;
 
 use serde::{Serialize, Serializer};
 
+use crate::base::advice::Steps;
 use crate::base::error::Result;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
 use crate::base::hex::{hex_id, serialize_hex_id};
@@ -219,7 +220,7 @@ pub struct Finding {
     /// Measured values that prove the finding, for example raft indexes.
     pub evidence: String,
     /// Steps with which the operator can solve the problem.
-    pub advice: String,
+    pub advice: Steps,
     /// The repair in `advice`, for callers that write their own steps, such as those for DC/OS.
     pub repair: Option<Repair>,
 }
@@ -258,7 +259,7 @@ impl Severity {
         id: &'static str,
         message: impl Into<String>,
         evidence: impl Into<String>,
-        advice: impl Into<String>,
+        advice: impl Into<Steps>,
     ) -> Finding {
         let (message, evidence, advice) = (message.into(), evidence.into(), advice.into());
         Finding { id, severity: self, endpoint: None, message, evidence, advice, repair: None }
@@ -271,7 +272,7 @@ impl Severity {
         facts: &EndpointFacts,
         message: impl Into<String>,
         evidence: impl Into<String>,
-        advice: impl Into<String>,
+        advice: impl Into<Steps>,
     ) -> Finding {
         let endpoint = Some(facts.endpoint.clone());
         Finding { endpoint, ..self.for_cluster(id, message, evidence, advice) }

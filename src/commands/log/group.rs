@@ -26,7 +26,6 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the name for Python.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Write => "write",

@@ -39,7 +39,6 @@ const REMEMBERED_KEYS: usize = 200_000;
 
 impl Pause {
     /// Returns whether two changes are further apart than this.
-    #[must_use]
     pub fn is_between(self, earlier: Stamp, later: Stamp) -> bool {
         match earlier.time.zip(later.time) {
             Some((earlier, later)) => earlier.abs_diff(later) > self.0,

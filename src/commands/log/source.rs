@@ -10,6 +10,7 @@ use zstd::zstd_safe::DCtx;
 
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
+use crate::base::option::{SINCE, UNTIL};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::changes::{
     ARRIVAL_STEP, ChangeFileHeader, ChangeFileId, ChangeFileName, CompressedFile, GapReason,
@@ -77,7 +78,7 @@ impl<'a> Source<'a> {
         if (window.since, window.until) != (Window::ALL.since, Window::ALL.until) {
             let kind = if repository.is_some() { "has no recorded changes" } else { "is a single snapshot" };
             return Err(Error::invalid_argument(format!(
-                "{location} {kind}, and etcd stores no times: omit --since and --until, and look at the last lines. \
+                "{location} {kind}, and etcd stores no times: omit {SINCE} and {UNTIL}, and look at the last lines. \
                  Times are saved by 'dcos-etcdctl record'"
             )));
         }
@@ -216,7 +217,7 @@ impl Scan<'_, '_> {
                     if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {}
                 _ => return Err(error),
             }
-            survey.timeline_mut().learn([Fact::File(file, FileState::Flawed(error))]);
+            survey.learn([Fact::File(file, FileState::Flawed(error))]);
         }
         // The keys can have been changed, so that only the older files are locked.
         locked.filter(|_| read.is_empty()).map_or(Ok(()), Err)

@@ -11,6 +11,7 @@ use std::time::UNIX_EPOCH;
 
 pub use self::retention::KeepRules;
 use crate::base::error::{Error, Result};
+use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
@@ -90,7 +91,7 @@ pub fn prune(
     if locked > 0 {
         warnings.push(format!(
             "{locked} small change files are kept until their backup is deleted, because the encrypted files that \
-             replace them can't be checked. To delete them earlier, pass --identity"
+             replace them can't be checked. To delete them earlier, pass {IDENTITY}"
         ));
     }
     // In an object store, the search can list everything below the prefix. That is too much for each scheduled run.
@@ -143,7 +144,7 @@ fn check_newest(
             // Without a private key, the size in the manifest is all that can be checked.
             Ok(()) | Err(Error::NoKey { .. }) => {
                 let warnings = damaged.iter().map(|(_, error)| format!("{error}; an older backup is kept")).collect();
-                survey.timeline_mut().learn(damaged.into_iter().map(|(backup, error)| Fact::Flaw(backup, error)));
+                survey.learn(damaged.into_iter().map(|(backup, error)| Fact::Flaw(backup, error)));
                 return Ok(warnings);
             }
             Err(error) => return Err(error),

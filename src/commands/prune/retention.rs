@@ -3,6 +3,7 @@
 use chrono::{DateTime, Datelike, Utc};
 
 use crate::base::error::{Error, Result};
+use crate::base::option::{KEEP_DAILY, KEEP_HOURLY, KEEP_LAST, KEEP_MONTHLY, KEEP_WEEKLY, KEEP_WITHIN};
 use crate::repository::StoredBackup;
 
 /// The `--keep-*` flags of `prune`.
@@ -34,10 +35,10 @@ impl KeepRules {
     /// Returns an error if no rule is set.
     pub(super) fn check(&self) -> Result<()> {
         if *self == Self::default() {
-            return Err(Error::invalid_argument(
-                "no rule says which backups to keep: pass at least one of --keep-last, --keep-hourly, --keep-daily, \
-                 --keep-weekly, --keep-monthly and --keep-within",
-            ));
+            return Err(Error::invalid_argument(format!(
+                "no rule says which backups to keep: pass at least one of {KEEP_LAST}, {KEEP_HOURLY}, {KEEP_DAILY}, \
+                 {KEEP_WEEKLY}, {KEEP_MONTHLY} and {KEEP_WITHIN}"
+            )));
         }
         Ok(())
     }

@@ -90,7 +90,6 @@ pub struct PutBackReport {
 
 impl PutBackReport {
     /// Returns the number of planned changes that are done. Some of them may have been made by another client.
-    #[must_use]
     pub fn completed(&self) -> u64 {
         self.created + self.updated + self.deleted + self.already_correct
     }

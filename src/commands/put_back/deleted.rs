@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use crate::base::error::Result;
+use crate::base::option::Choice;
+use crate::base::option::{DELETED, REVISION};
 use crate::base::progress::Progress;
 use crate::commands::compare::{KeyChangeKind, KeyDifference};
 use crate::commands::open::{Input, Opened};
@@ -25,12 +27,12 @@ impl Deletion {
         if let Input::Stored { keep_history, .. } = &mut input {
             *keep_history = true;
         }
-        let Opened { reader: after, mut warnings, .. } = input.clone().open(Some(last), "", progress)?;
+        let Opened { reader: after, mut warnings, .. } = input.clone().open(Some(last), Choice::ONLY, progress)?;
         after.resolve_revision(Some(last))?;
         let (mut reader, revision) = (Arc::clone(&after), Some(first - 1));
         // A backup between both revisions can have compacted the first one.
         if after.resolve_revision(revision).is_err() {
-            let before = input.open(revision, "", progress)?;
+            let before = input.open(revision, Choice::ONLY, progress)?;
             (reader, warnings) = (before.reader, [warnings, before.warnings].concat());
         }
         Ok((Opened { reader, revision, warnings }, Self { after, last, recreated: 0, leased: 0 }))
@@ -58,7 +60,7 @@ impl Deletion {
             (self.leased, "had a lease, and are left out because they would never expire. To create them anyway"),
         ];
         reasons.into_iter().filter(|(count, _)| *count > 0).map(move |(count, reason)| {
-            format!("{count} of the deleted keys {reason}, pass --revision {before} instead of --deleted")
+            format!("{count} of the deleted keys {reason}, pass {} instead of {DELETED}", REVISION.number(before))
         })
     }
 }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use self::deleted::Deletion;
 use crate::base::error::{Error, Result};
+use crate::base::option::Choice;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
@@ -59,7 +60,6 @@ pub enum PlannedChangeKind {
 
 impl PlannedChangeKind {
     /// Returns the name of the action, for example `create`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -140,7 +140,7 @@ impl PutBackPlan {
     pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
         let open = || match options.deleted_from.zip(options.revision) {
             Some((first, last)) => Deletion::open(snapshot, first, last, progress).map(|(one, of)| (one, Some(of))),
-            None => snapshot.open(options.revision, "", progress).map(|opened| (opened, None)),
+            None => snapshot.open(options.revision, Choice::ONLY, progress).map(|opened| (opened, None)),
         };
         let (Opened { reader: store, revision, warnings }, mut deletion) = timed!("opening the snapshot", open())?;
         let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::position::{Gap, Position};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
+use crate::base::option::ALLOW_OTHER_CLUSTER;
 use crate::base::progress::NoProgress;
 use crate::repository::changes::{ChangeFileName, GapReason};
 use crate::repository::timeline::{Base, OpenRecording, Presence};
@@ -55,8 +56,7 @@ impl Rival {
         Error::invalid_argument(format!(
             "{location} is in use by another cluster: {other} was there before {own_id}, and has written to it at \
              {seen_at}. Give each cluster its own repository. If {own_id} replaces {other}, stop the recorders and \
-             backup jobs of {other}, and start 'record' once with --allow-other-cluster (in Python: \
-             allow_other_cluster=True)"
+             backup jobs of {other}, and start 'record' once with {ALLOW_OTHER_CLUSTER}"
         ))
     }
 }

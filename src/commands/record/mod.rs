@@ -36,6 +36,7 @@ use self::delayed_cancellation::DelayedCancellation;
 use self::recorder::Recorder;
 use crate::base::clock::now_millis;
 use crate::base::error::{Error, Result};
+use crate::base::option::{BACKUP_EVERY, MAX_DELAY};
 use crate::base::progress::Progress;
 use crate::commands::backup::BackupOptions;
 use crate::storage::Location;
@@ -91,7 +92,7 @@ pub async fn record_changes(
     on_start: StartFunction,
 ) -> Result<RecordingReport> {
     if options.max_delay.is_zero() || options.backup_interval.is_zero() {
-        return Err(Error::invalid_argument("--max-delay and --backup-every must be greater than 0"));
+        return Err(Error::invalid_argument(format!("{MAX_DELAY} and {BACKUP_EVERY} must be greater than 0")));
     }
     let notify: NoticeFunction = Arc::new(move |level, message| {
         log::log!(level, "{message}");

@@ -125,7 +125,6 @@ impl Position {
         }
     }
 
-    #[must_use]
     pub(super) fn with_backup(self, has_backup: bool) -> Self {
         Self { has_backup, ..self }
     }

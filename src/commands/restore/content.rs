@@ -8,6 +8,7 @@ use bbolt::{DatabasePatch, Defect};
 use super::options::{RewriteOptions, quote_prefix, quote_prefixes};
 use super::rewrite::{self, EmptyPrefix, RewriteInputs, RewriteOutcome};
 use crate::base::error::{Error, Result};
+use crate::base::option::{COMPACT, EXCLUDE_PREFIX, PREFIXES};
 use crate::base::progress::Progress;
 use crate::base::size::format_size;
 use crate::snapshot::verify::{DatabaseSummary, VerifiedSnapshot};
@@ -71,10 +72,10 @@ impl Content<'_> {
         }
         let excluded = match &options.exclude_prefixes[..] {
             [] => String::new(),
-            some => format!(" and --exclude-prefix {}", quote_prefixes(some)),
+            some => format!(" and {EXCLUDE_PREFIX} {}", quote_prefixes(some)),
         };
         Err(Error::invalid_argument(format!(
-            "--prefix {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
+            "{PREFIXES} {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
             quote_prefixes(&options.prefixes),
             self.path.display(),
             self.revision
@@ -89,12 +90,11 @@ impl Content<'_> {
         contents.auth_enabled &= !options.removals.disable_auth;
         if self.is_bumped && !options.compact && take_nospace(&mut contents) {
             // The usual advice for this alarm names the flags of the bump too.
-            warnings.push(
-                "alarm NOSPACE is active in the snapshot; a restore removes it. To get space, add --compact, which drops \
-                 free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
+            warnings.push(format!(
+                "alarm NOSPACE is active in the snapshot; a restore removes it. To get space, add {COMPACT}, which \
+                 drops free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
                  --quota-backend-bytes"
-                    .to_owned(),
-            );
+            ));
         }
         let Some(outcome) = outcome else { return [warnings, contents.warnings()].concat() };
         contents.keys_with_missing_lease = outcome.contents.keys_with_missing_lease;
@@ -117,13 +117,13 @@ impl Content<'_> {
         for EmptyPrefix { prefix, versions } in &outcome.empty_prefixes {
             let prefix = quote_prefix(prefix);
             warnings.push(match versions {
-                0 if outcome.counts.old_versions_dropped == 0 => format!("--prefix {prefix} matches no key"),
+                0 if outcome.counts.old_versions_dropped == 0 => format!("{PREFIXES} {prefix} matches no key"),
                 _ if self.is_bumped => {
-                    format!("--prefix {prefix} matches no live key at revision {revision}")
+                    format!("{PREFIXES} {prefix} matches no live key at revision {revision}")
                 }
                 _ => format!(
-                    "--prefix {prefix} matches only keys that are deleted at revision {revision}: their {versions} old \
-                     versions are restored"
+                    "{PREFIXES} {prefix} matches only keys that are deleted at revision {revision}: their {versions} \
+                     old versions are restored"
                 ),
             });
         }

@@ -25,6 +25,7 @@ use bbolt::{AppendedEntry, Database, DatabasePatch, EntryMap, ReadAt, ReadError}
 
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
+use crate::base::option::BUMP_REVISION;
 use crate::snapshot::raft::{InitialMembership, RESTORED_TERM};
 use crate::snapshot::schema::{Revision, buckets, conf_state_json};
 use crate::snapshot::verify::DatabaseSummary;
@@ -44,8 +45,8 @@ pub fn bump_revision(current_revision: i64, increment: u64) -> Result<i64> {
         .filter(|&to| to <= MAX_BUMPED)
         .ok_or_else(|| {
             Error::invalid_argument(format!(
-                "--bump-revision {increment} is too large: it raises revision {current_revision} above the maximum \
-             of {MAX_BUMPED}"
+                "{BUMP_REVISION} {increment} is too large: it raises revision {current_revision} above the maximum of \
+                 {MAX_BUMPED}"
             ))
         })
 }

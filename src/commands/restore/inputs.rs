@@ -6,12 +6,13 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use bbolt::Defect;
 
-use super::old_revisions::{SeenRevision, highest_local};
+use super::old_revisions::highest_local;
 use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
+use crate::base::option::{DATA_DIR, DISCARD_OLD, REPLACE, WAL_DIR};
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, check_unused, inspect_member_dir};
-use crate::repository::Source;
+use crate::repository::{SeenRevision, Source};
 use crate::snapshot::raft::derive_membership;
 use crate::storage::disk::{DirDestination, PinnedDir, is_in_temp_dir, list_content};
 
@@ -75,8 +76,8 @@ impl RestoreDestination {
         let old_dir = self.data_dir.replaced_path();
         if self.discards_old(options) && (real_path.starts_with(&old_dir) || holds_all_links(&old_dir, &real_path)) {
             return Err(Error::invalid_argument(format!(
-                "{} is in {}, which --discard-old would delete: move the snapshot to another directory, or use \
-                 --replace",
+                "{} is in {}, which {DISCARD_OLD} would delete: move the snapshot to another directory, or use \
+                 {REPLACE}",
                 path.display(),
                 if self.data_dir.is_volume() { &old_dir } else { &options.data_dir }.display()
             )));
@@ -145,8 +146,8 @@ fn require_member(data_dir: &Path, options: &RestoreOptions) -> Result<()> {
         return Ok(());
     };
     let message = format!(
-        "--discard-old: data-dir \"{}\" is not deleted, because it contains {} but no etcd member (member/snap or \
-         member/wal): use --replace to keep it, or choose another directory",
+        "{DISCARD_OLD}: data-dir \"{}\" is not deleted, because it contains {} but no etcd member (member/snap or \
+         member/wal): use {REPLACE} to keep it, or choose another directory",
         options.data_dir.display(),
         lost.display()
     );
@@ -159,15 +160,15 @@ fn nested_wal_path(options: &RestoreOptions) -> Result<Option<PathBuf>> {
     let Some(wal_dir) = &options.wal_dir else { return Ok(Some(DEFAULT_WAL_DIR.into())) };
     let (data_dir, wal_dir) = (canonical_path(&options.data_dir), canonical_path(wal_dir));
     if data_dir.starts_with(&wal_dir) {
-        return Err(Error::invalid_argument(
-            "--data-dir is inside of --wal-dir; a WAL directory must contain only WAL files",
-        ));
+        return Err(Error::invalid_argument(format!(
+            "{DATA_DIR} is inside of {WAL_DIR}; a WAL directory must contain only WAL files"
+        )));
     }
     let Ok(inside) = wal_dir.strip_prefix(&data_dir) else { return Ok(None) };
     if !inside.starts_with("member") || inside.starts_with("member/snap") || inside.components().count() < 2 {
-        return Err(Error::invalid_argument(
-            "--wal-dir is inside of --data-dir, but not inside of its member directory (the default is member/wal)",
-        ));
+        return Err(Error::invalid_argument(format!(
+            "{WAL_DIR} is inside of {DATA_DIR}, but not inside of its member directory (the default is member/wal)"
+        )));
     }
     Ok(Some(inside.to_owned()))
 }
@@ -192,7 +193,7 @@ fn explain_interrupted(error: Error, options: &RestoreOptions) -> Error {
         Error::DataDirNotEmpty { path, message } if wal_dir.join(DISABLED_SEGMENT).exists() => {
             let message = format!(
                 "{message}: an interrupted restore left an incomplete WAL in {}, so etcd can't start. Run the restore \
-                 again with --replace, which keeps the old data directory",
+                 again with {REPLACE}, which keeps the old data directory",
                 wal_dir.display()
             );
             Error::DataDirNotEmpty { path, message }

@@ -8,6 +8,7 @@ use bbolt::{Database, ReadAt};
 use super::inputs::canonical_path;
 use super::plan::RestorePlan;
 use crate::base::hex::hex_id;
+use crate::base::option::{BUMP_REVISION, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, MARK_COMPACTED, NAME};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::snapshot::schema::{StoredMember, buckets};
 
@@ -31,7 +32,7 @@ fn read_old_members(database: &Database<impl ReadAt>) -> (Vec<StoredMember>, Opt
         Ok(entries) => (entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect(), None),
         Err(error) => {
             let warning = format!(
-                "--name and --initial-cluster were not compared with the members in the snapshot ({error}). Check them \
+                "{NAME} and {INITIAL_CLUSTER} were not compared with the members in the snapshot ({error}). Check them \
                  before you start etcd"
             );
             (Vec::new(), Some(warning))
@@ -50,7 +51,7 @@ fn warn_about_other_member(plan: &RestorePlan<'_>) -> Option<String> {
     (has_other_name || old_urls != new.peer_urls).then(|| {
         format!(
             "the old data in {} belongs to the member {} ({}), but the restored member is {} ({}). Unless this machine \
-             has a new name or address, correct --name and --initial-cluster, and restore before you start etcd",
+             has a new name or address, correct {NAME} and {INITIAL_CLUSTER}, and restore before you start etcd",
             plan.inputs.options.data_dir.display(),
             replaced.name.as_deref().unwrap_or("without a name"),
             old_urls.join(","),
@@ -66,7 +67,7 @@ fn warn_about_default_member(plan: &RestorePlan<'_>, old_members: &[StoredMember
     (only.name == "default" && old_members.len() > 1).then(|| {
         format!(
             "the snapshot is from a cluster with {} members, but the restored member \"default\" is a cluster of its \
-             own. To restore the whole cluster, use 'dcos-etcdctl recover', or pass --name and --initial-cluster on \
+             own. To restore the whole cluster, use 'dcos-etcdctl recover', or pass {NAME} and {INITIAL_CLUSTER} on \
              every member",
             old_members.len()
         )
@@ -84,7 +85,7 @@ fn warn_about_client_urls(plan: &RestorePlan<'_>, old_members: &[StoredMember]) 
     old_peer_urls.sort_unstable();
     (!wrong.is_empty()).then(|| {
         format!(
-            "--initial-cluster needs peer URLs, but the snapshot lists {} as client URLs, at which members can't reach \
+            "{INITIAL_CLUSTER} needs peer URLs, but the snapshot lists {} as client URLs, at which members can't reach \
              each other. The peer URLs in the snapshot are {}",
             wrong.join(", "),
             old_peer_urls.join(", ")
@@ -94,10 +95,11 @@ fn warn_about_client_urls(plan: &RestorePlan<'_>, old_members: &[StoredMember]) 
 
 fn warn_about_given_token(plan: &RestorePlan<'_>) -> Option<String> {
     (!plan.inputs.options.derive_token).then(|| {
-        "--initial-cluster-token switches off a protection: members that are restored from different backups, or with \
-         different flags, can then form one cluster with different keys. Omit it on every member, so that the token \
-         is derived from the data"
-            .to_owned()
+        format!(
+            "{INITIAL_CLUSTER_TOKEN} switches off a protection: members that are restored from different backups, or \
+             with different flags, can then form one cluster with different keys. Omit it on every member, so that \
+             the token is derived from the data"
+        )
     })
 }
 
@@ -107,10 +109,10 @@ fn warn_about_same_cluster_id(plan: &RestorePlan<'_>) -> Option<String> {
     let (cause, remedy) = if plan.inputs.options.derive_token {
         (
             "this data was restored here before",
-            "A higher --bump-revision with --mark-compacted, the same on every member,",
+            format!("A higher {BUMP_REVISION} with {MARK_COMPACTED}, the same on every member,"),
         )
     } else {
-        ("it has the same token", "A restore without --initial-cluster-token")
+        ("it has the same token", format!("A restore without {INITIAL_CLUSTER_TOKEN}"))
     };
     (*old_id == hex_id(plan.membership.cluster_id) && plan.membership.members.len() > 1).then(|| {
         format!(

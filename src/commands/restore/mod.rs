@@ -37,7 +37,6 @@ mod staged_member;
 
 pub use export::{Export, ExportOptions, export_member, export_snapshot};
 pub use from::restore;
-pub use old_revisions::SeenRevision;
 pub use options::{OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
 pub use report::{NewDatabaseReport, NewMember, RestoreReport};
 pub use staged_member::{MoveHooks, NoMoveHooks};

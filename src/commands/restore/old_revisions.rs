@@ -1,29 +1,20 @@
 //! Warns if the restored cluster starts at a revision that clients have already seen.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::plan::RestorePlan;
+use crate::base::option::{BUMP_REVISION, bump};
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, inspect_member_dir};
+use crate::repository::SeenRevision;
 use crate::snapshot::schema::USUAL_BUMP;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::disk::is_old_dir_name;
 use crate::storage::disk::side_dir::list_sides;
 
-/// The highest revision in a data directory or a repository.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SeenRevision {
-    /// The highest revision. For a data directory it is an upper limit, because a write in the WAL may change no key.
-    pub revision: i64,
-    /// Path or URL of the directory or the repository.
-    pub path: PathBuf,
-}
-
-impl SeenRevision {
-    fn in_member(member: &MemberInspection) -> Option<Self> {
-        Some(Self { revision: member.revision_with_wal?, path: member.data_dir.clone() })
-    }
+fn in_member(member: &MemberInspection) -> Option<SeenRevision> {
+    Some(SeenRevision { revision: member.revision_with_wal?, path: member.data_dir.clone() })
 }
 
 /// Returns the highest revision in the replaced member, and in the data that earlier restores and recoveries have kept:
@@ -38,8 +29,8 @@ pub(super) fn highest_local(data_dir: &Path, replaced: Option<&MemberInspection>
         .flat_map(|entry| list_sides(&entry.path()).into_iter().chain([entry.path()]))
         .chain(list_sides(data_dir))
         .filter_map(|dir| inspect_member_dir(&dir, None, false, &NoProgress).ok())
-        .filter_map(|member| SeenRevision::in_member(&member))
-        .chain(replaced.and_then(SeenRevision::in_member))
+        .filter_map(|member| in_member(&member))
+        .chain(replaced.and_then(in_member))
         .max_by_key(|seen| seen.revision)
 }
 
@@ -62,19 +53,20 @@ pub(super) fn warn_about_bump(plan: &RestorePlan<'_>) -> Vec<String> {
             ),
             Some(SeenRevision { path, .. }) => format!(
                 "{} has revisions up to {seen}: clients won't notice that the data is older. Restore every member with \
-                 --bump-revision {enough}, or with the highest value that another member names. Keep your value only \
+                 {}, or with the highest value that another member names. Keep your value only \
                  if the other members already run with it",
-                path.display()
+                path.display(),
+                BUMP_REVISION.number(enough)
             ),
         };
-        warnings.push(format!("--bump-revision raises the revision from {from} to {to}, but {problem}"));
+        warnings.push(format!("{BUMP_REVISION} raises the revision from {from} to {to}, but {problem}"));
     }
     let data_dir = &inputs.options.data_dir;
     let is_unread = inputs.replaced_member.as_ref().is_none_or(|member| member.revision_with_wal.is_none());
     if is_unread && inputs.destination.data_dir.has_content() && data_dir.join("member/snap/db").exists() {
         warnings.push(format!(
             "the revision of the old data in {} can't be read, so it was not compared with the new revision {to}: \
-             look for a warning about --bump-revision on the other members",
+             look for a warning about {BUMP_REVISION} on the other members",
             data_dir.display()
         ));
     }
@@ -89,8 +81,8 @@ pub(super) fn warn_about_missing_bump(plan: &RestorePlan<'_>, restored: &Databas
         let seen = local.map_or(0, |seen| seen.revision).max(plan.snapshot.contents().current_revision());
         format!(
             "this is data of Kubernetes, whose controllers miss changes if the revision goes back: restore every \
-             member with --bump-revision {} --mark-compacted",
-            round_up_bump(seen.saturating_sub(plan.revision))
+             member with {}",
+            bump(round_up_bump(seen.saturating_sub(plan.revision)))
         )
     })
 }

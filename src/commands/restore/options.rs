@@ -2,8 +2,9 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::old_revisions::SeenRevision;
 use crate::base::error::{Error, Result};
+use crate::base::option::{BUMP_REVISION, EXCLUDE_PREFIX, MARK_COMPACTED, PREFIXES, REVISION};
+use crate::repository::SeenRevision;
 use crate::snapshot::raft::BootstrapConfig;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::encryption::Identities;
@@ -76,7 +77,7 @@ pub struct RestoreOptions {
 
 impl RestoreOptions {
     /// Returns the options that restore the whole snapshot unchanged into a missing or empty `data_dir`.
-    #[must_use]
+    #[allow(dead_code, reason = "for tests and fuzzers")]
     pub fn new(data_dir: PathBuf, bootstrap: BootstrapConfig) -> Self {
         Self {
             at: None,
@@ -116,12 +117,12 @@ impl RestoreOptions {
             }
         }
         match (self.bump_revision, self.mark_compacted) {
-            (Some(0), _) => return Err(Error::invalid_argument("--bump-revision must be greater than 0")),
+            (Some(0), _) => return Err(Error::invalid_argument(format!("{BUMP_REVISION} must be greater than 0"))),
             (Some(_), false) => {
-                return Err(Error::invalid_argument("--mark-compacted required if --bump-revision is given"));
+                return Err(Error::invalid_argument(format!("{MARK_COMPACTED} required if {BUMP_REVISION} is given")));
             }
             (None, true) => {
-                return Err(Error::invalid_argument("--bump-revision required if --mark-compacted is given"));
+                return Err(Error::invalid_argument(format!("{BUMP_REVISION} required if {MARK_COMPACTED} is given")));
             }
             _ => {}
         }
@@ -157,11 +158,11 @@ impl RewriteOptions {
     /// Returns an error if a revision is not positive or a prefix is empty.
     pub(super) fn validate(&self) -> Result<()> {
         if self.revision.is_some_and(|revision| revision <= 0) {
-            return Err(Error::invalid_argument("--revision must be greater than 0"));
+            return Err(Error::invalid_argument(format!("{REVISION} must be greater than 0")));
         }
-        for (flag, prefixes) in [("--prefix", &self.prefixes), ("--exclude-prefix", &self.exclude_prefixes)] {
+        for (option, prefixes) in [(PREFIXES, &self.prefixes), (EXCLUDE_PREFIX, &self.exclude_prefixes)] {
             if prefixes.iter().any(Vec::is_empty) {
-                return Err(Error::invalid_argument(format!("{flag} must not be empty")));
+                return Err(Error::invalid_argument(format!("{option} must not be empty")));
             }
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::base::hex::hex_id;
+use crate::base::option::bump;
 use crate::base::size::format_size;
 use crate::repository::Source;
 use crate::repository::changes::BuiltDatabaseFacts;
@@ -181,10 +182,10 @@ fn warn_about_old_versions(outcome: &RewriteOutcome) -> Option<String> {
     let old_bytes = outcome.counts.old_version_bytes;
     (old_bytes > outcome.size / 2).then(|| {
         format!(
-            "old versions of keys still use {} of the {} of the new database. To drop them, add --bump-revision \
-             {USUAL_BUMP} --mark-compacted on every member",
+            "old versions of keys still use {} of the {} of the new database. To drop them, add {} on every member",
             format_size(old_bytes),
-            format_size(outcome.size)
+            format_size(outcome.size),
+            bump(USUAL_BUMP)
         )
     })
 }

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use self::metadata::Metadata;
 use self::roots::Roots;
+use super::layout::cluster_root;
 use super::{Decoder, Form, ObjectKey};
 use crate::commands::log::{Change, DELETION_PAUSE, Group, Kind, Label, Namer, Stamp, Window};
 
@@ -123,7 +124,6 @@ pub struct ObjectNamer {
 
 impl ObjectNamer {
     /// Creates a namer that reads encrypted values with `decoder`.
-    #[must_use]
     pub fn new(decoder: Arc<Decoder>) -> Self {
         Self {
             decoder,
@@ -143,7 +143,6 @@ impl ObjectNamer {
     }
 
     /// Returns the subject of a group, or `None` if its keys are not those of Kubernetes.
-    #[must_use]
     pub fn describe(&self, group: &Group) -> Option<Subject> {
         let mut subject = self.subjects.get(group.tag?)?.clone();
         if subject.teardown.is_some() || subject.resource.is_empty() {
@@ -189,9 +188,9 @@ impl ObjectNamer {
         Some(tag)
     }
 
-    fn read_metadata(&mut self, change: &Change<'_>) -> Option<Metadata> {
+    fn read_metadata(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Option<Metadata> {
         let form = Form::of(change.kv.value)?;
-        let metadata = Metadata::read(&change.kv, form, &self.decoder);
+        let metadata = Metadata::read(&change.kv, key, form, &self.decoder);
         self.has_locked |= metadata.is_none() && form == Form::Encrypted;
         metadata
     }
@@ -205,7 +204,7 @@ impl ObjectNamer {
     fn track_namespace(&mut self, change: &Change<'_>, key: &ObjectKey<'_>, resource: usize) -> Option<Phase> {
         let Stamp { revision, time, is_late, .. } = change.stamp;
         let known = self.phases.get(change.kv.key).copied();
-        let metadata = self.read_metadata(change);
+        let metadata = self.read_metadata(change, key);
         let requested_at = metadata.and_then(|metadata| metadata.requested_at);
         let phase = match known {
             _ if metadata.is_some() && requested_at.is_none() => Phase::Active,
@@ -238,11 +237,11 @@ impl ObjectNamer {
     }
 
     /// Follows the state of another object, and returns it.
-    fn track_object(&mut self, change: &Change<'_>, kind: &str) -> State {
-        let usual = State { began: None, is_owned: OWNED.contains(&kind) };
+    fn track_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> State {
+        let usual = State { began: None, is_owned: key.kind.is_some_and(|kind| OWNED.contains(&kind)) };
         let known = self.states.remove(change.kv.key).unwrap_or(usual);
         let mut state = known;
-        if let Some(Metadata { requested_at, is_owned }) = self.read_metadata(change) {
+        if let Some(Metadata { requested_at, is_owned }) = self.read_metadata(change, key) {
             state = State { began: requested_at.map(|_| known.began.unwrap_or(change.stamp.revision)), is_owned };
             let is_cut = known.began.is_none() && !is_owned && requested_at.is_some_and(|time| self.is_cut(time));
             self.cuts.extend((is_cut && self.cuts.len() < MAX_ENTRIES).then_some(change.stamp.revision));
@@ -255,11 +254,10 @@ impl ObjectNamer {
 
     /// Adds a deletion to the series of its namespace. A new object ends the series, because an earlier moment lacks it.
     fn track_series(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
-        let Some(name) = key.namespace else { return };
         if !change.is_deletion && (change.kv.version != 1 || self.series.is_empty()) {
             return;
         }
-        let (owner, last) = (format!("{}/namespaces/{name}", key.root).into_bytes(), change.stamp);
+        let (Some(owner), last) = (key.namespace_key(), change.stamp) else { return };
         let known = self.series.remove(&owner).filter(|series| !DELETION_PAUSE.is_between(series.last, last));
         if change.is_deletion && self.series.len() < MAX_ENTRIES {
             let (first, objects) = known.map_or((last.revision, 0), |series| (series.first, series.objects));
@@ -282,19 +280,18 @@ impl Namer for ObjectNamer {
         let folder = parent.get(..parent.len() - key.namespace.map_or(0, |name| name.len() + 1))?;
         let (kind, tag) = (key.kind.unwrap_or_default(), self.find_resource(change, &key, folder)?);
         let is_routine = ROUTINE.contains(&kind);
-        let owner =
-            key.namespace.filter(|_| self.terminating > 0).map(|name| format!("{}/namespaces/{name}", key.root));
+        let owner = (self.terminating > 0).then(|| key.namespace_key()).flatten();
         let (phase, slot) = match &owner {
             _ if kind == "Namespace" => (self.track_namespace(change, &key, tag), whole),
-            Some(owner) if kind != "Event" => (self.phases.get(owner.as_bytes()).copied(), owner.as_bytes()),
+            Some(owner) if kind != "Event" => (self.phases.get(owner).copied(), &owner[..]),
             _ => (None, whole),
         };
-        let state = if is_routine || kind == "Namespace" { State::default() } else { self.track_object(change, kind) };
+        let state = if is_routine || kind == "Namespace" { State::default() } else { self.track_object(change, &key) };
         if let Some(Phase::Terminating { began, tag }) = phase {
             let teardown = self.subjects.get_mut(tag)?.teardown.as_mut()?;
             teardown.is_finished |= change.is_deletion && kind == "Namespace";
             teardown.objects += u64::from(change.is_deletion && kind != "Namespace");
-            return Some(self.set_label(Kind::Deletion, slot, key.root.len(), tag, Some(began)));
+            return Some(self.set_label(Kind::Deletion, slot, cluster_root(key.root).len(), tag, Some(began)));
         }
         let is_derived = state.is_owned || DERIVED.contains(&kind);
         if !is_routine && !is_derived {

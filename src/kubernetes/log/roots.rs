@@ -1,43 +1,39 @@
 //! Tells the keys of Kubernetes from others with the same shape. A deletion has no value that would show it.
 
 use crate::commands::log::Change;
-use crate::kubernetes::{Decoder, Form, ObjectKey};
-
-/// The usual values of `--etcd-prefix`. They count as roots until a value shows that another program uses them.
-const USUAL: [&str; 3] = ["/registry", "/kubernetes.io", "/openshift.io"];
-
-/// The folders in which the API server keeps its own state.
-const INTERNAL: [&str; 3] = ["/ranges/", "/masterleases/", "/peerserverleases/"];
+use crate::kubernetes::layout::{USUAL, is_internal};
+use crate::kubernetes::{Decoder, Form, Layout, ObjectKey};
 
 const MAX_ROOTS: usize = 64;
 
 /// The prefixes below which API servers write.
 #[derive(Debug)]
 pub(super) struct Roots {
-    proven: Vec<String>,
+    proven: Layout,
+    /// The usual roots count until a value shows that another program uses them.
     assumed: Vec<&'static str>,
 }
 
 impl Default for Roots {
     fn default() -> Self {
-        Self { proven: Vec::new(), assumed: USUAL.to_vec() }
+        Self { proven: Layout::default(), assumed: USUAL.to_vec() }
     }
 }
 
 impl Roots {
     /// Returns whether a key is the API server's own, and not that of an object.
     pub(super) fn is_internal(&self, key: &[u8]) -> bool {
-        let roots = self.proven.iter().map(String::as_str).chain(self.assumed.iter().copied());
-        let mut rests = roots.filter_map(|root| key.strip_prefix(root.as_bytes()));
-        key == b"compact_rev_key" || rests.any(|rest| INTERNAL.iter().any(|name| rest.starts_with(name.as_bytes())))
+        let roots = self.proven.roots.iter().map(String::as_str).chain(self.assumed.iter().copied());
+        let mut rests = roots.filter_map(|root| key.strip_prefix(root.as_bytes())?.strip_prefix(b"/"));
+        key == b"compact_rev_key" || rests.any(|rest| str::from_utf8(rest).is_ok_and(is_internal))
     }
 
     /// Returns the parts of a key if the change is that of an object.
     pub(super) fn parse<'a>(&mut self, change: &Change<'a>, decoder: &Decoder) -> Option<ObjectKey<'a>> {
         let (key, form) = (change.kv.key, Form::of(change.kv.value));
         let is_below = |root: &str| key.strip_prefix(root.as_bytes()).is_some_and(|rest| rest.starts_with(b"/"));
-        if self.proven.iter().any(|root| is_below(root)) {
-            return ObjectKey::parse(key).filter(|_| change.is_deletion || form.is_some());
+        if self.proven.roots.iter().any(|root| is_below(root)) {
+            return self.proven.parse(key).filter(|_| change.is_deletion || form.is_some());
         }
         let is_assumed = self.assumed.iter().any(|root| is_below(root));
         if change.is_deletion {
@@ -49,8 +45,8 @@ impl Roots {
             self.assumed.retain(|root| !is_below(root));
             return None;
         }
-        let parsed = ObjectKey::parse(key).filter(|_| self.proven.len() < MAX_ROOTS)?;
-        self.proven.push(parsed.root.to_owned());
+        let parsed = ObjectKey::as_proof(key).filter(|_| self.proven.roots.len() < MAX_ROOTS)?;
+        self.proven.roots.push(parsed.root.to_owned());
         Some(parsed)
     }
 }

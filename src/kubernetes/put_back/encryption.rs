@@ -15,11 +15,12 @@ use super::findings::escape;
 use super::place::Place;
 use super::review::{Item, Review};
 use crate::base::error::Result;
+use crate::base::option::{ENCRYPTION_CONFIG, FORCE};
 use crate::kubernetes::{Encrypted, Form};
 use crate::snapshot::schema::KeyVersion;
 
 const CODE: &str = "encryption";
-const PROOF: &str = "pass the configuration that the API servers use now as --encryption-config";
+const PROOF: &str = "pass the configuration that the API servers use now as";
 
 /// The name of the key that has encrypted a value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -77,12 +78,13 @@ impl Usage {
     async fn scan(review: &mut Review<'_>, folder: &[u8], is_complete: bool) -> Result<Self> {
         let mut usage = Self { folder: folder.to_vec(), is_complete, ..Self::default() };
         let (plan, keys, progress) = (review.plan, review.options.decoder.keys(), review.progress);
+        let layout = &review.options.layout;
         let visit = |page: &[KeyVersion]| {
             let mut candidates = HashMap::new();
             for entry in page.iter().filter(|entry| Form::of(&entry.value).is_some()) {
                 let seal = Seal::of(&entry.value);
                 let is_first = seal.as_ref().map_or(!usage.has_plain, |seal| !usage.seals.contains_key(seal));
-                if is_first && keys.is_some_and(|keys| !keys.lets_server_read(&entry.key, &entry.value)) {
+                if is_first && keys.is_some_and(|keys| !keys.lets_server_read(layout, &entry.key, &entry.value)) {
                     usage.locked_out.get_or_insert_with(|| entry.key.clone());
                 }
                 if usage.newest.as_ref().is_none_or(|(revision, _)| *revision < entry.mod_revision) {
@@ -129,7 +131,7 @@ impl EncryptionCheck {
         }
         let (key, has_config) = (&item.change.key, review.options.decoder.keys().is_some());
         if let Some(live) = &self.usage.locked_out {
-            let cause = format!("the file of --encryption-config does not fit the live value {}", escape(live));
+            let cause = format!("the file of {ENCRYPTION_CONFIG} does not fit the live value {}", escape(live));
             review.refusals.add(CODE, key, &cause, || "pass the file that the API servers use now".to_owned());
             return Ok(());
         }
@@ -151,10 +153,13 @@ impl EncryptionCheck {
         let cause = format!("{problem}, and one unreadable value keeps the API server from listing {resource}");
         let advice = match &facts.seal {
             Some(seal) if seal.provider == "kms" => {
-                "use --force only if the API server still has this provider, and the KMS this key".to_owned()
+                format!("use {FORCE} only if the API server still has this provider, and the KMS this key")
             }
             _ if has_config => format!("write each object through the API server: {}", review.manifests_command(item)),
-            _ => format!("write each object through the API server: {}; or {PROOF}", review.manifests_command(item)),
+            _ => format!(
+                "write each object through the API server: {}; or {PROOF} {ENCRYPTION_CONFIG}",
+                review.manifests_command(item)
+            ),
         };
         review.refusals.add(CODE, key, &cause, || advice);
         Ok(())
@@ -177,7 +182,7 @@ impl EncryptionCheck {
         }
         if place.is("", "secrets") {
             let cause = "it is not encrypted, and the cluster has no Secret that shows whether this is still accepted";
-            review.warnings.add(CODE, &item.change.key, cause, || format!("to be sure, {PROOF}"));
+            review.warnings.add(CODE, &item.change.key, cause, || format!("to be sure, {PROOF} {ENCRYPTION_CONFIG}"));
         }
         Ok(None)
     }
@@ -203,13 +208,13 @@ impl EncryptionCheck {
                      server can't list {}",
                     escape(item.place.full_resource())
                 );
-                review.warnings.add(CODE, key, &cause, || format!("to be sure, {PROOF}"));
+                review.warnings.add(CODE, key, &cause, || format!("to be sure, {PROOF} {ENCRYPTION_CONFIG}"));
                 None
             }
             Some(_) => {
                 let cause =
                     format!("all live values with {seal} are newer, so this name could have another secret now");
-                review.warnings.add(CODE, key, &cause, || format!("to be sure, {PROOF}"));
+                review.warnings.add(CODE, key, &cause, || format!("to be sure, {PROOF} {ENCRYPTION_CONFIG}"));
                 None
             }
         })
@@ -243,8 +248,13 @@ impl EncryptionCheck {
         if facts.state == State::Encrypted {
             let cause = "it is encrypted, so its deletionTimestamp and its owners were not checked";
             let is_kms = facts.seal.as_ref().is_some_and(|seal| seal.provider == "kms");
-            let advice =
-                || if is_kms { "check with kubectl that it stays".to_owned() } else { format!("for that, {PROOF}") };
+            let advice = || {
+                if is_kms {
+                    "check with kubectl that it stays".to_owned()
+                } else {
+                    format!("for that, {PROOF} {ENCRYPTION_CONFIG}")
+                }
+            };
             review.warnings.add("unchecked", key, cause, advice);
         }
     }

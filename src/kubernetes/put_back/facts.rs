@@ -4,9 +4,10 @@ use std::fmt;
 
 use serde_json::Value;
 
+use super::CheckOptions;
 use super::encryption::Seal;
 use super::findings::escape;
-use crate::kubernetes::{Decoder, Failure, Form, Object};
+use crate::kubernetes::{Failure, Form, Object};
 use crate::snapshot::schema::KeyVersion;
 
 /// How much of a value can be read.
@@ -77,7 +78,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) fn read(decoder: &Decoder, entry: &KeyVersion) -> Self {
+    pub(super) fn read(CheckOptions { decoder, layout, .. }: &CheckOptions, entry: &KeyVersion) -> Self {
         let has_mark = matches!(Form::of(&entry.value), Some(Form::Protobuf | Form::Encrypted));
         let facts = match decoder.decode(&entry.key, &entry.value, entry.mod_revision) {
             Ok(object) => Self::of(&object),
@@ -86,7 +87,7 @@ impl Facts {
             Err(Failure::NotKubernetes | Failure::Damaged(_)) => Self { state: State::Damaged, ..Self::default() },
             Err(_) => Self { state: State::Encrypted, ..Self::default() },
         };
-        let is_locked_out = decoder.keys().is_some_and(|keys| !keys.lets_server_read(&entry.key, &entry.value));
+        let is_locked_out = decoder.keys().is_some_and(|keys| !keys.lets_server_read(layout, &entry.key, &entry.value));
         Self { has_mark, seal: Seal::of(&entry.value), is_locked_out, ..facts }
     }
 

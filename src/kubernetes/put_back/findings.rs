@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use crate::base::advice::shell_word;
 use crate::base::error::Refusal;
 
 /// Maximum number of different causes that are reported for one code. Further causes share one message.
@@ -78,8 +79,7 @@ pub(super) fn escape(text: impl AsRef<[u8]>) -> String {
 
 /// Returns stored text as one word of a shell command.
 pub(super) fn quote(text: impl AsRef<[u8]>) -> String {
-    let text = escape(text);
-    shlex::try_quote(&text).unwrap_or_default().into_owned()
+    shell_word(escape(text))
 }
 
 #[cfg(test)]

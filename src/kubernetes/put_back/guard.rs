@@ -6,28 +6,28 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use super::CheckOptions;
 use super::facts::Facts;
 use super::findings::escape;
 use super::place::Place;
 use crate::base::error::{Error, Result};
 use crate::client::ClusterWriter;
 use crate::commands::put_back::{PlannedChange, WriteGuard};
-use crate::kubernetes::Decoder;
 
 /// Time after which a key is read again.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Checks the namespaces and the definitions of the objects in each transaction.
 pub(super) struct ParentGuard<'a> {
-    decoder: &'a Decoder,
+    options: &'a CheckOptions,
     /// The keys that the review has required. Empty for other data, and if the put-back is forced.
     required: &'a HashSet<Vec<u8>>,
     checked: HashMap<Vec<u8>, Instant>,
 }
 
 impl<'a> ParentGuard<'a> {
-    pub(super) fn new(decoder: &'a Decoder, required: &'a HashSet<Vec<u8>>) -> Self {
-        Self { decoder, required, checked: HashMap::new() }
+    pub(super) fn new(options: &'a CheckOptions, required: &'a HashSet<Vec<u8>>) -> Self {
+        Self { options, required, checked: HashMap::new() }
     }
 }
 
@@ -36,7 +36,8 @@ impl WriteGuard for ParentGuard<'_> {
         if self.required.is_empty() {
             return Ok(());
         }
-        let places = changes.iter().filter(|one| one.is_put()).filter_map(|one| Place::parse(&one.key));
+        let places =
+            changes.iter().filter(|one| one.is_put()).filter_map(|one| Place::parse(&one.key, &self.options.layout));
         let parents: BTreeSet<_> =
             places.flat_map(|one| [one.namespace_key(), one.definition_key()]).flatten().collect();
         for key in parents {
@@ -46,7 +47,7 @@ impl WriteGuard for ParentGuard<'_> {
             }
             let started = Instant::now();
             let found = cluster.read_key(&key).await.map_err(|failure| failure.into_error(cluster.endpoint()))?;
-            if found.is_none_or(|entry| Facts::read(self.decoder, &entry).is_being_deleted) {
+            if found.is_none_or(|entry| Facts::read(self.options, &entry).is_being_deleted) {
                 let message = format!("{} is missing or being deleted now, and the next objects need it", escape(&key));
                 return Err(Error::Refused { endpoint: cluster.endpoint().to_string(), message });
             }

@@ -29,7 +29,7 @@ use std::sync::Mutex;
 
 use self::guard::ParentGuard;
 use self::review::Review;
-use super::Decoder;
+use super::{Decoder, Layout, ObjectKey};
 use crate::base::error::{Error, Refusal, Result};
 use crate::base::progress::Progress;
 use crate::commands::put_back::{PutBackPlan, PutBackReport};
@@ -40,6 +40,8 @@ pub struct CheckOptions {
     pub force: bool,
     /// Has the encryption configuration that the API servers use now, if the user has given it.
     pub decoder: Decoder,
+    /// The roots in the snapshot. [`CheckedPlan::new`] finds them.
+    pub layout: Layout,
     /// The prefixes of the put-back.
     pub prefixes: Vec<Vec<u8>>,
     /// The path of the snapshot as a word of a shell command, for advice.
@@ -63,7 +65,10 @@ impl CheckedPlan {
     ///
     /// # Errors
     /// Those of reading the snapshot and the cluster. A missing permission is a refusal.
-    pub async fn new(mut plan: PutBackPlan, options: CheckOptions, progress: &dyn Progress) -> Result<Self> {
+    pub async fn new(mut plan: PutBackPlan, mut options: CheckOptions, progress: &dyn Progress) -> Result<Self> {
+        if plan.changes.iter().any(|change| ObjectKey::parse(&change.key).is_some()) {
+            options.layout = Layout::find(plan.snapshot(), plan.snapshot_revision, &options.decoder, progress)?;
+        }
         let mut outcome = Review::run(&plan, &options, progress).await?;
         if options.force {
             outcome.warnings.splice(..0, outcome.refusals.drain(..).map(|one| format!("forced {}", one.message)));
@@ -91,7 +96,7 @@ impl CheckedPlan {
     /// [`Error::PutBackRefused`], and those of [`PutBackPlan::apply`].
     pub async fn apply_now(&self, report: &Mutex<PutBackReport>, progress: &dyn Progress) -> Result<()> {
         refuse(&self.refusals)?;
-        self.plan.apply(ParentGuard::new(&self.options.decoder, &self.required), report, progress).await
+        self.plan.apply(ParentGuard::new(&self.options, &self.required), report, progress).await
     }
 }
 

@@ -7,6 +7,7 @@ use super::facts::{Address, Facts, State};
 use super::findings::escape;
 use super::review::{Item, Review};
 use crate::base::error::Result;
+use crate::base::option::DELETE_EXTRA;
 use crate::commands::put_back::{PlannedChange, PlannedChangeKind};
 
 /// A key of the API server that is no object.
@@ -65,8 +66,8 @@ impl<'a> NetworkCheck<'a> {
             }
             (Internal::ServerAddress, _) => {}
             (_, PlannedChangeKind::Delete) => {
-                let cause = "--delete-extra would delete the table of the ports or addresses that are in use";
-                review.refusals.add("allocation-table", &change.key, cause, advice);
+                let cause = format!("{DELETE_EXTRA} would delete the table of the ports or addresses that are in use");
+                review.refusals.add("allocation-table", &change.key, &cause, advice);
             }
             _ => self.0.entry(root.to_owned()).or_default().tables.push((kind, &change.key)),
         }
@@ -89,11 +90,11 @@ impl<'a> NetworkCheck<'a> {
 
 impl Services<'_> {
     async fn check(mut self, review: &mut Review<'_>, root: &str) -> Result<()> {
-        let (decoder, mut live) = (&review.options.decoder, Vec::new());
+        let (options, mut live) = (review.options, Vec::new());
         let prefix = format!("{root}/services/specs/");
         let scan = review.live.scan(prefix.as_bytes(), |page| {
             live.extend(page.iter().map(|entry| {
-                let Facts { addresses, state, .. } = Facts::read(decoder, entry);
+                let Facts { addresses, state, .. } = Facts::read(options, entry);
                 (entry.key.clone(), (state == State::Readable).then_some(addresses))
             }));
             Ok(ControlFlow::Continue(()))

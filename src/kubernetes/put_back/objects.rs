@@ -4,15 +4,16 @@ use std::collections::{BTreeSet, HashMap};
 
 use super::facts::{Facts, Reference, State};
 use super::findings::{escape, quote};
-use super::place::{Place, cluster_root};
+use super::place::Place;
 use super::review::{Item, Review};
 use crate::base::error::Result;
+use crate::base::option::{AT, DELETE_EXTRA, ENCRYPTION_CONFIG, PREFIX, REVISION};
 use crate::commands::put_back::PlannedChangeKind;
+use crate::kubernetes::layout::cluster_root;
+use crate::kubernetes::revision_before_deletion;
 
 /// Maximum number of objects for which the revision before their deletion is searched.
 const MAX_SEARCHED_OBJECTS: usize = 1000;
-/// Maximum number of versions of one object that this search reads.
-const MAX_SEARCHED_VERSIONS: usize = 1000;
 
 /// Objects by key, as they will be after the put-back.
 type Future = HashMap<Vec<u8>, Facts>;
@@ -61,16 +62,20 @@ impl<'a> ObjectCheck<'a> {
     /// Refuses the values that are being deleted. The advice names one revision for all of them.
     pub(super) fn finish(&self, review: &mut Review<'_>) -> Result<()> {
         let searched = self.deleted.iter().take(MAX_SEARCHED_OBJECTS);
-        let revisions = searched.map(|key| revision_before_deletion(review, key)).collect::<Result<Vec<_>>>()?;
+        let (plan, decoder) = (&review.plan, &review.options.decoder);
+        let revisions = searched
+            .map(|key| revision_before_deletion(plan.snapshot(), key, plan.snapshot_revision, decoder, review.progress))
+            .collect::<Result<Vec<_>>>()?;
         let earliest = revisions.iter().flatten().min();
         for (number, key) in self.deleted.iter().enumerate() {
             let cause = "being deleted in the snapshot (deletionTimestamp), so Kubernetes would delete it again";
             if let Some(revision) = earliest.filter(|_| revisions.get(number) != Some(&None)) {
-                let advice = || format!("choose the last revision before the deletion began: --revision {revision}");
+                let advice =
+                    || format!("choose the last revision before the deletion began: {}", REVISION.number(revision));
                 review.refusals.add("being-deleted", key, cause, advice);
             } else {
                 let cause = format!("{cause}, and the snapshot has no version from before that");
-                let advice = || "use an older backup, or an earlier --at for a repository".to_owned();
+                let advice = || format!("use an older backup, or an earlier {AT} for a repository");
                 review.refusals.add("being-deleted", key, &cause, advice);
             }
         }
@@ -92,7 +97,7 @@ impl<'a> ObjectCheck<'a> {
         {
             let cause =
                 "its claim is gone and its reclaim policy is Delete, so Kubernetes would delete the volume's data";
-            let advice = || "put the claim back with it, with another --prefix".to_owned();
+            let advice = || format!("put the claim back with it, with another {PREFIX}");
             review.refusals.add("volume-deleted", key, cause, advice);
         }
         let targets = facts.owners.iter().map(|owner| self.locate(review, &item.place, owner));
@@ -103,8 +108,12 @@ impl<'a> ObjectCheck<'a> {
         {
             let cause = "its owner is gone or has another UID now, so the garbage collector";
             let command = review.manifests_command(item);
-            let advice =
-                || format!("put each owner back too, as with --prefix {}, or drop the owner: {command}", quote(first));
+            let advice = || {
+                format!(
+                    "put each owner back too, as with {}, or drop the owner: {command}",
+                    PREFIX.text(&escape(first))
+                )
+            };
             if is_create {
                 review.warnings.add("no-owner", key, &format!("{cause} will delete it again"), advice);
             } else {
@@ -156,21 +165,6 @@ fn read_kinds(review: &Review<'_>, root: &str, group: &str) -> Result<HashMap<St
     }
 }
 
-/// Returns the last revision of the snapshot at which an object existed without a `deletionTimestamp`.
-fn revision_before_deletion(review: &Review<'_>, key: &[u8]) -> Result<Option<i64>> {
-    let (store, mut revision) = (review.plan.snapshot(), review.plan.snapshot_revision);
-    for _ in 0..MAX_SEARCHED_VERSIONS {
-        if store.resolve_revision(Some(revision)).is_err() {
-            break;
-        }
-        match store.get_key(key, Some(revision), review.progress)? {
-            Some(entry) if review.facts(&entry).is_being_deleted => revision = entry.mod_revision - 1,
-            found => return Ok(found.map(|_| revision)),
-        }
-    }
-    Ok(None)
-}
-
 fn check_value(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts) {
     let key = &item.change.key;
     if facts.state == State::Damaged {
@@ -186,7 +180,7 @@ fn check_value(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts) {
 fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) -> Result<()> {
     let (Some(name), Some(parent)) = (item.place.namespace, item.place.namespace_key()) else { return Ok(()) };
     // Events and the objects of an extension API server can have an etcd of their own.
-    if !item.has_namespaces && (item.place.is_event() || !item.place.is_built_in) {
+    if !item.has_namespaces && (item.place.is_event() || item.place.kind.is_none()) {
         return Ok(());
     }
     let state = match future.get(&parent) {
@@ -196,7 +190,7 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
         Some(found) => {
             if found.state == State::Encrypted {
                 let cause = "its namespace is encrypted, so it was not checked whether this is being deleted";
-                review.warnings.add("unchecked", &item.change.key, cause, || "pass --encryption-config".to_owned());
+                review.warnings.add("unchecked", &item.change.key, cause, || format!("pass {ENCRYPTION_CONFIG}"));
             }
             review.required.insert(parent);
             return Ok(());
@@ -206,7 +200,7 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
     let wait = if future.contains_key(&parent) { "wait until it is gone, and then " } else { "" };
     let advice = || {
         if is_stored {
-            format!("{wait}put it back too, with --prefix {}", quote(&parent))
+            format!("{wait}put it back too, with {}", PREFIX.text(&escape(&parent)))
         } else {
             format!("{wait}run kubectl create namespace {}", quote(name))
         }
@@ -240,7 +234,8 @@ fn check_definition(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, fut
                 None => ("does not exist", ""),
             };
             let cause = format!("its CustomResourceDefinition {name} {state} in the cluster");
-            let advice = || format!("{wait}install it again, or put it back too, with --prefix {}", quote(&parent));
+            let advice =
+                || format!("{wait}install it again, or put it back too, with {}", PREFIX.text(&escape(&parent)));
             review.refusals.add("no-definition", key, &cause, advice);
         }
     }
@@ -298,14 +293,15 @@ fn check_deletion(review: &mut Review<'_>, item: &Item<'_>) {
     let (key, place) = (&item.change.key, &item.place);
     let command = || format!("kubectl delete {} {}", quote(place.full_resource()), quote(place.name));
     if !item.has_namespaces {
-        let cause = "--delete-extra would delete a namespace, and the snapshot has no data of Kubernetes";
-        review.refusals.add("objects-left", key, cause, || "check the snapshot and the prefixes".to_owned());
+        let cause = format!("{DELETE_EXTRA} would delete a namespace, and the snapshot has no data of Kubernetes");
+        review.refusals.add("objects-left", key, &cause, || "check the snapshot and the prefixes".to_owned());
     } else if place.content().is_some_and(|prefix| !review.covers(&prefix)) {
-        let cause = "--delete-extra would delete it and leave its objects behind";
-        let advice = || format!("leave out --delete-extra, or first delete each one as in: {}", command());
-        review.refusals.add("objects-left", key, cause, advice);
+        let cause = format!("{DELETE_EXTRA} would delete it and leave its objects behind");
+        let advice = || format!("leave out {DELETE_EXTRA}, or first delete each one as in: {}", command());
+        review.refusals.add("objects-left", key, &cause, advice);
     } else if !place.is_event() {
-        let cause = "--delete-extra skips finalizers and grace periods, so volumes and load balancers can stay behind";
-        review.warnings.add("deleted", key, cause, || "kubectl delete cleans up".to_owned());
+        let cause =
+            format!("{DELETE_EXTRA} skips finalizers and grace periods, so volumes and load balancers can stay behind");
+        review.warnings.add("deleted", key, &cause, || "kubectl delete cleans up".to_owned());
     }
 }

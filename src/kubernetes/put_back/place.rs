@@ -1,27 +1,33 @@
 //! The place of an object among the keys, and the keys of the objects that it needs.
 
-use crate::kubernetes::{ObjectKey, resources};
+use std::ops::Deref;
+
+use crate::kubernetes::layout::cluster_root;
+use crate::kubernetes::{Layout, ObjectKey, resources};
 
 const DEFINITIONS: (&str, &str) = ("apiextensions.k8s.io", "customresourcedefinitions");
 
 /// The parts of the key of an object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place<'a> {
-    pub(super) root: &'a str,
-    pub(super) group: &'a str,
-    pub(super) resource: &'a str,
-    pub(super) namespace: Option<&'a str>,
-    pub(super) name: &'a str,
-    pub(super) is_built_in: bool,
+    parts: ObjectKey<'a>,
     /// The prefix of the keys of all objects of this resource.
     pub(super) folder: &'a [u8],
 }
 
+impl<'a> Deref for Place<'a> {
+    type Target = ObjectKey<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parts
+    }
+}
+
 impl<'a> Place<'a> {
-    pub(super) fn parse(key: &'a [u8]) -> Option<Self> {
-        let ObjectKey { root, group, resource, kind, namespace, name } = ObjectKey::parse(key)?;
-        let folder = key.get(..key.len().checked_sub(name.len() + namespace.map_or(0, |one| one.len() + 1))?)?;
-        Some(Self { root, group, resource, namespace, name, is_built_in: kind.is_some(), folder })
+    pub(super) fn parse(key: &'a [u8], layout: &Layout) -> Option<Self> {
+        let parts = layout.parse(key)?;
+        let name_len = parts.name.len() + parts.namespace.map_or(0, |one| one.len() + 1);
+        Some(Self { parts, folder: key.get(..key.len().checked_sub(name_len)?)? })
     }
 
     /// Returns the prefix of the namespaces for the objects below `root`.
@@ -41,7 +47,7 @@ impl<'a> Place<'a> {
     }
 
     pub(super) fn is(&self, group: &str, resource: &str) -> bool {
-        self.is_built_in && self.group == group && self.resource == resource
+        self.kind.is_some() && self.group == group && self.resource == resource
     }
 
     pub(super) fn is_namespace(&self) -> bool {
@@ -56,18 +62,9 @@ impl<'a> Place<'a> {
         self.is("", "events")
     }
 
-    /// Returns a name such as `secrets` or `deployments.apps`.
-    pub(super) fn full_resource(&self) -> String {
-        if self.group.is_empty() { self.resource.to_owned() } else { format!("{}.{}", self.resource, self.group) }
-    }
-
-    pub(super) fn namespace_key(&self) -> Option<Vec<u8>> {
-        self.namespace.map(|name| [&Self::namespaces(self.root), name.as_bytes()].concat())
-    }
-
     /// Returns the key that the definition of a custom resource would have.
     pub(super) fn definition_key(&self) -> Option<Vec<u8>> {
-        let is_custom = !self.is_built_in && !self.group.is_empty();
+        let is_custom = self.kind.is_none() && !self.group.is_empty();
         is_custom.then(|| [Self::definitions(self.root), self.full_resource().into_bytes()].concat())
     }
 
@@ -79,9 +76,4 @@ impl<'a> Place<'a> {
         let (plural, group) = self.name.split_once('.').filter(|_| self.is_definition())?;
         Some(format!("{}/{group}/{plural}/", self.root).into_bytes())
     }
-}
-
-/// Returns the root of the built-in objects. OpenShift has a second root for its own kinds.
-pub(super) fn cluster_root(root: &str) -> &str {
-    if root == "/openshift.io" { "/kubernetes.io" } else { root }
 }

@@ -15,10 +15,11 @@ use super::findings::{Findings, quote};
 use super::live::Live;
 use super::network::{Internal, NetworkCheck};
 use super::objects::ObjectCheck;
-use super::place::{Place, cluster_root};
+use super::place::Place;
 use crate::base::error::{Error, Refusal, Result};
 use crate::base::progress::Progress;
 use crate::commands::put_back::{PlannedChange, PlannedChangeKind, PutBackPlan};
+use crate::kubernetes::layout::cluster_root;
 use crate::snapshot::read::{KeyCursor, KeyRange};
 use crate::snapshot::schema::KeyVersion;
 
@@ -157,7 +158,7 @@ impl<'a> Review<'a> {
                     network.add_internal(self, change, root, internal);
                 }
             } else if self.may_be_object(change)? {
-                self.roots.extend(Place::parse(&change.key).map(|place| place.root));
+                self.roots.extend(Place::parse(&change.key, &self.options.layout).map(|place| place.root));
                 self.changes.push((index, change));
             }
         }
@@ -184,10 +185,10 @@ impl<'a> Review<'a> {
     }
 
     fn may_be_object(&mut self, change: &PlannedChange) -> Result<bool> {
-        let Some(place) = Place::parse(&change.key) else { return Ok(false) };
+        let Some(place) = Place::parse(&change.key, &self.options.layout) else { return Ok(false) };
         // A backup of other data with `--delete-extra` would delete the whole cluster.
         let is_likely =
-            if change.is_put() { place.is_built_in } else { place.root == "/registry" && place.is_namespace() };
+            if change.is_put() { place.kind.is_some() } else { place.root == "/registry" && place.is_namespace() };
         Ok(is_likely || self.has_namespaces(place.root)?)
     }
 
@@ -211,7 +212,7 @@ impl<'a> Review<'a> {
         let mut stored = self.stored_facts(puts.map(|(_, change)| change.key.as_slice()))?;
         let mut items = Vec::new();
         for &(index, change) in changes {
-            let Some(place) = Place::parse(&change.key) else { continue };
+            let Some(place) = Place::parse(&change.key, &self.options.layout) else { continue };
             let (stored, has_namespaces) = (stored.remove(&change.key), self.has_namespaces(place.root)?);
             if stored.as_ref().is_none_or(|one| one.has_mark || (has_namespaces && one.state != State::Foreign)) {
                 items.push(Item { change, place, stored, live: None, has_namespaces, index });
@@ -250,7 +251,7 @@ impl<'a> Review<'a> {
     }
 
     pub(super) fn facts(&self, entry: &KeyVersion) -> Facts {
-        Facts::read(&self.options.decoder, entry)
+        Facts::read(self.options, entry)
     }
 
     /// Returns a cursor over the keys of the snapshot that begin with `prefix`.
@@ -267,8 +268,8 @@ impl<'a> Review<'a> {
 
     /// Returns those of the sorted `keys` that the cluster has.
     pub(super) async fn live_facts(&mut self, keys: &[&[u8]]) -> Result<HashMap<Vec<u8>, Facts>> {
-        let (decoder, mut found) = (&self.options.decoder, HashMap::new());
-        self.live.get(keys, |entry| drop(found.insert(entry.key.clone(), Facts::read(decoder, entry)))).await?;
+        let (options, mut found) = (self.options, HashMap::new());
+        self.live.get(keys, |entry| drop(found.insert(entry.key.clone(), Facts::read(options, entry)))).await?;
         Ok(found)
     }
 

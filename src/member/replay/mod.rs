@@ -170,7 +170,6 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns whether the result differs from the database.
-    #[must_use]
     pub fn has_changes(&self) -> bool {
         self.writes > 0 || self.state.has_other_changes
     }

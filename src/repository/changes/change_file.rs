@@ -74,7 +74,6 @@ pub struct ChangeFileHeader {
 
 impl ChangeFileHeader {
     /// Returns the last revision that was received at `unix_millis` or earlier, or the revision before the file.
-    #[must_use]
     pub fn revision_at(&self, unix_millis: u64) -> i64 {
         let last = self.arrivals.iter().rposition(|(_, arrival)| *arrival <= unix_millis);
         let next = self.arrivals.get(last.map_or(0, |last| last + 1));
@@ -83,12 +82,6 @@ impl ChangeFileHeader {
             Some((revision, arrival)) if arrival + ARRIVAL_STEP > unix_millis => *revision,
             _ => next.map_or(self.last_revision, |(next_revision, _)| next_revision - 1),
         }
-    }
-
-    /// Returns whether a revision may have been written at `unix_millis` or earlier, although it was received later.
-    #[must_use]
-    pub fn may_exist_at(&self, unix_millis: u64, revision: i64) -> bool {
-        self.late.iter().any(|late| (late.first..=late.last).contains(&revision) && late.written_after <= unix_millis)
     }
 
     /// Stores that revisions were received late. `late.first` must not be below the start of the last stored range.
@@ -112,7 +105,6 @@ impl ChangeFileHeader {
     }
 
     /// Returns the last state of authentication that the file has for `revision` or an earlier one.
-    #[must_use]
     pub fn auth_at(&self, revision: i64) -> Option<AuthStatus> {
         self.auth.iter().rfind(|(first, _)| *first <= revision).map(|(_, status)| *status)
     }
@@ -258,7 +250,6 @@ pub(super) fn decode_revision(revision: i64, encoded: &[u8]) -> Result<RecordedR
 
 impl ChangeFile {
     /// Creates a file without changes. The first revision that is appended will be `first_revision`.
-    #[must_use]
     pub fn new(cluster_id: String, first_revision: i64) -> Self {
         let header = ChangeFileHeader {
             format_version: FORMAT_VERSION,
@@ -277,7 +268,6 @@ impl ChangeFile {
     }
 
     /// Returns the length of the changes in bytes, without compression.
-    #[must_use]
     pub fn encoded_len(&self) -> usize {
         self.encoded_revisions.len()
     }

@@ -88,13 +88,11 @@ impl MergedChangeFile {
     }
 
     /// Returns the length of the changes in bytes, without compression.
-    #[must_use]
     pub fn encoded_len(&self) -> usize {
         self.encoded_len
     }
 
     /// Returns the length of the compressed changes in bytes.
-    #[must_use]
     pub fn compressed_len(&self) -> usize {
         self.encoder.get_ref().len()
     }

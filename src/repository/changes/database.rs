@@ -16,6 +16,7 @@ use super::gardener::Overlaps;
 use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
 use crate::base::error::{CHANGES_MISSING, Error, Result, read_error};
 use crate::base::facts::AuthStatus;
+use crate::base::option::DROP_LEASES;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
 use crate::snapshot::extend::{Changes, Entry, EntryVisitor, Extension, read_bucket};
@@ -84,9 +85,9 @@ impl AuthChange {
     fn warning(self) -> &'static str {
         match self {
             Self::Enabled => {
-                "authentication was enabled after the backup, but is disabled in the restored data, so everyone can read \
-                 and write it: before clients can reach the cluster, check its users and roles, and run 'etcdctl auth \
-                 enable'"
+                "authentication was enabled after the backup, but is disabled in the restored data, so everyone can \
+                 read and write it: before clients can reach the cluster, check its users and roles, and run 'etcdctl \
+                 auth enable'"
             }
             Self::Other => {
                 "users, roles or authentication were changed after the backup, and these changes are not restored: \
@@ -102,7 +103,6 @@ impl AuthChange {
 
 impl BuiltDatabaseFacts {
     /// Describes the comparison with the hash of the cluster, as a step of a restore.
-    #[must_use]
     pub fn hash_step(&self) -> String {
         match self.hashed_revision {
             Some(revision) => format!("compare the keys up to revision {revision} with the hash from the cluster"),
@@ -111,7 +111,6 @@ impl BuiltDatabaseFacts {
     }
 
     /// Returns all warnings for a restore of the database. `drop_leases` is true if the restore removes the leases.
-    #[must_use]
     pub fn warnings(&self, drop_leases: bool) -> Vec<String> {
         let auth = self.auth_change.map(|change| change.warning().to_owned());
         auth.into_iter().chain(self.lease_warning().filter(|_| !drop_leases)).collect()
@@ -122,9 +121,9 @@ impl BuiltDatabaseFacts {
         let (first_id, count) = (self.leases_without_ttl.first()?, self.leases_without_ttl.len());
         let cause = if self.is_incr { "Gardener's Incr files have no leases, so " } else { "" };
         Some(format!(
-            "{cause}the time to live is unknown for {count} of the leases, for example for {first_id:016x}: their keys expire \
-             within {UNKNOWN_LEASE_TTL} seconds after the start. To keep all keys with leases, restore with \
-             --drop-leases (drop_leases=True)"
+            "{cause}the time to live is unknown for {count} of the leases, for example for {first_id:016x}: their \
+             keys expire within {UNKNOWN_LEASE_TTL} seconds after the start. To keep all keys with leases, restore \
+             with {DROP_LEASES}"
         ))
     }
 }
@@ -195,16 +194,6 @@ impl BackupWithChanges<'_> {
         let entries = read_bucket(self.backup, buckets::AUTH)?;
         let revision = entries.get(buckets::AUTH_REVISION).and_then(|value| value.as_slice().try_into().ok());
         Ok(AuthStatus { enabled: self.backup.contents().auth_enabled, revision: revision.map(u64::from_be_bytes) })
-    }
-
-    /// Checks that the backup and the recorded changes have the same history, by comparing the last changes up to
-    /// `self.revision`. Call this only for a backup that reaches this revision. The histories differ if they come from
-    /// different clusters, or if the cluster was restored in between.
-    ///
-    /// # Errors
-    /// The errors of [`write_database`](Self::write_database).
-    pub fn check_history(&self, progress: &dyn Progress) -> Result<()> {
-        self.visit_changes(self.revision, progress, &mut |_| Ok(())).map(drop)
     }
 
     /// Returns the revision of the last compaction that the new database must contain, or 0 if there was none.

@@ -29,7 +29,6 @@ impl ChangeFileId {
     pub const NONE: Self = Self(0);
 
     /// Returns a new random id.
-    #[must_use]
     pub fn generate() -> Self {
         Self(random_u64().max(1))
     }
@@ -68,7 +67,6 @@ impl From<GapReason> for ChangeFileId {
 
 /// Parses a revision in the name of a file. Returns `None` if it is negative, or so close to `i64::MAX` that computing
 /// later revisions could overflow.
-#[must_use]
 pub fn parse_name_revision(text: &str) -> Option<i64> {
     text.parse::<i64>().ok().filter(|revision| (0..i64::MAX - 1000).contains(revision))
 }
@@ -111,7 +109,6 @@ impl fmt::Display for ChangeFileName {
 
 impl ChangeFileName {
     /// Parses the name of a change file. Returns `None` for all other names.
-    #[must_use]
     pub fn parse_name(name: &str) -> Option<Self> {
         let mut parts = name.splitn(4, '.');
         let mut next_pair = || parts.next()?.split_once('-');
@@ -132,7 +129,6 @@ impl ChangeFileName {
     }
 
     /// Returns a pattern for the name of the file before this one.
-    #[must_use]
     pub fn previous_pattern(&self) -> String {
         if self.is_incr() {
             return format!("Incr-*-{:08}-*", self.first_revision - 1);
@@ -141,13 +137,11 @@ impl ChangeFileName {
     }
 
     /// Returns whether Gardener has written the file.
-    #[must_use]
     pub fn is_incr(&self) -> bool {
         self.incr_from.is_some()
     }
 
     /// Returns whether the file contains a revision.
-    #[must_use]
     pub fn contains(&self, revision: i64) -> bool {
         (self.first_revision..=self.last_revision).contains(&revision)
     }
@@ -212,17 +206,8 @@ impl ChangeFileList {
     }
 
     /// Returns whether the changes of a file are also in a merged file, or the file is not in the list.
-    #[must_use]
     pub fn is_superseded(&self, file: &ChangeFileName) -> bool {
         self.files.get(&file.id) != Some(file)
-    }
-
-    /// Returns the file with the most recently received change. A file always counts as newer than the file that it
-    /// continues, even if it has an earlier time because the clock was set back.
-    #[must_use]
-    pub fn newest(&self) -> Option<ChangeFileName> {
-        let next_files = self.successors();
-        std::iter::successors(self.files.values().copied().max(), |file| next_files.get(&file.id).copied()).last()
     }
 
     /// Returns a map from the id of a change file to the file that continues it. If several files continue the same
@@ -237,7 +222,6 @@ impl ChangeFileList {
     }
 
     /// Returns why `first_file` is the first file of a sequence.
-    #[must_use]
     pub fn gap_before(&self, first_file: &ChangeFileName) -> GapReason {
         use GapReason::{
             ClusterRestored, Compacted, FilesDeleted, RecorderStarted, ServerSkippedRevisions, TooFarBehind,
@@ -264,7 +248,6 @@ impl ChangeFileList {
     /// sequence are sorted newest first.
     ///
     /// After a restore of the cluster, the files since the restore are a sequence of their own.
-    #[must_use]
     pub fn recordings(&self) -> Vec<Vec<ChangeFileName>> {
         let next_files = self.successors();
         let mut last_files: Vec<_> = self.files.values().filter(|file| !next_files.contains_key(&file.id)).collect();
@@ -331,7 +314,6 @@ mod tests {
         assert_eq!(find(9), Some(vec![files[2], files[1], files[0]]));
         assert_eq!(find(25), Some(vec![files[4]]));
         assert_eq!(find(12), None);
-        assert_eq!(list.newest(), Some(files[4]));
         assert_eq!(list.recordings(), [vec![files[4]], vec![files[3], files[0]], vec![files[2], files[1]]]);
     }
 
@@ -340,7 +322,6 @@ mod tests {
         let files = [name(2, 5, 0, 8), name(6, 8, 8, 9), name(9, 9, 9, 3), name(10, 12, 3, 4)];
         let list: ChangeFileList = files.into_iter().collect();
 
-        assert_eq!(list.newest(), Some(files[3]));
         assert_eq!(list.recordings(), [[files[3], files[2], files[1], files[0]]]);
     }
 

@@ -111,7 +111,6 @@ pub struct ChangeLog {
 
 impl ChangeLog {
     /// Returns the change files of the repository at `repository`. Does not check that there are any.
-    #[must_use]
     pub fn open(repository: &Location) -> Self {
         Self { dir: Dir::new(repository.join(CHANGES_DIR)), incr_paths: Arc::default() }
     }
@@ -131,13 +130,11 @@ impl ChangeLog {
     }
 
     /// Returns the location of the [`RecordingStatus`].
-    #[must_use]
     pub fn status_file(&self) -> Location {
         self.dir.join(STATUS_FILE)
     }
 
     /// Returns the path or URL of a change file.
-    #[must_use]
     pub fn path_of(&self, name: &ChangeFileName) -> PathBuf {
         self.dir.join(&self.stored_name(name)).to_path()
     }

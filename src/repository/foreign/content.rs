@@ -80,7 +80,6 @@ impl Contents {
     }
 
     /// Returns whether two backups have no member in common. A restored member has a new id, but its old address.
-    #[must_use]
     pub fn is_other_cluster(&self, other: &Self) -> bool {
         let is_common = |a: &StoredMember| {
             other.members.iter().any(|b| a.id == b.id || a.peer_urls.iter().any(|url| b.peer_urls.contains(url)))

@@ -69,7 +69,8 @@ fn warn_about_incrs(file: &Location, revision: i64, identities: &Identities) -> 
     let last = later.map(|incr| incr.last_revision).max().filter(|last| *last > revision)?;
     Some(format!(
         "the Incr-* files next to this file have later changes, up to revision {last}, and are left out. For the newest \
-         data, pass {dir} instead"
+         data, pass {} instead",
+        dir.quoted()
     ))
 }
 

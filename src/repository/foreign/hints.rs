@@ -7,7 +7,9 @@ use std::path::Path;
 use super::names::{Name, Tool};
 use super::times::{self, Stamp};
 use super::{MAX_DEPTH, extension, modified_at, split};
+use crate::base::advice::shell_word;
 use crate::base::error::Result;
+use crate::base::option::SKIP_HASH_CHECK;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
 use crate::snapshot::file::{data_dirs_in, member_dir};
@@ -27,7 +29,7 @@ const MAX_NAMED: usize = 8;
 pub(super) fn name_parent(root: &Location, files: &[ListedFile]) -> Option<String> {
     let parent = root.parent().filter(|_| root.file_name() == Some(SNAPSHOT_DIR))?;
     let has_manifest = files.iter().any(|file| is_manifest(&file.name));
-    has_manifest.then(|| format!("It is a part of a repository: pass {}", parent.join("")))
+    has_manifest.then(|| format!("It is a part of a repository: pass {}", parent.join("").quoted()))
 }
 
 fn is_manifest(file_name: &str) -> bool {
@@ -37,9 +39,11 @@ fn is_manifest(file_name: &str) -> bool {
 /// Names the subdirectories with backups. `tree` has the first level of `root`.
 pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String>> {
     if root.as_local().and_then(member_dir).is_some() {
-        let hint = "It is a data directory of etcd, and no repository: pass it to 'drill' or 'restore', with \
-                    --skip-hash-check";
-        return Ok(Some(hint.to_owned()));
+        let hint = format!(
+            "It is a data directory of etcd, and no repository: pass it to 'drill' or 'restore', with \
+             {SKIP_HASH_CHECK}"
+        );
+        return Ok(Some(hint));
     }
     if let Some(hint) = root.as_local().and_then(explain_missing_database) {
         return Ok(Some(hint));
@@ -102,7 +106,7 @@ pub(super) fn warn_about_subdirs(root: &Location, tree: &Tree, listed: &[StoredB
 /// Names a data directory next to the backups. It is usually newer than all of them.
 pub(super) fn warn_about_data_dir(root: &Location) -> Option<String> {
     let dir = data_dirs_in(root.as_local()?).into_iter().next()?;
-    Some(format!("the data directory next to the backups may be newer: to use it, pass {}", dir.display()))
+    Some(format!("the data directory next to the backups may be newer: to use it, pass {}", shell_word(dir)))
 }
 
 /// Returns the directory that lists a file, if its name looks like that of a backup. A member's database is not listed,
@@ -135,7 +139,7 @@ fn describe(root: &Location, dirs: &BTreeSet<&str>) -> Option<String> {
         Some(_) if root.as_local().is_none() => root.join(dir),
         data_dir => root.join(data_dir.unwrap_or(dir).trim_end_matches('/')).join(""),
     };
-    let mut named: Vec<_> = dirs.iter().take(MAX_NAMED).map(|dir| locate(dir).to_string()).collect();
+    let mut named: Vec<_> = dirs.iter().take(MAX_NAMED).map(|dir| locate(dir).quoted()).collect();
     if dirs.len() > MAX_NAMED {
         named.push(format!("one of {} more", dirs.len() - MAX_NAMED));
     }

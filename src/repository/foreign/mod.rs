@@ -346,7 +346,9 @@ fn warn_about_same_day(candidates: &[Candidate]) -> Option<String> {
     older.iter().rfind(is_unsure).map(|other| {
         format!(
             "{} is of the same day as {}, and may be newer: to use it, pass {}",
-            other.backup.name, newest.backup.name, other.backup.location
+            other.backup.name,
+            newest.backup.name,
+            other.backup.location.quoted()
         )
     })
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 
 pub(crate) use super::catalog::new_backup_name;
+use super::search::Search;
 use super::*;
 use crate::base::progress::NoProgress;
 use crate::commands::list::{ListOptions, Listing};
@@ -128,7 +129,7 @@ struct Found {
 }
 
 fn find(repository: &Path, at: Option<u64>, revision: Option<i64>) -> Result<Found> {
-    let selection = Selection { at, revision, flag_suffix: "" };
+    let selection = Selection { at, revision, ..Selection::default() };
     let (reader, revision) =
         open_reader(&Location::local(repository), selection, false, &Identities::default(), &NoProgress)?;
     let backup = list(repository).snapshots.into_iter().find(|backup| backup.location.to_path() == reader.path());

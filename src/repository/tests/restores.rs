@@ -67,7 +67,7 @@ fn restores_from_a_merged_file() {
     merged.append_file(&small_files[1]).unwrap();
     small_files.into_iter().fold(previous_id, |id, file| add_change_file(dir.path(), START + 60, id, file));
     let change_log = ChangeLog::open(&Location::local(dir.path()));
-    let last_small_file = change_log.list_files().unwrap().newest().unwrap();
+    let last_small_file = change_log.list_files().unwrap().recordings()[0][0];
     let name = ChangeFileName { first_revision: 31, previous_id, ..last_small_file };
     change_log.write_file(&name, &merged.to_bytes().unwrap(), &Recipients::default()).unwrap();
     let files = change_log.list_files().unwrap();
@@ -105,7 +105,7 @@ fn adds_changes_to_a_backup_that_is_named_by_its_path() {
     let (dir, _, _) = make_recording_up_to_revision_30();
     let archive = list(dir.path()).snapshots[0].location.clone();
     let open = |at, revision| {
-        let selection = Selection { at, revision, flag_suffix: "" };
+        let selection = Selection { at, revision, ..Selection::default() };
         open_reader(&archive, selection, false, &Identities::default(), &NoProgress)
     };
 

@@ -6,7 +6,7 @@ use super::revision::{Claim, History, Query, Way};
 use super::{BackupProblem, Holder, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
-use crate::base::text::shell_word;
+use crate::base::option::{AT, join};
 use crate::repository::changes::{ChangeFileName, GapReason};
 
 /// Number of revisions on each side of a refused one that are tried for advice.
@@ -55,13 +55,13 @@ impl Timeline {
     }
 
     fn revision_flag(&self, revision: i64) -> String {
-        let repository = if self.names_repository { format!("{} ", self.repository) } else { String::new() };
-        format!("{repository}--revision{} {revision}", self.flag_suffix)
+        let option = self.choice.revision.number(revision);
+        if self.names_repository { join(&[&self.repository, &option]) } else { option }
     }
 
     pub(super) fn address(&self, way: Way<'_>, revision: i64) -> Address {
         self.vouch_for(way, revision);
-        let (time, suffix) = (self.time_of(way, revision), self.flag_suffix);
+        let time = self.time_of(way, revision);
         let found = self.resolve(Query::new(revision, Some(time))).filter(|_| !self.is_future(time));
         // Two histories with the same id can have the same base.
         let is_same = |(found, _): (Way<'_>, bool)| {
@@ -71,14 +71,14 @@ impl Timeline {
             found.backup == way.backup && !found.recording.zip(way.recording).is_some_and(differs)
         };
         if found.is_some_and(is_same) {
-            Address::Flags(format!("{} --at{suffix} {}", self.revision_flag(revision), format_rfc3339(time)))
+            Address::Flags(join(&[&self.revision_flag(revision), &self.choice.at.text(&format_rfc3339(time))]))
         } else {
-            Address::Backup(format!("{} --revision{suffix} {revision}", self.quoted_path(way.backup)))
+            Address::Backup(join(&[&self.quoted_path(way.backup), &self.choice.revision.number(revision)]))
         }
     }
 
     fn quoted_path(&self, backup: usize) -> String {
-        shell_word(&self.stored(backup).location.to_string())
+        self.stored(backup).location.quoted()
     }
 
     fn way_of(&self, plan: &Plan) -> Way<'_> {
@@ -87,7 +87,6 @@ impl Timeline {
     }
 
     /// Returns how to get the data of a plan again at any later time. `verb` begins the text.
-    #[must_use]
     pub fn advise_fixed(&self, plan: &Plan, verb: &str) -> String {
         let address = plan.revision.map_or_else(
             || Address::Backup(self.quoted_path(plan.backup)),
@@ -97,14 +96,12 @@ impl Timeline {
     }
 
     /// Returns the value of `--at` that gives the changes of a plan together with its revision, if there is one.
-    #[must_use]
     pub fn history_time(&self, plan: &Plan) -> Option<u64> {
         let revision = plan.revision.filter(|_| plan.changes.is_some() && !self.names_repository)?;
         matches!(self.address(self.way_of(plan), revision), Address::Flags(_)).then(|| self.fixed_time(plan))
     }
 
     /// Returns the time that chooses the history of a plan, together with its revision.
-    #[must_use]
     pub fn fixed_time(&self, plan: &Plan) -> u64 {
         self.time_of(self.way_of(plan), plan.revision.unwrap_or_default())
     }
@@ -207,14 +204,14 @@ impl Timeline {
         });
         let flaw = file.map(|(_, flaw)| flaw).or_else(|| self.unread_tail(query.revision))?;
         Some(format!(
-            "this is the revision {} {}. A file that can't be used has this revision too, perhaps with other data: {flaw}",
+            "this is the revision {} {}. A file that can't be used has this revision too, perhaps with other data: \
+             {flaw}",
             query.revision,
             self.describe(way, query.revision)
         ))
     }
 
     /// Names the damaged files that a plan has replaced by good ones.
-    #[must_use]
     pub fn warn_about_avoided_files(&self, plan: &Plan) -> Vec<String> {
         let (Some(revision), base) = (plan.revision, self.stored(plan.backup).revision) else { return Vec::new() };
         let recording = self.way_of(plan).recording;
@@ -314,8 +311,10 @@ impl Timeline {
             && self.resolve(Query::new(revision, None)).is_some()
                 | self.files.keys().any(|file| file.first_arrival > at && file.contains(revision))
         {
-            let message =
-                format!("revision {revision} is later than --at {}: pass only one of them", format_rfc3339(at));
+            let message = format!(
+                "revision {revision} is later than {}: pass only one of them",
+                self.choice.at.text(&format_rfc3339(at))
+            );
             return Error::RevisionNotRestorable { reason: message.clone(), message, cause: Box::new(future) };
         }
         if let (None, Err(error)) = (newest, self.plan_backup(query.at)) {
@@ -359,7 +358,8 @@ impl Timeline {
             return self.refuse_revision(Query::new(revision, Some(at)), &[]);
         }
         Error::invalid_argument(format!(
-            "--at: the cluster was at revision {revision}, but not all changes since the last backup were recorded{}; {}",
+            "{AT}: the cluster was at revision {revision}, but not all changes since the last backup were recorded{}; \
+             {}",
             self.describe_missing_file(revision).unwrap_or_default(),
             self.nearest(revision, None)
         ))
@@ -376,13 +376,13 @@ impl Timeline {
         let advice = self.advise_last_known(known, at, "for the last known data before this time, or a later time");
         match flaw {
             Some(flaw) if flaw.is_damage() => Error::RevisionNotRestorable {
-                message: format!("--at: the data of {time} is not known, because {flaw}; {advice}"),
+                message: format!("{AT}: the data of {time} is not known, because {flaw}; {advice}"),
                 reason: format!("{flaw}; {advice}"),
                 cause: Box::new(flaw.duplicate()),
             },
             Some(flaw) => flaw.duplicate(),
             None => Error::invalid_argument(format!(
-                "--at: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
+                "{AT}: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
                 self.describe_missing_file(known + 1).unwrap_or_default()
             )),
         }
@@ -391,7 +391,7 @@ impl Timeline {
     /// Refuses a time around which the clock of the recorder was set back.
     pub(super) fn refuse_clock(&self, known: i64, at: u64) -> Error {
         Error::invalid_argument(format!(
-            "--at: the clock was set back while the changes were recorded, so it is not certain which revision the \
+            "{AT}: the clock was set back while the changes were recorded, so it is not certain which revision the \
              cluster had at {}: {}",
             format_rfc3339(at),
             self.advise_last_known(known, at, "for the last known data before this, or a higher revision")
@@ -399,7 +399,6 @@ impl Timeline {
     }
 
     /// Returns why a backup should not be restored.
-    #[must_use]
     pub fn objection(&self, backup: usize) -> Option<&'static str> {
         match self.problem(backup)? {
             BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
@@ -411,7 +410,6 @@ impl Timeline {
     }
 
     /// Names the data that can be restored instead of a bad backup.
-    #[must_use]
     pub fn advise_instead_of(&self, bad: usize, at: Option<u64>) -> String {
         let is_candidate =
             |backup: &usize| self.is_good(*backup) || self.problem(*backup) == Some(BackupProblem::Unreadable);

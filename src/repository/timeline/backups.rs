@@ -11,6 +11,7 @@ use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, known_cluster};
+use crate::base::option::AT;
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
 
 /// Reason why a backup is not good.
@@ -60,25 +61,21 @@ pub enum ManifestFacts {
 
 impl Timeline {
     /// Returns the positions of all backups, oldest first.
-    #[must_use]
     pub fn positions(&self) -> std::ops::Range<usize> {
         0..self.backups.len()
     }
 
     /// Returns a backup as its name describes it, without its problem.
-    #[must_use]
     pub fn stored(&self, backup: usize) -> &StoredBackup {
         &self.backups[backup].stored
     }
 
     /// Returns the position of the backup with this archive.
-    #[must_use]
     pub fn find_archive(&self, file_name: &str) -> Option<usize> {
         self.positions().find(|backup| self.stored(*backup).location.file_name() == Some(file_name))
     }
 
     /// Returns a backup with the problem that is known so far.
-    #[must_use]
     pub fn described(&self, backup: usize) -> StoredBackup {
         let problem = self.guess(|| self.problem(backup));
         let error = self.read_error(backup).filter(|_| problem == Some(BackupProblem::Unreadable));
@@ -86,13 +83,11 @@ impl Timeline {
     }
 
     /// Returns the results of all drills, oldest first.
-    #[must_use]
     pub fn drills(&self) -> &[DrillResult] {
         self.drills_since(0)
     }
 
     /// Returns the last drill of each revision that is still recorded, if it has failed.
-    #[must_use]
     pub fn failed_drills(&self) -> Vec<DrillResult> {
         let of_revisions = self.drills().iter().filter(|drill| drill.backup.is_none());
         let last: BTreeMap<_, _> = of_revisions.filter_map(|drill| Some((drill.revision?, drill))).collect();
@@ -128,7 +123,6 @@ impl Timeline {
     }
 
     /// Returns the id of the cluster that a backup is from.
-    #[must_use]
     pub fn backup_cluster(&self, backup: usize) -> Option<&str> {
         known_cluster(&self.manifest_file(backup)?.cluster_id)
     }
@@ -145,7 +139,6 @@ impl Timeline {
     }
 
     /// Returns the error of a manifest or an archive that was refused.
-    #[must_use]
     pub fn read_error(&self, backup: usize) -> Option<&Error> {
         match (&self.backups[backup].manifest, &self.backups[backup].readable) {
             (Some(ManifestFacts::Refused(error)), _) | (_, Some(Err(error))) => Some(error),
@@ -154,7 +147,6 @@ impl Timeline {
     }
 
     /// Returns why a backup is [`BackupProblem::NotRestorable`].
-    #[must_use]
     pub fn failure(&self, backup: usize) -> Option<String> {
         let last_drill = self.drills.iter().rfind(|drill| drill.backup.as_ref() == Some(&self.stored(backup).name));
         self.backups[backup].flaw.as_ref().map(Error::to_string).or_else(|| last_drill?.failure.clone())
@@ -174,7 +166,6 @@ impl Timeline {
     }
 
     /// Returns why a backup is not good.
-    #[must_use]
     pub fn problem(&self, backup: usize) -> Option<BackupProblem> {
         let entry = &self.backups[backup];
         self.drills_since(entry.stored.created_at.saturating_sub(MAX_CLOCK_DIFFERENCE));
@@ -191,7 +182,6 @@ impl Timeline {
 
     /// Returns whether a backup has no problem, and its archive can be read. A lifecycle rule of a bucket often moves
     /// only the archive to another storage class, because the manifest is too small.
-    #[must_use]
     pub fn is_good(&self, backup: usize) -> bool {
         let is_good = self.problem(backup).is_none();
         if is_good && self.backups[backup].readable.is_none() {
@@ -209,14 +199,12 @@ impl Timeline {
     }
 
     /// Returns a message if the newest backup has only its manifest.
-    #[must_use]
     pub fn lost_backup(&self) -> Option<String> {
         let name = self.lost_backup.as_ref()?;
         Some(format!("the archive of the newest backup is missing: copy it again, or delete its manifest {name}"))
     }
 
     /// Returns the newest good backup.
-    #[must_use]
     pub fn newest_good(&self) -> Option<usize> {
         self.newest_first(None).into_iter().find(|backup| self.is_good(*backup))
     }
@@ -247,7 +235,7 @@ impl Timeline {
         let Some(backup) = self.backup_at(at) else {
             return Err(match at.zip(self.backups.first()) {
                 Some((at, oldest)) => Error::invalid_argument(format!(
-                    "--at: {} has no backup from {} or earlier; the oldest one is {}",
+                    "{AT}: {} has no backup from {} or earlier; the oldest one is {}",
                     self.repository,
                     format_rfc3339(at),
                     oldest.stored.name

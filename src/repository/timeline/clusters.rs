@@ -42,7 +42,6 @@ pub struct Origin {
 impl Timeline {
     /// Returns the last backup before the newest cluster, if this cluster is new and still waits for a member with one
     /// of these peer URLs.
-    #[must_use]
     pub fn waiting_origin(&self, peer_urls: &[String]) -> Option<Origin> {
         let newest = self.backups.len().checked_sub(1)?;
         let manifest = self.manifest_file(newest)?;
@@ -61,7 +60,6 @@ impl Timeline {
 
     /// Returns a warning if the data of a plan is of another cluster than the backups shortly before it. The user may
     /// want to repeat the restore that has created this cluster.
-    #[must_use]
     pub fn warn_about_restore(&self, plan: &Plan) -> Option<String> {
         let (cluster, time) = (self.backup_cluster(plan.backup)?, self.fixed_time(plan));
         let is_recent = |backup: &usize| self.stored(*backup + 1).created_at + MAX_WAIT >= time;
@@ -88,7 +86,6 @@ impl Timeline {
     }
 
     /// Returns the newest good backup of each of the [`Self::rivals`].
-    #[must_use]
     pub fn newest_of_rivals(&self) -> Vec<usize> {
         let clusters = self.rivals().into_iter().flat_map(|rivals| [rivals.first, rivals.second]);
         let is_of = |backup: usize, cluster: &str| {
@@ -98,7 +95,6 @@ impl Timeline {
     }
 
     /// Returns two clusters that were recently recorded or backed up at the same time.
-    #[must_use]
     pub fn rivals(&self) -> Option<Rivals> {
         let oldest = self.backups.len().saturating_sub(COMPARED_BACKUPS);
         let since = if oldest == 0 { 0 } else { self.stored(oldest).created_at };

@@ -5,6 +5,7 @@
 use super::{Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::option::AT;
 use crate::repository::changes::gardener::{Name, Order};
 use crate::repository::foreign::{Contents, Found, TimeSource};
 use crate::storage::Location;
@@ -13,7 +14,6 @@ const DAY: u64 = 24 * 3600;
 
 impl Timeline {
     /// Creates the timeline of a directory that has only the backups of other tools, or none.
-    #[must_use]
     pub fn of_foreign(repository: Location, found: Found, now: u64) -> Self {
         let paths = found.backups.iter().map(|backup| &backup.name).chain(found.deltas.iter().map(|file| &file.name));
         let gardener = Order::new(paths.filter_map(|path| Name::parse(path)));
@@ -32,25 +32,21 @@ impl Timeline {
     }
 
     /// Returns whether the backups are those of other tools.
-    #[must_use]
     pub fn is_foreign(&self) -> bool {
         self.backups.first().is_some_and(|backup| backup.stored.tool.is_some())
     }
 
     /// Returns warnings about files that are not listed, although they may be newer backups.
-    #[must_use]
     pub fn remarks(&self) -> &[String] {
         &self.remarks
     }
 
     /// Returns a sentence about other paths, if there is no backup.
-    #[must_use]
     pub fn hint(&self) -> Option<&str> {
         self.hint.as_deref()
     }
 
     /// Returns whether the whole archive was read, and is good.
-    #[must_use]
     pub fn is_verified(&self, backup: usize) -> bool {
         self.backups[backup].is_verified
     }
@@ -117,7 +113,7 @@ impl Timeline {
         plan.warnings.extend(self.warn_about_time(&plan, at));
         if self.is_stand_in {
             plan.warnings.push(format!(
-                "no backup of dcos-etcdctl is as old as --at, so the file {} is used: check that it is of this cluster",
+                "no backup of dcos-etcdctl is as old as {AT}, so the file {} is used: check that it is of this cluster",
                 self.stored(plan.backup).name
             ));
         }
@@ -135,9 +131,13 @@ impl Timeline {
         let highest = earlier.map(|other| self.stored(other)).max_by_key(|other| other.revision)?;
         (highest.revision > stored.revision).then(|| {
             format!(
-                "{} has the revision {}, but {} has {}. Unless the cluster was restored in between, that file is newer: \
-                 pass {}",
-                stored.name, stored.revision, highest.name, highest.revision, highest.location
+                "{} has the revision {}, but {} has {}. Unless the cluster was restored in between, that file is \
+                 newer: pass {}",
+                stored.name,
+                stored.revision,
+                highest.name,
+                highest.revision,
+                highest.location.quoted()
             )
         })
     }
@@ -157,14 +157,13 @@ impl Timeline {
                  than that of this machine, set the variable TZ to that zone"
             )),
             TimeSource::Day if at.is_some_and(|at| at < stored.created_at + DAY) => {
-                Some(format!("the name {name} has only a day, so the backup can be later than --at"))
+                Some(format!("the name {name} has only a day, so the backup can be later than {AT}"))
             }
             _ => None,
         }
     }
 
     /// Names the backup before a damaged one of another tool, which has not been read.
-    #[must_use]
     pub fn advise_older(&self, bad: usize) -> Option<String> {
         let is_candidate = |older: &usize| self.backups[*older].flaw.is_none() && !self.is_stranger(bad, *older);
         // Another series may be of another cluster.
@@ -172,6 +171,6 @@ impl Timeline {
         let older: Vec<_> = older.filter(is_candidate).collect();
         let own = older.iter().find(|older| self.stored(**older).series == self.stored(bad).series);
         let older = *own.or(older.first()).filter(|_| self.is_foreign())?;
-        Some(format!("For the backup before it, pass {}", self.stored(older).location))
+        Some(format!("For the backup before it, pass {}", self.stored(older).location.quoted()))
     }
 }

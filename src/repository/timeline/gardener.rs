@@ -27,7 +27,6 @@ impl Timeline {
 
     /// Returns the backups up to a time, the one with the newest data first. Only Gardener's are not in the order of their
     /// times.
-    #[must_use]
     pub fn newest_first(&self, at: Option<u64>) -> Vec<usize> {
         let count = self.backups.partition_point(|backup| at.is_none_or(|at| backup.stored.created_at <= at));
         let emptied_at = self.gardener.emptied_at().filter(|_| at.is_none());
@@ -63,7 +62,6 @@ impl Timeline {
     }
 
     /// Returns whether Gardener's files show no reset up to a time.
-    #[must_use]
     pub fn is_before_reset(&self, at: u64) -> bool {
         self.explain_gardener_reset(Some(at)).is_none()
     }
@@ -132,7 +130,7 @@ impl Timeline {
         let way_on = if fall.repeats {
             self.advise_fixed(&self.plan_end(newest), "pass")
         } else {
-            format!("pass {} instead of the repository", self.stored(newest).location)
+            format!("pass {} instead of the repository", self.stored(newest).location.quoted())
         };
         Some(format!(
             "{message}, with their Incr files. Gardener restores the highest revision. For the new data, {way_on}"
@@ -153,7 +151,9 @@ impl Timeline {
                 format!(
                     "{} is the later file, but has only revision {}. So revision {revision} is used, as Gardener does. \
                      If the cluster was restored in between, pass {} instead",
-                    stored.name, fall.full.last_revision, stored.location
+                    stored.name,
+                    fall.full.last_revision,
+                    stored.location.quoted()
                 )
             })
         })

@@ -10,7 +10,6 @@ use crate::repository::changes::ChangeFileName;
 
 impl Timeline {
     /// Returns the newest `Incr` file if it is after the newest backup, whether it can be used or not.
-    #[must_use]
     pub fn last_incr(&self) -> Option<ChangeFileName> {
         let newest = *self.newest_first(None).first()?;
         let (since, end) = (self.current_at(newest), self.gardener.emptied_at().unwrap_or(u64::MAX));
@@ -23,7 +22,6 @@ impl Timeline {
     }
 
     /// Returns the last revision of a plan.
-    #[must_use]
     pub fn last_revision(&self, plan: &Plan) -> i64 {
         plan.revision.unwrap_or(self.stored(plan.backup).revision)
     }

@@ -25,7 +25,6 @@ impl Timeline {
     }
 
     /// Returns the revision of [`Self::plan_latest`] if it needs recorded changes, and the time that chooses its history.
-    #[must_use]
     pub fn newest_recorded(&self) -> Option<(i64, Option<u64>)> {
         let plan = self.plan_latest().ok()?;
         let (revision, at) = (plan.revision?, self.fixed_time(&plan));
@@ -33,13 +32,11 @@ impl Timeline {
     }
 
     /// Returns whether a plan has recorded changes, or the newest backup up to a time.
-    #[must_use]
     pub fn is_newest(&self, plan: &Plan, at: Option<u64>) -> bool {
         plan.revision.is_some() || self.backup_at(at) == Some(plan.backup)
     }
 
     /// Returns the end of the newest recording if it is in the future.
-    #[must_use]
     pub fn future_end(&self) -> Option<u64> {
         self.recordings.last().map(|recording| recording.last.last_arrival).filter(|end| self.is_future(*end))
     }
@@ -84,7 +81,6 @@ impl Timeline {
 
     /// Returns warnings about the recorded changes that the data up to `revision` lacks. `backup` is the newest backup
     /// up to `at`. `verb` begins the advice, as in `restore every member with`.
-    #[must_use]
     pub fn warn_about_newer_changes(&self, revision: i64, at: Option<u64>, verb: &str) -> Vec<String> {
         let Some(backup) = self.backup_at(at) else { return Vec::new() };
         let created_at = self.current_at(backup);

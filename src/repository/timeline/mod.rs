@@ -16,6 +16,7 @@
 //! | `advice` | Which flags choose this data? What can be restored instead? |
 //! | `clusters` | Do two clusters share the repository? |
 //! | `resets` | Has the cluster lost its data, and which backup is the last one before that? |
+//! | `history` | Which older data has led to that of a backup? |
 //! | `foreign` | Which revisions and times do the backups of other tools have? |
 //! | `series` | Are they of one cluster? |
 //! | `gardener` | Which `Full` file has the newest data, and why has a later one a lower revision? |
@@ -32,6 +33,7 @@ mod bases;
 mod clusters;
 mod foreign;
 mod gardener;
+mod history;
 mod incrs;
 mod latest;
 mod needed;
@@ -63,6 +65,7 @@ use super::marks::Mark;
 use super::tail::Tail;
 use super::{Budget, DrillResult, StoredBackup};
 use crate::base::error::{Error, Result};
+use crate::base::option::Choice;
 use crate::storage::Location;
 
 /// The time that chooses the newest data that can be restored: that of `--at now` and `--revision latest`.
@@ -103,8 +106,8 @@ pub struct Timeline {
     tails: BTreeMap<(Holder, i64), Result<Tail>>,
     /// Why the changes of a recording could not be added to a backup.
     mismatches: BTreeMap<(usize, ChangeFileId), Error>,
-    /// Follows the flags in advice, as in `--revision-a`.
-    flag_suffix: &'static str,
+    /// The options that advice names.
+    choice: Choice,
     /// True if advice must name the repository, because the user has passed the path of a backup.
     names_repository: bool,
     /// True if the newest data is searched only among the backups without an objection.
@@ -233,7 +236,6 @@ pub struct PlannedChanges {
 
 impl Timeline {
     /// Creates the timeline of a repository with these backups, which are sorted oldest first.
-    #[must_use]
     pub fn new(repository: Location, backups: Vec<StoredBackup>, now: u64) -> Self {
         Self {
             repository,
@@ -254,7 +256,7 @@ impl Timeline {
             drills_since: u64::MAX,
             tails: BTreeMap::new(),
             mismatches: BTreeMap::new(),
-            flag_suffix: "",
+            choice: Choice::ONLY,
             names_repository: false,
             skips_bad: false,
             advice_budget: Budget::USUAL,
@@ -274,8 +276,8 @@ impl Timeline {
     }
 
     /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
-    pub fn set_flag_suffix(&mut self, suffix: &'static str) {
-        self.flag_suffix = suffix;
+    pub fn set_choice(&mut self, choice: Choice) {
+        self.choice = choice;
     }
 
     /// Lets advice name the repository together with its flags.
@@ -289,7 +291,6 @@ impl Timeline {
     }
 
     /// Returns the time at which the repository was listed.
-    #[must_use]
     pub fn now(&self) -> u64 {
         self.now
     }
@@ -380,7 +381,6 @@ impl Timeline {
     }
 
     /// Returns the files of all recordings that were not read, newest first.
-    #[must_use]
     pub fn unread_files(&self) -> Vec<ListedChangeFile> {
         let mut unread: Vec<_> = self.chains.iter().filter_map(|name| self.files.get(name)).collect();
         unread.retain(|entry| entry.state.is_none());
@@ -389,13 +389,11 @@ impl Timeline {
     }
 
     /// Returns how many files of all recordings are not known to be whole.
-    #[must_use]
     pub fn unchecked_files(&self) -> usize {
         self.chains.iter().filter(|name| self.peek(name).is_none()).count()
     }
 
     /// Returns the highest revision in the name of a file, or in the newest backup of another tool.
-    #[must_use]
     pub fn highest_revision(&self) -> Option<i64> {
         let _wanted = self.locate(i64::MAX, None);
         let known = self.positions().filter(|backup| self.has_revision(*backup));
@@ -404,7 +402,6 @@ impl Timeline {
     }
 
     /// Returns whether the name of any change file has a revision.
-    #[must_use]
     pub fn has_file_with(&self, revision: i64) -> bool {
         self.files.keys().any(|file| file.contains(revision))
     }
@@ -460,7 +457,6 @@ impl Timeline {
 }
 
 /// Returns whether a time is later than `now`, by more than two right clocks can differ.
-#[must_use]
 pub fn is_future(time: u64, now: u64) -> bool {
     time > now.saturating_add(MAX_CLOCK_DIFFERENCE)
 }

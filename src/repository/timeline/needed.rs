@@ -13,7 +13,6 @@ const MIN_MERGED_AGE: u64 = 10 * 60;
 
 impl Timeline {
     /// Returns the only base of the newest changes, if `kept` lacks it. A wrong clock can make it look old.
-    #[must_use]
     pub fn needed_base(&self, kept: &BTreeSet<usize>) -> Option<usize> {
         let newest = *kept.iter().rfind(|backup| self.problem(**backup).is_none())?;
         let is_beyond = |recording: &&Recording| {
@@ -32,7 +31,6 @@ impl Timeline {
     ///
     /// A file is kept if its times or its revisions are in this range. So no needed file is deleted if a clock was
     /// wrong, or if a file before it is damaged and can be copied again.
-    #[must_use]
     pub fn unneeded_files(&self, kept: &BTreeSet<usize>) -> Vec<ChangeFileName> {
         if kept.is_empty() {
             return Vec::new();
@@ -96,7 +94,6 @@ impl Timeline {
 
     /// Returns the files whose changes are in a merged file that is whole and not new, in the order in which they must
     /// be deleted. Also returns how many files stay because no private key fits their merged file.
-    #[must_use]
     pub fn superseded_files(&self) -> (Vec<ChangeFileName>, usize) {
         let mut smallest: HashMap<_, i64> = HashMap::new();
         for file in self.usable_files() {

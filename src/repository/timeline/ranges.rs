@@ -104,7 +104,6 @@ pub struct DamagedFile {
 
 impl Timeline {
     /// Returns the spans, oldest first. Changes that two recordings share are in the later span.
-    #[must_use]
     pub fn spans(&self) -> Vec<Span> {
         let describe = |recording: &Recording| {
             // Checking every backup of a year would need thousands of requests.
@@ -125,14 +124,12 @@ impl Timeline {
     }
 
     /// Returns all that can be restored from recorded changes, oldest first.
-    #[must_use]
     pub fn restorable(&self) -> Vec<Range> {
         let ranges = self.recordings.iter().flat_map(|recording| self.restorable_in(recording));
         merge(ranges.chain(self.idle_range()).collect())
     }
 
     /// Returns the times between the restorable ranges, and the changes without a base. The oldest gap is the first.
-    #[must_use]
     pub fn gaps(&self) -> Vec<Gap> {
         let pieces = self.recordings.iter().flat_map(|recording| self.pieces(recording));
         let (mut gaps, mut previous) = (Vec::new(), None::<Range>);
@@ -165,7 +162,6 @@ impl Timeline {
     }
 
     /// Returns the change files that can't be used, oldest first.
-    #[must_use]
     pub fn damaged_files(&self) -> Vec<DamagedFile> {
         let describe = |(file, flaw): (&ChangeFileName, &Error)| {
             let has_copy = self.recordings.iter().any(|recording| recording.has_copy_of(file));
@@ -182,7 +178,6 @@ impl Timeline {
 
     /// Returns the time until which all changes are saved. This is the time in the status of the recorder, unless the
     /// newest change files were lost.
-    #[must_use]
     pub fn saved_until(&self) -> Option<u64> {
         let status = self.status?;
         if self.has_reached(status.last_revision) {
@@ -192,7 +187,6 @@ impl Timeline {
     }
 
     /// Returns a message if the status of the recorder shows that the newest change files are missing.
-    #[must_use]
     pub fn lost_end(&self) -> Option<String> {
         let status = self.status.filter(|status| !self.has_reached(status.last_revision))?;
         let (last, cluster) = (status.last_revision, hex_id(status.cluster_id));
@@ -229,7 +223,6 @@ impl Timeline {
     }
 
     /// Returns the time until which a good backup and the changes after it have all data.
-    #[must_use]
     pub fn covered_until(&self, backup: usize) -> u64 {
         let created_at = self.stored(backup).created_at;
         let continued = self.recordings.iter().filter(|recording| self.fit(backup, recording) >= Fit::Equal);
@@ -242,7 +235,6 @@ impl Timeline {
     }
 
     /// Returns the newest recording as a span if it has no good base, and no good backup is newer.
-    #[must_use]
     pub fn newest_baseless(&self) -> Option<Span> {
         let (recording, newest) = (self.recordings.last()?, self.newest_good()?);
         let is_replaced = self.stored(newest).created_at > recording.last.last_arrival;
@@ -253,7 +245,6 @@ impl Timeline {
     }
 
     /// Returns whether a revision was recorded, and is not older than the first backup of its recording.
-    #[must_use]
     pub fn is_recorded(&self, revision: i64) -> bool {
         let has_revision = |recording: &Recording| {
             let base = self.backups_within(recording).into_iter().find(|one| self.fit(*one, recording) != Fit::No);

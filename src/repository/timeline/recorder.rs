@@ -130,13 +130,11 @@ impl Timeline {
     }
 
     /// Returns whether another cluster was recorded or backed up at `since` or later. Reads only a few files.
-    #[must_use]
     pub fn has_other_cluster(&self, open: &OpenRecording, since: u64) -> bool {
         self.sightings(open, since, ACTIVE_BACKUPS).iter().any(|(_, cluster)| *cluster != open.cluster_id)
     }
 
     /// Returns the last presence of each cluster, by its id.
-    #[must_use]
     pub fn presences(&self, open: &OpenRecording) -> BTreeMap<String, Presence> {
         let oldest = self.backups.len().checked_sub(COMPARED_BACKUPS);
         let since = oldest.map_or(0, |oldest| self.stored(oldest).created_at);

@@ -7,7 +7,6 @@ use super::bases::Fit;
 use super::recording::Recording;
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
-use crate::base::text::shell_word;
 use crate::repository::catalog::parse_backup_name;
 use crate::repository::changes::GapReason;
 use crate::repository::cluster_check::may_overlap;
@@ -43,13 +42,11 @@ impl Timeline {
     }
 
     /// Returns whether the reset before the backup with this name was accepted.
-    #[must_use]
     pub fn is_accepted(&self, name: &str) -> bool {
         self.marks.iter().any(|mark| mark.kind == MarkKind::Accepted && Some(mark.place) == parse_backup_name(name))
     }
 
     /// Returns the resets that were not accepted, oldest first.
-    #[must_use]
     pub fn resets(&self) -> Vec<Reset> {
         if self.is_foreign() {
             return self.foreign_resets();
@@ -65,21 +62,18 @@ impl Timeline {
     }
 
     /// Returns the last good backup before a reset.
-    #[must_use]
     pub fn last_before(&self, reset: Reset) -> Option<usize> {
         let is_own = |backup: &usize| !differ(self.backup_cluster(*backup), self.backup_cluster(reset.before));
         (0..=reset.before).rev().filter(is_own).find(|backup| self.problem(*backup).is_none())
     }
 
     /// Returns a message if the newest data follows a reset.
-    #[must_use]
     pub fn reset_alarm(&self) -> Option<String> {
         let newest = self.positions().rfind(|backup| !self.is_future(self.time(*backup)))?;
         self.explain_gardener_reset(None).or_else(|| self.explain_resets(newest, "pass"))
     }
 
     /// Returns a warning if the data of a plan follows a reset. `verb` begins the advice.
-    #[must_use]
     pub fn warn_about_reset(&self, plan: &Plan, verb: &str) -> Option<String> {
         // The user has chosen the history with the path of a backup.
         (!self.names_repository).then(|| self.explain_resets(plan.backup, verb))?
@@ -228,7 +222,7 @@ impl Timeline {
         let end = if self.is_foreign() {
             "move the older backups to another directory".to_owned()
         } else {
-            let repository = shell_word(&self.repository.to_string());
+            let repository = self.repository.quoted();
             format!("run: dcos-etcdctl check {repository} --accept-reset {}", after.name)
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };

@@ -102,7 +102,6 @@ impl Timeline {
     }
 
     /// Returns whether it is known for all series whether they are of the cluster of `backup`.
-    #[must_use]
     pub fn knows_clusters(&self, backup: usize) -> bool {
         self.neighbors(backup, None).unknown.is_empty()
     }
@@ -122,7 +121,6 @@ impl Timeline {
     }
 
     /// Returns a message if other clusters use the directory together with the cluster of `backup`.
-    #[must_use]
     pub fn warn_about_rivals(&self, backup: usize) -> Option<String> {
         let rivals = Some(self.neighbors(backup, None).rivals).filter(|rivals| !rivals.is_empty())?;
         Some(format!(

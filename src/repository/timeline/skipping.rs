@@ -16,7 +16,6 @@ impl Timeline {
     }
 
     /// Returns whether [`Self::skip_bad_backups`] was called.
-    #[must_use]
     pub fn skips_bad(&self) -> bool {
         self.skips_bad
     }

@@ -13,6 +13,7 @@ use super::revision::{Claim, Query, Way};
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::option::REVISION;
 use crate::repository::changes::{ChangeFileName, GapReason};
 
 /// Seconds by which a backup must contradict the times of a recording before a plan warns about a clock.
@@ -102,7 +103,6 @@ impl Timeline {
     }
 
     /// Returns the last recorded revision before a time, as far as the files can be read.
-    #[must_use]
     pub fn guess_revision(&self, at: u64) -> Option<i64> {
         let last = self.files.keys().filter(|file| file.first_arrival < at).max()?;
         let recording = self.recordings.iter().find(|recording| recording.files.contains(last));
@@ -110,7 +110,6 @@ impl Timeline {
     }
 
     /// Returns whether any change was recorded before a time.
-    #[must_use]
     pub fn has_changes_before(&self, at: u64) -> bool {
         self.files.keys().any(|file| file.first_arrival < at)
     }
@@ -265,7 +264,7 @@ impl Timeline {
         };
         Some(format!(
             "a clock was wrong ({evidence}), so revision {revision} may be earlier or later than {}: check the data, \
-             and use --revision to choose other data",
+             and use {REVISION} to choose other data",
             format_rfc3339(at)
         ))
     }

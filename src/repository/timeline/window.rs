@@ -60,7 +60,6 @@ impl Timeline {
     }
 
     /// Returns the usable files of a window, oldest recording first. Two recordings can have the same changes.
-    #[must_use]
     pub fn excerpts(&self, window: Window) -> Vec<Excerpt> {
         let cut = |recording: &Recording| {
             let own = recording.files_with(recording.first_own.first_revision.max(window.first), window.last);
@@ -76,13 +75,11 @@ impl Timeline {
     }
 
     /// Returns the size of a change file in bytes.
-    #[must_use]
     pub fn file_size(&self, file: &ChangeFileName) -> u64 {
         self.files.get(file).map_or(0, |entry| entry.listed.size)
     }
 
     /// Returns a message for each file of a window that can't be used, and whether good files have its changes.
-    #[must_use]
     pub fn flaws_in(&self, window: Window) -> Vec<(String, bool)> {
         let flawed = self.flawed_files().filter(|(file, _)| window.meets(file));
         let describe = |(file, flaw): (&ChangeFileName, _)| {
@@ -98,7 +95,6 @@ impl Timeline {
     }
 
     /// Returns a message for each part of a window that was not recorded, oldest first.
-    #[must_use]
     pub fn holes_in(&self, window: Window) -> Vec<String> {
         let (mut holes, mut end) = (Vec::new(), None::<ChangeFileName>);
         for recording in self.recordings_by_start() {
@@ -183,7 +179,6 @@ impl Timeline {
     }
 
     /// Returns whether `--revision` alone can mean nothing but the newest recording.
-    #[must_use]
     pub fn is_unambiguous(&self, revision: i64) -> bool {
         let Some((newest, older)) = self.recordings.split_last() else { return false };
         let is_covered = self.backups.last().is_none_or(|backup| {
@@ -193,14 +188,12 @@ impl Timeline {
     }
 
     /// Returns whether the names of the files show a backup to which recorded changes add a revision.
-    #[must_use]
     pub fn has_base_for(&self, revision: i64, at: Option<u64>) -> bool {
         let plan = self.guess(|| self.plan_revision(revision, at, None));
         plan.is_ok_and(|plan| self.stored(plan.backup).revision <= revision)
     }
 
     /// Returns the usable files that began up to a time and contain a revision, newest first.
-    #[must_use]
     pub fn files_containing(&self, revision: i64, at: Option<u64>) -> Vec<ChangeFileName> {
         let mut files: Vec<_> =
             self.recordings.iter().rev().filter_map(|one| one.file_with(revision)).copied().collect();

@@ -34,7 +34,6 @@ pub enum Codec {
 
 impl Codec {
     /// Returns the name of the compression, for example `none`, `gzip` or `zstd`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.names().0
     }

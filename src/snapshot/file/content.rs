@@ -3,6 +3,7 @@
 use super::codec::Codec;
 use super::layout::{MAX_PAGE_SIZE, META_MAGIC, META_MAGIC_OFFSET, MIN_PAGE_SIZE, SNAPSHOT_ENTRY, TAR_BLOCK};
 use super::tar_header::{has_tar_magic, has_valid_checksum};
+use crate::base::option::SKIP_HASH_CHECK;
 use crate::storage::encryption::is_encrypted;
 
 /// Number of bytes by which content is recognized. They contain the start of the second meta page of a database.
@@ -104,8 +105,10 @@ pub(super) fn describe(codec: Codec, head: &[u8]) -> String {
     } else if head.starts_with(b"\x7fELF") {
         "it is a program"
     } else if is_raft_snapshot(head) {
-        "it is a .snap file of raft, which has no keys of the v3 API; they are in member/snap/db of the same data \
-         directory: pass that directory with --skip-hash-check"
+        &format!(
+            "it is a .snap file of raft, which has no keys of the v3 API; they are in member/snap/db of the same data \
+             directory: pass that directory with {SKIP_HASH_CHECK}"
+        )
     } else if start.iter().all(|byte| *byte == 0) {
         "it starts with zeros, like an empty tar archive or a file that was never written"
     } else if start.iter().all(|byte| matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~' | 0x80..)) {

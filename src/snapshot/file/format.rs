@@ -25,7 +25,6 @@ impl SnapshotFileFormat {
 
     /// Chooses the format of a new file by its extension, for example `.tar.zst`. Any other name selects a gzip archive,
     /// as with the old DC/OS tool.
-    #[must_use]
     pub fn from_path(path: &Path) -> Self {
         let name = lowercase_name(path);
         let extension = name.rsplit_once('.').unwrap_or_default().1;
@@ -33,7 +32,6 @@ impl SnapshotFileFormat {
     }
 
     /// Returns the format of a backup whose last extension is, for example, `zst`.
-    #[must_use]
     pub fn from_extension(extension: &str) -> Option<Self> {
         match extension {
             "gz" | "tgz" => Some(Self { codec: Codec::Gzip, is_tar: true }),
@@ -57,7 +55,6 @@ impl SnapshotFileFormat {
     }
 
     /// Returns a warning if the extension of `path` is that of a format which a backup never has, such as `.zip`.
-    #[must_use]
     pub fn warn_about_name(self, path: &Path) -> Option<String> {
         const OTHER_FORMATS: [&str; 29] = [
             "7z", "asc", "br", "bz2", "csv", "db.gz", "db.zst", "enc", "gpg", "json", "lz", "lz4", "lzma", "lzo",
@@ -73,14 +70,12 @@ impl SnapshotFileFormat {
     }
 
     /// Returns the usual file extension of the format, for example `tar.gz`.
-    #[must_use]
     pub fn extension(self) -> &'static str {
         let (_, tar, database) = self.codec.names();
         if self.is_tar { tar } else { database }
     }
 
     /// Returns whether new files of this format get a list of their blocks, so that a reader can use single blocks.
-    #[must_use]
     pub fn is_indexed(self) -> bool {
         self.is_tar && matches!(self.codec, Codec::Gzip | Codec::Zstd)
     }

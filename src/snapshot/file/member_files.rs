@@ -25,13 +25,11 @@ pub struct PackedMember {
 }
 
 /// Returns the directory with `snap/db`, if `path` is a data directory or the directory `member` of one.
-#[must_use]
 pub fn member_dir(path: &Path) -> Option<PathBuf> {
     [path.join("member"), path.to_owned()].into_iter().find(|dir| dir.join("snap/db").exists())
 }
 
 /// Returns the data directories directly in `path`, such as `etcd` or `default.etcd`, sorted.
-#[must_use]
 pub fn data_dirs_in(path: &Path) -> Vec<PathBuf> {
     let children = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut dirs: Vec<_> = children.filter(|child| child.join("member/snap/db").exists()).collect();

@@ -45,21 +45,18 @@ impl RandomAccessArchive {
     }
 
     /// Returns whether the reads so far have decompressed much more data than they have used.
-    #[must_use]
     pub fn is_slow(&self) -> bool {
         let allowed = self.requested_bytes.load(Ordering::Relaxed).saturating_mul(MAX_AMPLIFICATION);
         self.decompressed_bytes.load(Ordering::Relaxed) > allowed.saturating_add(DECOMPRESSED_BYTES_MARGIN)
     }
 
     /// Returns whether `count` reads at random places would decompress the database several times.
-    #[must_use]
     pub fn would_be_slow(&self, count: u64) -> bool {
         self.len() > MAX_CACHED_BYTES as u64
             && count.saturating_mul(BLOCK_LEN as u64) > self.len().saturating_mul(MAX_AMPLIFICATION)
     }
 
     /// Returns whether the archive has a key revision table, which lists the newest revisions of each key.
-    #[must_use]
     pub fn has_key_revisions(&self) -> bool {
         self.index.key_revision_table_bytes() > 0
     }

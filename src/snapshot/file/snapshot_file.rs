@@ -102,7 +102,6 @@ pub struct SnapshotFileInfo {
 impl SnapshotFileInfo {
     /// Returns a warning if a compressed archive has lost its footer. Every compressed archive with manifest version 2
     /// or later is written with a footer.
-    #[must_use]
     pub fn footer_warning(&self) -> Option<&'static str> {
         let wrote_footer = self.manifest.as_ref().is_some_and(|manifest| manifest.format_version >= 2);
         let has_text = self.origin.ignored.describe().is_some();
@@ -208,25 +207,21 @@ impl SnapshotFile {
     }
 
     /// Returns the path of the file.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns the format of the file.
-    #[must_use]
     pub fn format(&self) -> SnapshotFileFormat {
         self.format
     }
 
     /// Returns where the database comes from. For another tool's archive, this is known after [`Self::unpack`].
-    #[must_use]
     pub fn origin(&self) -> &Origin {
         &self.origin
     }
 
     /// Adds the format, the length and the origin of this file to `info`, which describes [`Self::plain_file`].
-    #[must_use]
     pub fn label(&self, info: SnapshotFileInfo) -> SnapshotFileInfo {
         SnapshotFileInfo { format: self.format, origin: self.origin.clone(), file_len: self.file_len, ..info }
     }
@@ -238,13 +233,11 @@ impl SnapshotFile {
 
     /// Returns the length of the uncompressed snapshot in bytes. For a compressed database that is not in a tar
     /// archive, and before [`Self::unpack`], returns only a lower limit, because the length is not known yet.
-    #[must_use]
     pub fn min_snapshot_len(&self) -> u64 {
         self.snapshot_len
     }
 
     /// Opens the archive for random access. Returns `None` if the file has no block index.
-    #[must_use]
     pub fn random_access(&self) -> Option<RandomAccessArchive> {
         let (_, index) = self.blocks.as_ref()?;
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
@@ -315,7 +308,6 @@ impl SnapshotFile {
 
     /// Returns the open file if it is an uncompressed database on this machine, which can be read in place. Returns
     /// `None` for all other files, whose database must be extracted first.
-    #[must_use]
     pub fn plain_file(&self) -> Option<&File> {
         self.database_file.as_ref()
     }

@@ -102,7 +102,6 @@ impl SnapshotFile {
     }
 
     /// Returns the path with which another command reads the same database, such as `FILE#2`.
-    #[must_use]
     pub fn given_path(&self) -> PathBuf {
         let mut path = self.path.clone().into_os_string();
         path.push(self.origin.number.map(|number| format!("#{number}")).unwrap_or_default());
@@ -110,26 +109,22 @@ impl SnapshotFile {
     }
 
     /// Returns the path of the file that has the database. For a directory, this is a file in it.
-    #[must_use]
     pub fn stored_path(&self) -> PathBuf {
         let entry = self.origin.entry.as_ref().filter(|_| self.origin.kind == DIRECTORY);
         entry.map_or_else(|| self.path.clone(), |entry| self.path.join(entry))
     }
 
     /// Returns whether [`Self::plain_file`] is a temporary copy, and not the user's file.
-    #[must_use]
     pub fn is_copy(&self) -> bool {
         self.layout == Layout::Copy
     }
 
     /// Returns the other files of the member, for a data directory or an unpacked archive of one.
-    #[must_use]
     pub fn member_files(&self) -> Option<&MemberFiles> {
         self.member.as_ref()
     }
 
     /// Replaces [`Origin::wal_warning`].
-    #[must_use]
     pub fn with_wal_warning(mut self, warning: String) -> Self {
         self.origin.wal_warning = Some(warning);
         self

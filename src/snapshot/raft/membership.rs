@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::base::error::{Error, Result};
+use crate::base::option::{INITIAL_ADVERTISE_PEER_URLS, INITIAL_CLUSTER, NAME};
 use crate::snapshot::schema::StoredMember;
 
 /// Configuration of the new cluster. The fields match the flags of `etcdutl snapshot restore`.
@@ -49,13 +50,11 @@ pub struct InitialMembership {
 
 impl InitialMembership {
     /// Returns the ids of all members in ascending order. They are the voters of the new cluster.
-    #[must_use]
     pub fn member_ids(&self) -> Vec<u64> {
         self.members.iter().map(|member| member.id).collect()
     }
 
     /// Returns the last raft index in the log of a restored member. The log has one entry for each member.
-    #[must_use]
     pub fn last_index(&self) -> u64 {
         self.members.len() as u64
     }
@@ -74,7 +73,7 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
         && urls.iter().zip(&advertised_urls).all(|(listed, advertised)| may_be_same_url(listed, advertised));
     if !is_equal {
         return Err(invalid(format!(
-            "--initial-advertise-peer-urls={} differs from the URLs of {} in --initial-cluster, which are {}",
+            "{INITIAL_ADVERTISE_PEER_URLS}={} differs from the URLs of {} in {INITIAL_CLUSTER}, which are {}",
             advertised_urls.join(","),
             config.name,
             urls.join(",")
@@ -92,7 +91,7 @@ pub fn derive_membership(config: &BootstrapConfig) -> Result<InitialMembership> 
 fn find_member<'a>(cluster: &'a BTreeMap<&str, Vec<String>>, name: &str) -> std::result::Result<&'a [String], String> {
     cluster.get(name).map(Vec::as_slice).ok_or_else(|| {
         let names = cluster.keys().copied().collect::<Vec<_>>().join(", ");
-        format!("--name {name} is not in --initial-cluster: use {names}")
+        format!("{NAME} {name} is not in {INITIAL_CLUSTER}: use {names}")
     })
 }
 
@@ -122,7 +121,7 @@ fn parse_initial_cluster(name_url_pairs: &str) -> std::result::Result<BTreeMap<&
     let mut urls_by_name: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for pair in name_url_pairs.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let Some((name, url)) = pair.split_once('=') else {
-            return Err(format!("--initial-cluster: {pair:?} must have the form NAME=URL"));
+            return Err(format!("{INITIAL_CLUSTER}: {pair:?} must have the form NAME=URL"));
         };
         urls_by_name.entry(name).or_default().push(url);
     }
@@ -285,8 +284,8 @@ mod tests {
 
     #[test]
     fn rejects_advertised_urls_that_are_not_listed() {
-        let message = "--initial-advertise-peer-urls=http://b:1 differs from the URLs of m1 in --initial-cluster, which \
-                       are http://a:1";
+        let message = "--initial-advertise-peer-urls=http://b:1 differs from the URLs of m1 in --initial-cluster, which are \
+             http://a:1";
         assert_eq!(error_message("m1", "m1=http://a:1", "http://b:1"), message);
         for (listed, advertised) in [
             ("m1=http://a:1,m1=http://b:1", "http://a:1"),

@@ -88,7 +88,6 @@ impl RaftEntry {
 
     /// Returns true if the entry is a request that can change keys, leases, users or roles. Such a request raises the
     /// revision by at most 1.
-    #[must_use]
     pub fn is_write(&self) -> bool {
         self.entry_type == Self::NORMAL && requests::is_write(&self.data)
     }
@@ -144,7 +143,6 @@ pub struct ConfState {
 
 impl ConfState {
     /// Returns a raft configuration with voters and no learners.
-    #[must_use]
     pub fn from_voters(voter_ids: Vec<u64>) -> Self {
         Self { voters: voter_ids, ..Self::default() }
     }

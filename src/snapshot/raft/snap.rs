@@ -50,14 +50,12 @@ pub struct SnapFileContents {
 }
 
 /// Returns the name of the `.snap` file for a raft term and index.
-#[must_use]
 pub fn snap_file_name(raft_term: u64, raft_index: u64) -> String {
     format!("{raft_term:016x}-{raft_index:016x}.snap")
 }
 
 /// Returns the file name and the content of the `.snap` file that a restore writes. Both are identical to those of etcd
 /// 3.4 and 3.5.
-#[must_use]
 pub fn encode_snap(membership: &InitialMembership) -> (String, Vec<u8>) {
     let index = membership.last_index();
     let conf_state = ConfState::from_voters(membership.member_ids());

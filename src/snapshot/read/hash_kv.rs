@@ -28,7 +28,6 @@ pub enum HashKvVariant {
 
 impl HashKvVariant {
     /// Returns the variant of the hash that this version of etcd computes.
-    #[must_use]
     pub fn for_version(version: EtcdVersion) -> Self {
         let EtcdVersion { major, minor, patch } = version;
         let (first_allowed, first_skipping) = match (major, minor) {

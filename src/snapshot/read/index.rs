@@ -33,13 +33,11 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// Returns a range that contains only `key`. The range is empty if `key` is empty.
-    #[must_use]
     pub fn single_key(key: &[u8]) -> Self {
         Self::nonempty_keys(key.to_vec(), Some([key, NUL].concat()))
     }
 
     /// Returns the range of the keys that begin with `prefix`. An empty prefix selects all keys.
-    #[must_use]
     pub fn with_prefix(prefix: &[u8]) -> Self {
         let end = prefix.iter().rposition(|byte| *byte < u8::MAX).and_then(|last| {
             let mut end = prefix.get(..=last)?.to_vec();
@@ -52,7 +50,6 @@ impl KeyRange {
 
     /// Returns the range from `start` to `end`, which are the fields `key` and `range_end` of an etcd request. The
     /// range has no end if `end` is a single NUL byte or `None`.
-    #[must_use]
     pub fn between(start: &[u8], end: Option<&[u8]>) -> Self {
         Self::nonempty_keys(start.to_vec(), end.filter(|end| *end != NUL).map(<[u8]>::to_vec))
     }
@@ -67,19 +64,16 @@ impl KeyRange {
     }
 
     /// Returns whether the range contains `key`.
-    #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= self.start.as_slice() && self.end.as_ref().is_none_or(|end| key < end.as_slice())
     }
 
     /// Returns the first key of the range. It is included.
-    #[must_use]
     pub fn start(&self) -> &[u8] {
         &self.start
     }
 
     /// Returns the key at which the range ends, or `None` if the range has no end. The key is excluded.
-    #[must_use]
     pub fn end_key(&self) -> Option<&[u8]> {
         self.end.as_deref()
     }

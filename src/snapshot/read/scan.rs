@@ -59,13 +59,11 @@ impl RevisionScan {
     }
 
     /// Lets a scan of all revisions skip those before `first_revision`.
-    #[must_use]
     pub fn starting_at(self, first_revision: i64) -> Self {
         Self { next_key: Some(first_revision.max(0).to_be_bytes().to_vec()), ..self }
     }
 
     /// Returns the same scan, but the new scan ends after the entries with main revision `last_revision`.
-    #[must_use]
     pub fn ending_at(self, last_revision: i64) -> Self {
         Self { last_revision, ..self }
     }
@@ -112,7 +110,6 @@ impl RevisionScan {
     }
 
     /// Returns whether the scan has returned all of its entries.
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         self.is_done
     }

@@ -148,11 +148,6 @@ impl SnapshotReader {
         &self.path
     }
 
-    /// Returns the file format of the snapshot.
-    pub fn format(&self) -> SnapshotFileFormat {
-        self.format
-    }
-
     /// Returns where the database comes from.
     pub fn origin(&self) -> &Origin {
         &self.origin
@@ -175,7 +170,6 @@ impl SnapshotReader {
     }
 
     /// Adds warnings about the data in the file, for example that it may be older than the wanted time.
-    #[must_use]
     pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
         self.warnings.extend(warnings);
         self

@@ -33,7 +33,6 @@ pub const ALL: [&[u8]; 10] = [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY,
 ///
 /// No damaged name matches two buckets, because bucket names of etcd with the same length differ in at least three
 /// bytes.
-#[must_use]
 pub fn similar_bucket(name: &[u8]) -> Option<&'static [u8]> {
     ALL.into_iter()
         .find(|own| own.len() == name.len() && own.iter().zip(name).filter(|(own, byte)| own != byte).count() == 1)

@@ -46,7 +46,6 @@ impl StoredMember {
     }
 
     /// Returns the member as JSON, with the same bytes as etcd writes.
-    #[must_use]
     pub fn to_json(&self) -> String {
         to_go_json(self)
     }
@@ -101,7 +100,6 @@ impl Lease {
     }
 
     /// Returns whether the time to live of the lease is longer than etcd allows.
-    #[must_use]
     pub fn is_ttl_too_long(self) -> bool {
         self.ttl.max(self.remaining_ttl) > MAX_TTL
     }
@@ -125,7 +123,6 @@ impl StoredAlarm {
     }
 
     /// Returns the name of the alarm type, for example `NOSPACE`.
-    #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self.alarm_type {
             0 => "NONE",
@@ -206,7 +203,6 @@ impl StoredRole {
 
 impl StoredPermission {
     /// Returns the name of the permission type, for example `READWRITE`.
-    #[must_use]
     pub fn type_name(&self) -> &'static str {
         match self.permission_type {
             0 => "READ",

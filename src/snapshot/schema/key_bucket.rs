@@ -40,7 +40,6 @@ pub struct RevisionKey {
 
 impl Revision {
     /// Returns the revision as 17 bytes, as etcd stores it.
-    #[must_use]
     pub fn to_bytes(self) -> [u8; REVISION_LEN] {
         let mut bytes = [SEPARATOR; REVISION_LEN];
         let (main, rest) = bytes.split_at_mut(8);
@@ -65,7 +64,6 @@ impl RevisionKey {
     pub const TOMBSTONE: u8 = b't';
 
     /// Returns the key in bucket `key`, as etcd stores it.
-    #[must_use]
     pub fn to_bytes(self) -> Vec<u8> {
         let mut bytes = self.revision.to_bytes().to_vec();
         bytes.extend(self.tombstone.then_some(Self::TOMBSTONE));
@@ -205,7 +203,6 @@ impl<'a> KeyBucketEntry<'a> {
 
     /// Returns the field `mod_revision` of a put. A deletion is stored without this field, so its main revision is
     /// taken from the database key of the entry.
-    #[must_use]
     pub fn mod_revision(&self) -> i64 {
         if self.at.tombstone { self.at.revision.main } else { self.kv.mod_revision }
     }

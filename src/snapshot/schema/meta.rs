@@ -54,7 +54,6 @@ impl MetaBucketContents {
     }
 
     /// Returns the last compacted revision. Returns `None` if there was no compaction.
-    #[must_use]
     pub fn compact_revision(&self) -> Option<i64> {
         // etcd ignores a scheduled compaction of revision 0.
         let scheduled = self.scheduled_compact.filter(|revision| revision.main > 0);
@@ -67,7 +66,6 @@ impl MetaBucketContents {
     /// The start revision is the maximum of `last_key_revision` and both compaction revisions, because a compaction may
     /// have removed the last entries. An empty store has revision 1 (`NewStore` and `restore` in etcd's `kvstore.go`).
     /// Some older releases start at a lower revision: see [`Self::min_start_revision`].
-    #[must_use]
     pub fn start_revision(&self, last_key_revision: i64) -> i64 {
         let main = |revision: Option<Revision>| revision.map_or(0, |revision| revision.main);
         [main(self.scheduled_compact), main(self.finished_compact), FIRST_REVISION]
@@ -80,14 +78,12 @@ impl MetaBucketContents {
     /// An unfinished compaction may have removed the entries with the highest revisions. etcd releases before 3.4.32
     /// and 3.5.14 do not count the revision of such a compaction when they compute the current revision at their start
     /// (etcd pull requests 17864 and 17865).
-    #[must_use]
     pub fn min_start_revision(&self, last_key_revision: i64) -> i64 {
         Self { finished_compact: self.finished_compact, ..Self::default() }.start_revision(last_key_revision)
     }
 
     /// Returns the storage version of the database if this program does not support it, because it is newer than
     /// [`NEWEST_STORAGE_VERSION`].
-    #[must_use]
     pub fn unsupported_version(&self) -> Option<&str> {
         let minor_version = |version: &str| EtcdVersion::parse(version).map(|version| (version.major, version.minor));
         let known = minor_version(NEWEST_STORAGE_VERSION)?;
@@ -105,7 +101,6 @@ fn parse_text(value: &[u8]) -> Result<String, Malformed> {
 }
 
 /// Returns a raft membership with the given voters and no learners, as JSON (`raftpb.ConfState`).
-#[must_use]
 pub fn conf_state_json(voter_ids: &[u64]) -> String {
     let ids: Vec<String> = voter_ids.iter().map(u64::to_string).collect();
     format!(r#"{{"voters":[{}],"auto_leave":false}}"#, ids.join(","))

@@ -33,7 +33,6 @@ pub struct ProtobufError {
 }
 
 /// Returns an iterator over the fields of a protobuf message. After an invalid field the iterator ends.
-#[must_use]
 pub fn parse_fields(message: &[u8]) -> MessageFields<'_> {
     MessageFields { rest: message, length: message.len() }
 }

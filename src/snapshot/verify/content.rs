@@ -8,6 +8,7 @@ use bbolt::{
 };
 
 use crate::base::error::{BareDefect, Error, Result};
+use crate::base::option::{COMPACT, DROP_LEASES, bump, join};
 use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
@@ -25,8 +26,8 @@ const MAX_DEFECTS: usize = 10_000;
 const MAX_OPERATIONS: usize = 32 << 10;
 
 /// Warning about a snapshot without live keys.
-pub const NO_KEYS_WARNING: &str = "the snapshot has no keys, so a restore gives an empty cluster. Check that it is from \
-                                   the right cluster. Keys of etcd's old v2 API are in no snapshot";
+pub const NO_KEYS_WARNING: &str = "the snapshot has no keys, so a restore gives an empty cluster. Check that it is from the right cluster. Keys of \
+     etcd's old v2 API are in no snapshot";
 
 /// Counts and metadata of the entries in an etcd database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,20 +73,17 @@ pub struct DatabaseSummary {
 
 impl DatabaseSummary {
     /// Returns the revision that a server has after it starts with this database.
-    #[must_use]
     pub fn current_revision(&self) -> i64 {
         self.meta.start_revision(self.last_revision)
     }
 
     /// Returns the highest revision that is missing, although no compaction has removed it. Either a restore has left
     /// out keys, or the database has lost writes.
-    #[must_use]
     pub fn last_gap(&self) -> Option<i64> {
         (self.last_missing > self.meta.compact_revision().unwrap_or_default()).then_some(self.last_missing)
     }
 
     /// Returns the number of live keys that clients can read.
-    #[must_use]
     pub fn client_key_count(&self) -> u64 {
         self.total_key.saturating_sub(self.has_live_empty_key.into())
     }
@@ -95,22 +93,21 @@ impl DatabaseSummary {
     ///
     /// A compaction removes entries in order of their revisions, and finally marks itself as finished. So a compaction
     /// that has removed the last entry has nothing left to remove, and only the mark is missing.
-    #[must_use]
     pub fn pending_compaction(&self) -> Option<Revision> {
         self.meta.scheduled_compact.filter(|to| to.main > self.meta.min_start_revision(self.last_revision))
     }
 
     /// Returns warnings about the database that an operator should read before a restore.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter((self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
         for alarm in &self.alarms {
             let (alarm_type, id) = (alarm.type_name(), alarm.member_id);
             let advice = match alarm_type {
                 "NOSPACE" => &format!(
-                    ". To get space, restore with --compact --bump-revision {USUAL_BUMP} --mark-compacted, which drops \
+                    ". To get space, restore with {}, which drops \
                      free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
-                     --quota-backend-bytes"
+                     --quota-backend-bytes",
+                    join(&[&COMPACT, &bump(USUAL_BUMP)])
                 ),
                 "CORRUPT" => {
                     ". The members had different data, and this snapshot may contain the wrong data: compare it with \
@@ -129,7 +126,7 @@ impl DatabaseSummary {
             let keys = self.keys_with_missing_lease;
             warnings.push(format!(
                 "{keys} live keys refer to missing leases. They never expire, and `etcdctl put --ignore-lease` on one \
-                 of them crashes every member, again at each restart. Restore with --drop-leases (drop_leases=True) to \
+                 of them crashes every member, again at each restart. Restore with {DROP_LEASES} to \
                  remove the references"
             ));
         }
@@ -144,7 +141,7 @@ impl DatabaseSummary {
             let leases = self.overlong_leases;
             warnings.push(format!(
                 "{leases} leases have a longer TTL than etcd allows, and etcd may delete their keys immediately. \
-                 Restore with --drop-leases (drop_leases=True) to keep the keys"
+                 Restore with {DROP_LEASES} to keep the keys"
             ));
         }
         if self.wrong_mod_revisions > 0 {

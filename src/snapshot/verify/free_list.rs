@@ -11,6 +11,7 @@ use super::checked::SummarizedDatabase;
 use super::content::DatabaseSummary;
 use super::loss::find_cut_off;
 use crate::base::error::{Result, read_error};
+use crate::base::option::{COMPACT, SKIP_HASH_CHECK, join};
 use crate::base::progress::Progress;
 use crate::snapshot::schema::{KeySpace, open_key_space};
 
@@ -56,10 +57,10 @@ fn has_lost_keys(
 
 /// Returns the defect that says how the keys can be saved.
 pub(super) fn advice(needs_skip: bool) -> Defect {
-    let skip = if needs_skip { " --skip-hash-check" } else { "" };
+    let options = if needs_skip { join(&[&COMPACT, &SKIP_HASH_CHECK]) } else { COMPACT.to_string() };
     let message = format!(
         "only the list of free pages is broken, and all keys are readable: to save them, pass this file to 'restore' \
-         or 'recover' with --compact{skip}"
+         or 'recover' with {options}"
     );
     Defect::new("free-list", message)
 }
@@ -67,7 +68,7 @@ pub(super) fn advice(needs_skip: bool) -> Defect {
 /// Returns the warning for a database whose list of free pages is ignored. `defect` is the first one of the list.
 pub(super) fn warning(path: &Path, defect: &Defect) -> String {
     format!(
-        "the list of free pages in {} is broken, so --compact ignores it: {defect}. All keys passed the checks. Find \
+        "the list of free pages in {} is broken, so {COMPACT} ignores it: {defect}. All keys passed the checks. Find \
          out what has damaged the file, and take a new backup",
         path.display()
     )

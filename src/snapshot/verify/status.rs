@@ -29,6 +29,7 @@ pub struct StatusReport {
 ///
 /// # Errors
 /// [`Error::Corrupt`](crate::Error::Corrupt) if the database has defects.
+#[allow(dead_code, reason = "for tests and fuzzers")]
 pub fn snapshot_status(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<StatusReport> {
     file_status(&SnapshotFile::open(location, identities)?, progress)
 }

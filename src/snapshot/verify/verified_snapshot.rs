@@ -7,6 +7,7 @@ use bbolt::{Database, Defect, FileSource, PageCounts};
 
 use crate::base::error::{Error, Result, TRANSFER};
 use crate::base::hex::hex;
+use crate::base::option::{SKIP_HASH_CHECK, either};
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
 use crate::snapshot::file::{HASH_LEN, Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_info};
@@ -186,7 +187,8 @@ impl VerifiedSnapshot {
         if let [defect @ Defect { code: "hash-mismatch", .. }] = defects.as_mut_slice()
             && checked.valid_len().is_some_and(|len| extracted.database_len <= len + HASH_LEN)
         {
-            defect.message += ". Use another backup, or risk damaged data with 'restore --skip-hash-check'";
+            let restore = either("'restore --skip-hash-check'", "restore(skip_hash_check=True)");
+            defect.message = format!("{}. Use another backup, or risk damaged data with {restore}", defect.message);
         }
         let repaired = if defects.is_empty() { checked.repair(path, progress)? } else { None };
         let (SummarizedDatabase { database, contents, page_usage }, free_list_warning) = match repaired {
@@ -207,7 +209,8 @@ impl VerifiedSnapshot {
             let path = path.to_owned();
             let Some(text) = extracted.origin.ignored.describe() else { return Err(Error::MissingHash { path }) };
             let message = format!(
-                "it has {text}, and no SHA-256 that shows whether the rest is intact. --skip-hash-check ignores the text"
+                "it has {text}, and no SHA-256 that shows whether the rest is intact. {SKIP_HASH_CHECK} ignores the \
+                 text"
             );
             return Err(Error::Corrupt { path, defects: vec![Defect::new(TRANSFER, message)] });
         }
@@ -244,50 +247,42 @@ impl VerifiedSnapshot {
     }
 
     /// Returns the path or URL of the file. For a database with recorded changes, returns that of its backup.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns the verified database for reading.
-    #[must_use]
     pub fn database(&self) -> &Database<FileSource> {
         &self.database
     }
 
     /// Returns counts and metadata of the entries in the database.
-    #[must_use]
     pub fn contents(&self) -> &DatabaseSummary {
         &self.contents
     }
 
     /// Returns the manifest of the archive, or `None` if the file has no manifest.
-    #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.extracted.manifest.as_ref()
     }
 
     /// Returns the size of the uncompressed database in bytes, without the SHA-256 at its end.
-    #[must_use]
     pub fn database_size(&self) -> u64 {
         self.extracted.database_len
     }
 
     /// Returns the SHA-256 of the database as a hexadecimal string. For a database with recorded changes, returns that
     /// of its backup.
-    #[must_use]
     pub fn database_sha256(&self) -> String {
         hex(&self.sha256)
     }
 
     /// Returns the values that `etcdutl snapshot status` prints for the snapshot.
-    #[must_use]
     pub fn status(&self) -> SnapshotStatus {
         build_status(&self.database, &self.contents)
     }
 
     /// Returns the results of the verification with all warnings.
-    #[must_use]
     pub fn report(&self) -> VerifyReport {
         let mut warnings = self.file_warnings.clone();
         warnings.extend(self.loss().map(|proof| loss::warning(&self.path, proof)));
@@ -329,6 +324,7 @@ impl VerifiedSnapshot {
 /// # Errors
 /// [`Error::Corrupt`] with every defect. [`Error::StorageVersion`] for a snapshot of a newer etcd, which can't be
 /// verified.
+#[allow(dead_code, reason = "for tests and fuzzers")]
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
     VerifiedSnapshot::open(location, options, progress).map(|snapshot| snapshot.report())
 }

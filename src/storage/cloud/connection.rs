@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::setting::Setting;
 use crate::base::error::{Error, Result, root_cause};
-use crate::base::{pem, trust};
+use crate::base::{pem, tls};
 use crate::storage::disk::read_key_file;
 
 /// Returns a builder for a client that trusts the certificates of the system, and uses the proxies in the environment.
@@ -17,13 +17,13 @@ pub fn client_builder() -> Result<ClientBuilder> {
 /// Returns a builder for a client without a proxy. The certificates in `ca_file` replace those of the system.
 pub(super) fn trusting(ca_file: Option<&Setting>) -> Result<ClientBuilder> {
     let roots = ca_file.map(read_roots).transpose()?.or_else(extended_roots);
-    Ok(Client::builder().no_proxy().tls_backend_preconfigured(trust::config(roots, false)?.with_no_client_auth()))
+    Ok(Client::builder().no_proxy().tls_backend_preconfigured(tls::config(roots, false)?.with_no_client_auth()))
 }
 
 /// Returns the certificates of the system with those for Python's programs, such as `aws` and `az`, if there are any.
 fn extended_roots() -> Option<Vec<CertificateDer<'static>>> {
     let added = read_roots(&Setting::var("REQUESTS_CA_BUNDLE")?).inspect_err(|error| log::warn!("{error}")).ok()?;
-    Some([added, trust::system_roots()].concat())
+    Some([added, tls::system_roots()].concat())
 }
 
 fn read_roots(file: &Setting) -> Result<Vec<CertificateDer<'static>>> {

@@ -26,7 +26,7 @@ use super::listing::{mask_odd_names, name_element};
 use super::redirect::{MAX_REDIRECTS, redirected};
 use super::setting::Setting;
 use crate::base::error::{Error, Result, root_cause};
-use crate::base::trust::{Advice, explain_refusal};
+use crate::base::tls::{Advice, explain_refusal};
 
 /// Time limit for opening a connection to an object store.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -93,7 +93,6 @@ impl ObjectUrl {
     }
 
     /// Returns the URL of `name` below this URL.
-    #[must_use]
     pub fn join(&self, name: &str) -> Self {
         let key = [&self.key, name].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
         Self { key, ..self.clone() }
@@ -107,7 +106,6 @@ impl ObjectUrl {
     }
 
     /// Returns the URL as a path, for messages.
-    #[must_use]
     pub fn to_path(&self) -> PathBuf {
         self.to_string().into()
     }

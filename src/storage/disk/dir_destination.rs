@@ -99,32 +99,27 @@ impl DirDestination {
     }
 
     /// Returns true if the destination is a directory with content, which will be replaced.
-    #[must_use]
     pub fn has_content(&self) -> bool {
         matches!(self.state, DestinationState::Filled | DestinationState::Volume)
     }
 
     /// Returns true if the destination stays in place, and only its directory `member` will be replaced.
-    #[must_use]
     pub fn is_volume(&self) -> bool {
         self.state == DestinationState::Volume
     }
 
     /// Returns the directory that will be replaced: the destination, or the `member` of a volume.
-    #[must_use]
     pub fn replaced_path(&self) -> PathBuf {
         if self.is_volume() { self.absolute_path.join(MEMBER) } else { self.absolute_path.clone() }
     }
 
     /// Returns the path that the old data will get, without its end `.old-DATE`.
-    #[must_use]
     pub fn old_dir_stem(&self) -> PathBuf {
         if self.is_volume() { self.absolute_path.join(OLD_SIDE_NAME) } else { self.absolute_path.clone() }
     }
 
     /// Returns an entry that is not from etcd, if the destination is a mount point without a member. Such a file system
     /// may have another purpose.
-    #[must_use]
     pub fn foreign_entry(&self) -> Option<&OsStr> {
         let is_from_etcd = |name: &OsStr| {
             is_side_name(name)
@@ -136,13 +131,11 @@ impl DirDestination {
     }
 
     /// Returns true if the destination does not exist yet.
-    #[must_use]
     pub fn is_missing(&self) -> bool {
         self.state == DestinationState::Missing
     }
 
     /// Returns the absolute path of the destination. Symbolic links are resolved only if the directory exists.
-    #[must_use]
     pub fn absolute_path(&self) -> &Path {
         &self.absolute_path
     }
@@ -238,7 +231,6 @@ pub fn list_content(directory: &PinnedDir) -> io::Result<Vec<OsString>> {
 
 /// Returns true if a part of `path` looks like the name of a temporary directory of a restore. The next restore to the
 /// same destination deletes such a directory.
-#[must_use]
 pub fn is_in_temp_dir(path: &Path) -> bool {
     path.iter().any(|name| is_temp_name(name, OsStr::new(PREFIX_IN_EMPTY_DIR)) || has_temp_tag(name, RESTORE_TAG))
 }

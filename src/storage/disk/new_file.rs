@@ -86,7 +86,6 @@ impl NewFile {
     }
 
     /// Returns the open file, for reading and writing.
-    #[must_use]
     pub fn file(&self) -> &File {
         &self.file
     }

@@ -105,7 +105,6 @@ impl PinnedDir {
     }
 
     /// Returns the open directory as a `File`, for example to lock it or to change its owner.
-    #[must_use]
     pub fn file(&self) -> &File {
         &self.directory
     }
@@ -115,7 +114,6 @@ impl PinnedDir {
     ///
     /// If `/proc` is not mounted, the ordinary path is returned. This never happens for the root user, for which
     /// [`PinnedDir::open`] fails without `/proc`.
-    #[must_use]
     pub fn proc_fd_path(&self) -> PathBuf {
         let pinned = proc_fd_path(&self.directory);
         if geteuid().is_root() || pinned.exists() { pinned } else { self.real_path.clone() }
@@ -134,7 +132,6 @@ impl PinnedDir {
     }
 
     /// Returns the path at which the directory was opened, without symbolic links. For messages.
-    #[must_use]
     pub fn real_path(&self) -> &Path {
         &self.real_path
     }

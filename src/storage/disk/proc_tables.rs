@@ -22,7 +22,6 @@ pub(super) fn find_mount(directory: &Path) -> Option<PathBuf> {
 }
 
 /// Returns true if a file system or bind mount is mounted on `directory`, an absolute path without symbolic links.
-#[must_use]
 pub fn is_mount_point(directory: &Path) -> bool {
     mount_points(&fs::read(MOUNTINFO).unwrap_or_default()).any(|point| point == directory)
 }

@@ -131,7 +131,6 @@ impl StagedDir {
 
     /// Returns a path of the new directory that is valid before and after the move to the destination. Only this
     /// process can use the path.
-    #[must_use]
     pub fn pinned_path(&self) -> PathBuf {
         let is_moved_up = self.is_inside() && !self.moved.is_empty();
         if is_moved_up { self.public_dir.proc_fd_path() } else { self.new_dir.proc_fd_path() }
@@ -143,13 +142,11 @@ impl StagedDir {
     }
 
     /// Returns the user id and group id that the new files will get. `None` means the user and group of this process.
-    #[must_use]
     pub fn new_owner(&self) -> Option<OwnerIds> {
         self.new_owner
     }
 
     /// Returns the old directory, which the new one replaces, or `None` if the destination is missing, empty or a volume.
-    #[must_use]
     pub fn old_dir(&self) -> Option<&PinnedDir> {
         self.old_dir.as_ref()
     }
@@ -236,7 +233,6 @@ impl StagedDir {
     }
 
     /// Returns the path to which the old directory was renamed, or `None` if no directory was replaced.
-    #[must_use]
     pub fn old_dir_path(&self) -> Option<PathBuf> {
         self.old_dir_name.as_ref().map(|name| self.public_dir.real_path().join(name))
     }
@@ -399,7 +395,6 @@ fn set_mode(directory: &PinnedDir, mode: u32) -> Result<()> {
 }
 
 /// Returns true if `name` is a name that a replaced directory `dir_name` gets.
-#[must_use]
 pub fn is_old_dir_name(name: &OsStr, dir_name: &OsStr) -> bool {
     let rest = name.as_encoded_bytes().strip_prefix(dir_name.as_encoded_bytes());
     rest.is_some_and(|rest| rest.starts_with(OLD_DIR_INFIX.as_bytes()))

@@ -109,7 +109,6 @@ pub struct WritebackWriter<'a> {
 
 impl<'a> WritebackWriter<'a> {
     /// Creates a writer for an empty file.
-    #[must_use]
     pub fn new(file: &'a File) -> Self {
         Self { file, written: 0, started: 0 }
     }

@@ -12,6 +12,7 @@ use age::{EncryptError, Encryptor, pq, ssh, x25519};
 
 use super::{MAGIC, MAX_HEADER_LEN, armor};
 use crate::base::error::{Error, Result};
+use crate::base::option::{IDENTITY, RECIPIENT, either};
 use crate::base::text;
 use crate::storage::disk::read_key_file;
 
@@ -39,7 +40,6 @@ impl fmt::Debug for Recipients {
 
 impl Recipients {
     /// Returns whether there is no public key, so that files are not encrypted.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -87,7 +87,7 @@ impl Recipients {
     /// # Errors
     /// [`Error::InvalidArgument`] for the first invalid key, and for keys that can't be in one header.
     pub fn parse(public_keys: &[String]) -> Result<Self> {
-        let invalid = |reason: String| Error::invalid_argument(format!("--recipient: {reason}"));
+        let invalid = |reason: String| Error::invalid_argument(format!("{RECIPIENT}: {reason}"));
         if public_keys.len() > MAX_RECIPIENTS {
             return Err(invalid(format!("more than {MAX_RECIPIENTS} keys are not supported")));
         }
@@ -131,14 +131,21 @@ fn parse_recipient(text: &str) -> std::result::Result<Recipient, String> {
         return Ok(Arc::new(key));
     }
     if is_secret(text) && !text.starts_with("age1") {
-        return Err("the text is not a public key, but a private one; 'age-keygen -y FILE' or 'ssh-keygen -y -f FILE' prints its public key".to_owned());
+        return Err(
+            "the text is not a public key, but a private one; 'age-keygen -y FILE' or 'ssh-keygen -y -f FILE' prints \
+             its public key"
+                .to_owned(),
+        );
     }
     if text.starts_with("---- BEGIN SSH2 PUBLIC KEY") {
         return Err("this is the format of PuTTY; give the line that 'ssh-keygen -i -f FILE' prints".to_owned());
     }
     // The parser for SSH keys would ignore all keys after the first.
     if text.contains(['\n', '\r']) {
-        return Err("the text has several lines; give each key separately, or use --recipients-file".to_owned());
+        return Err(format!(
+            "the text has several lines; give each key separately{}",
+            either(", or use --recipients-file", "")
+        ));
     }
     let reason = match text.parse::<ssh::Recipient>() {
         Ok(key) => return Ok(Arc::new(key)),
@@ -203,9 +210,9 @@ fn is_secret(text: &str) -> bool {
 }
 
 /// Fails if a private key was passed in place of a path, because later messages would print it.
-fn refuse_secret(flag: &str, path: &Path, advice: &str) -> Result<()> {
+fn refuse_secret(option: impl std::fmt::Display, path: &Path, advice: &str) -> Result<()> {
     if is_secret(&path.to_string_lossy()) {
-        return Err(Error::invalid_argument(format!("{flag}: this is a private key and not a path; {advice}")));
+        return Err(Error::invalid_argument(format!("{option}: this is a private key and not a path; {advice}")));
     }
     Ok(())
 }
@@ -233,11 +240,11 @@ impl Identities {
     /// [`Error::Io`]; [`Error::InvalidArgument`] if the file has no usable private key, if it has an invalid line, or
     /// if a private key was passed in place of the path.
     pub fn read_file(path: &Path) -> Result<Self> {
-        refuse_secret("--identity", path, "write the key to a file, and give its path")?;
-        let text = read_text(path).map_err(Error::io("reading --identity", path))?;
+        refuse_secret(IDENTITY, path, "write the key to a file, and give its path")?;
+        let text = read_text(path).map_err(Error::io(either("reading --identity", "reading the identity"), path))?;
         let first = key_lines(&text).next().map_or("", |(_, line)| line);
         let keys = if text.as_bytes().starts_with(MAGIC) || armor::find(first.as_bytes()).is_some() {
-            Err("is itself encrypted; pass it decrypted: --identity <(age --decrypt FILE)".to_owned())
+            Err(format!("is itself encrypted; pass it decrypted{}", either(": --identity <(age --decrypt FILE)", "")))
         } else if first.starts_with("PuTTY-User-Key-File") {
             Err("is a key of PuTTY; give a converted copy: puttygen FILE -O private-openssh -o COPY".to_owned())
         } else if first.starts_with(PEM_START) {
@@ -246,7 +253,7 @@ impl Identities {
             parse_identities(&text)
         };
         keys.map(|keys| Self(keys.into()))
-            .map_err(|reason| Error::invalid_argument(format!("--identity: {} {reason}", path.display())))
+            .map_err(|reason| Error::invalid_argument(format!("{IDENTITY}: {} {reason}", path.display())))
     }
 
     /// Returns whether there is no private key.

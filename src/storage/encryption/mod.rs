@@ -29,7 +29,6 @@ const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 const MAX_HEADER_LEN: usize = 64 << 10;
 
 /// Returns whether a file that begins with `start` is encrypted, with or without armor.
-#[must_use]
 pub fn is_encrypted(start: &[u8]) -> bool {
     start.starts_with(MAGIC) || armor::find(start.get(..armor::PROBE_LEN).unwrap_or(start)).is_some()
 }

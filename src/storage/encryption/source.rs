@@ -12,6 +12,7 @@ use bbolt::ReadAt;
 use super::cursor::{Cursor, classify, damage};
 use super::{Identities, MAGIC, MAX_HEADER_LEN, armor};
 use crate::base::error::{Error, Result, read_error};
+use crate::base::option::IDENTITY;
 
 /// Maximum number of lines in a header. The crate parses the header again after each line.
 const MAX_HEADER_LINES: usize = 2048;
@@ -141,9 +142,9 @@ fn check_header(path: &Path, start: &[u8], identities: &Identities) -> Result<()
         "is encrypted for a plugin of age or a hardware key; decrypt it first: \
          age --decrypt --identity KEY --output COPY FILE"
     } else if identities.is_empty() {
-        "is encrypted; give the file with the private key: --identity FILE"
+        &format!("is encrypted; give the file with the private key: {}", IDENTITY.text("FILE"))
     } else {
-        "is encrypted for other keys; give the file with a matching private key: --identity FILE"
+        &format!("is encrypted for other keys; give the file with a matching private key: {}", IDENTITY.text("FILE"))
     };
     match decryptor.decrypt(identities.iter()) {
         Ok(_) => Ok(()),

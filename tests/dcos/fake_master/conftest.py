@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dcos.fake_master.master import MASTERS, UNREACHABLE_URL, FakeMaster, FakeMesosDns
-from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import local_master
 
 
 @pytest.fixture(autouse=True)
@@ -16,7 +16,7 @@ def mesos_dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeMesosDns]:
     # The proxy does not exist, so a request through it fails.
     monkeypatch.setenv("http_proxy", UNREACHABLE_URL)
     with FakeMesosDns() as server:
-        monkeypatch.setattr(_local_master, "MESOS_DNS", f"{server.url}/v1/hosts/master.mesos")
+        monkeypatch.setattr(local_master, "MESOS_DNS", f"{server.url}/v1/hosts/master.mesos")
         server.set_masters(*MASTERS)
         yield server
 
@@ -24,7 +24,7 @@ def mesos_dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeMesosDns]:
 @pytest.fixture
 def no_mesos_dns(mesos_dns: FakeMesosDns, monkeypatch: pytest.MonkeyPatch) -> None:
     mesos_dns.answer = ""
-    monkeypatch.setattr(_local_master, "MESOS_DNS", UNREACHABLE_URL)
+    monkeypatch.setattr(local_master, "MESOS_DNS", UNREACHABLE_URL)
 
 
 @pytest.fixture

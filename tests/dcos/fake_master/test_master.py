@@ -9,14 +9,13 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns
 from dcos_etcd import dcos
-from dcos_etcd._machine.dcos import local_master as _local_master
-from dcos_etcd._machine.dcos import master_lists as _masters
+from dcos_etcd._machine.dcos import local_master, master_lists
 
 # Settings.
 
 
 def test_reads_address_variant_and_certificates(tmp_path: Path) -> None:
-    master = _local_master.read_local_master(FakeMaster(tmp_path, "10.93.0.7", "enterprise").root)
+    master = local_master.read_local_master(FakeMaster(tmp_path, "10.93.0.7", "enterprise").root)
 
     assert (master.address, master.enterprise) == ("10.93.0.7", True)
     assert master.client_url("10.93.0.7") == "https://10.93.0.7:2379"
@@ -25,16 +24,16 @@ def test_reads_address_variant_and_certificates(tmp_path: Path) -> None:
         cert=tmp_path / "run/dcos/pki/tls/certs/etcd-client-root.crt",
         key=tmp_path / "run/dcos/pki/tls/private/etcd-client-root.key",
     )
-    assert _local_master.etcd_owner(master) == OWNER
+    assert local_master.etcd_owner(master) == OWNER
 
 
 def test_default_paths_match_dcos(tmp_path: Path) -> None:
-    open_one = _local_master.LocalMaster(
-        root=Path("/"), address="10.0.0.1", enterprise=False, master_count=None, mesos_dns=_local_master.MESOS_DNS
+    open_one = local_master.LocalMaster(
+        root=Path("/"), address="10.0.0.1", enterprise=False, master_count=None, mesos_dns=local_master.MESOS_DNS
     )
 
     assert open_one.tls is None
-    assert open_one.client_url(_local_master.LEADER) == "http://master.dcos.thisdcos.directory:2379"
+    assert open_one.client_url(local_master.LEADER) == "http://master.dcos.thisdcos.directory:2379"
     assert [str(path) for path in (open_one.data_dir, open_one.initial_nodes_path, open_one.initial_state_path)] == [
         "/var/lib/dcos/etcd/default.etcd",
         "/var/lib/dcos/etcd/initial-nodes",
@@ -57,7 +56,7 @@ def test_invalid_settings_are_errors(machine: FakeMaster, path: str, content: st
     machine.write(path, content, 0o755)
 
     with pytest.raises(dcos_etcd.DcosError, match=complaint):
-        _local_master.read_local_master(machine.root)
+        local_master.read_local_master(machine.root)
 
 
 # List of masters.
@@ -65,9 +64,9 @@ def test_invalid_settings_are_errors(machine: FakeMaster, path: str, content: st
 
 def find_masters(
     machine: FakeMaster, given: str | None = None, *, allow_disagreeing_sources: bool = False
-) -> _masters.MasterList:
-    return _masters.find_masters(
-        _local_master.read_local_master(machine.root), given, allow_disagreeing_sources=allow_disagreeing_sources
+) -> master_lists.MasterList:
+    return master_lists.find_masters(
+        local_master.read_local_master(machine.root), given, allow_disagreeing_sources=allow_disagreeing_sources
     )
 
 
@@ -75,7 +74,7 @@ def test_order_of_masters_does_not_matter(machine: FakeMaster, mesos_dns: FakeMe
     machine.write_initial_nodes(*MASTERS)
     mesos_dns.set_masters(*reversed(MASTERS))
 
-    assert find_masters(machine) == _masters.MasterList(addresses=MASTERS, source="Mesos-DNS")
+    assert find_masters(machine) == master_lists.MasterList(addresses=MASTERS, source="Mesos-DNS")
 
 
 def test_mesos_dns_alone_is_enough(machine: FakeMaster, mesos_dns: FakeMesosDns) -> None:
@@ -103,7 +102,7 @@ def test_error_shows_both_sources_that_disagree(machine: FakeMaster, listed: tup
 
     assert f"Mesos-DNS says {', '.join(MASTERS)}" in str(caught.value)
     assert f"initial-nodes says {', '.join(listed)}" in str(caught.value)
-    assert "--masters" in str(caught.value)
+    assert "masters=[IP, ...]" in str(caught.value)
 
 
 def test_masters_argument_overrides_other_sources(machine: FakeMaster) -> None:
@@ -113,13 +112,13 @@ def test_masters_argument_overrides_other_sources(machine: FakeMaster) -> None:
     assert (result.addresses, result.source) == (("10.93.0.1", "10.93.0.5"), "--masters")
     assert len(result.warnings) == 2
     assert find_masters(machine, ",".join(MASTERS)).warnings == (
-        f"--masters says {', '.join(MASTERS)}, {machine.state_dir / 'initial-nodes'} says 10.93.0.1: using --masters",
+        f"`masters` says {', '.join(MASTERS)}, {machine.state_dir / 'initial-nodes'} says 10.93.0.1: using `masters`",
     )
 
 
 @pytest.mark.parametrize("given", ["", "10.93.0.1,host", "fd00::1"])
 def test_masters_argument_must_be_ip_addresses(machine: FakeMaster, given: str) -> None:
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="--masters"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="`masters`"):
         find_masters(machine, given)
 
 
@@ -162,22 +161,22 @@ def test_too_few_masters_in_mesos_dns_is_an_error(machine: FakeMaster, mesos_dns
     machine.write_config(num_masters="3")
     mesos_dns.set_masters(*MASTERS[:2])
 
-    with pytest.raises(dcos_etcd.DcosError, match=r"there are 3 masters; give all masters with --masters") as caught:
+    with pytest.raises(dcos_etcd.DcosError, match=r"there are 3 masters; give all masters with masters=") as caught:
         find_masters(machine)
     assert f"Mesos-DNS says {', '.join(MASTERS[:2])};" in str(caught.value)
 
     mesos_dns.answer = "[]"
     machine.write_initial_nodes(*MASTERS[:2])
-    with pytest.raises(dcos_etcd.DcosError, match=r"there are 3 masters; give all masters with --masters"):
+    with pytest.raises(dcos_etcd.DcosError, match=r"there are 3 masters; give all masters with masters="):
         find_masters(machine)
     (machine.state_dir / "initial-nodes").unlink()
 
     mesos_dns.set_masters(*MASTERS)
-    assert find_masters(machine) == _masters.MasterList(addresses=MASTERS, source="Mesos-DNS")
+    assert find_masters(machine) == master_lists.MasterList(addresses=MASTERS, source="Mesos-DNS")
     mesos_dns.set_masters(*MASTERS[:2])
     result = find_masters(machine, ",".join(MASTERS[:2]))
     assert (result.addresses, len(result.warnings)) == (MASTERS[:2], 1)
-    assert result.warnings[0].endswith("says there are 3 masters: using --masters")
+    assert result.warnings[0].endswith("says there are 3 masters: using `masters`")
 
 
 def test_missing_old_member_is_an_error_unless_it_was_replaced(
@@ -224,9 +223,7 @@ def test_lenient_search_merges_all_sources(machine: FakeMaster, mesos_dns: FakeM
 
 @pytest.mark.usefixtures("no_mesos_dns")
 def test_error_without_any_source_asks_for_masters_argument(machine: FakeMaster) -> None:
-    with pytest.raises(
-        dcos_etcd.DcosError, match=r"Connection refused.*initial-nodes.*give all masters with --masters"
-    ):
+    with pytest.raises(dcos_etcd.DcosError, match=r"Connection refused.*initial-nodes.*give all masters with masters="):
         find_masters(machine)
     machine.write("var/lib/dcos/etcd/initial-nodes", "rubbish")
     with pytest.raises(dcos_etcd.DcosError, match="contains 'rubbish'"):

@@ -17,7 +17,7 @@ from support.paths import TESTS
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as two users")
 
-ATTACK = TESTS / "support" / "attack.py"
+ATTACK = TESTS / "support" / "faults" / "attack.py"
 
 
 def attack_restore(directory: Path, trap: str, restore_code: str, part_of_path: str = "") -> None:

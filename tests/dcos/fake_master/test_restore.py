@@ -12,7 +12,8 @@ import pytest
 
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
-from dcos_etcd._machine.dcos import liveness as _service
+from dcos_etcd._machine import lock
+from dcos_etcd._machine.dcos import liveness
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
 from support.etcd.gateway import connect
@@ -92,7 +93,7 @@ def test_warns_if_the_revision_goes_back(machine: FakeMaster, archive: Path) -> 
 
     report = restore_on_master(machine, archive, bump_revision=1_000_000_000, mark_compacted=True, discard_old=True)
 
-    assert any("--bump-revision 4000000000" in warning for warning in report.warnings)
+    assert any("bump_revision=4000000000" in warning for warning in report.warnings)
 
 
 @pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])
@@ -149,7 +150,7 @@ def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Pat
 def test_fails_if_the_port_of_etcd_is_in_use(
     machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_service, "CLIENT_PORT", mesos_dns.server_port)
+    monkeypatch.setattr(liveness, "CLIENT_PORT", mesos_dns.server_port)
 
     with pytest.raises(dcos_etcd.DataDirInUseError, match=r"a process listens on 127\.0\.0\.1:"):
         restore_on_master(machine, archive)
@@ -224,3 +225,17 @@ def test_restores_a_recorded_time_or_revision(machine: FakeMaster, etcd_state: C
         restored = dcos_etcd.open(report.data_dir / "member/snap/db")
     with restored:
         assert restored["key"].value == b"wanted"
+
+
+def test_restore_is_refused_while_a_recovery_holds_the_member(machine, archive, tmp_path, monkeypatch) -> None:
+    machine.write_old_member()
+    old = read_tree(machine.data_dir)
+    monkeypatch.setattr(lock, "_PATH", path := tmp_path / "recovery.lock")
+
+    with path.open("w") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        with pytest.raises(dcos_etcd.DataDirInUseError, match="a recovery is running on this master"):
+            restore_on_master(machine, archive)
+
+    assert read_tree(machine.data_dir) == old
+    assert restore_on_master(machine, archive).replaced is not None

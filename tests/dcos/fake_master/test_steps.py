@@ -16,7 +16,7 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import OWNER, FakeMaster, needs_root, restore_on_master
 from dcos_etcd import _core
-from dcos_etcd._machine.dcos import start_file as _files
+from dcos_etcd._machine.dcos import start_files
 from dcos_etcd.dcos import _restore
 
 pytestmark = needs_root
@@ -49,7 +49,7 @@ def test_undoes_all_steps_after_an_error(
         return call
 
     monkeypatch.setattr(_core, "replace_file", fail_at_step(_core.replace_file))
-    monkeypatch.setattr(_files, "commit_file", fail_at_step(_files.commit_file))
+    monkeypatch.setattr(start_files, "commit_file", fail_at_step(start_files.commit_file))
 
     with pytest.raises(type(failure)):
         restore_on_master(machine, archive)

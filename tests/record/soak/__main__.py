@@ -42,7 +42,7 @@ def soak(cluster: Cluster, audit: Audit, seconds: float, restores: int) -> None:
             system.run(period / 2)
             system.prune()
             system.run(period / 2)
-        system.wait_until_recorded()
+        system.stop()
         print(f"events: {dict(system.events)}")
 
 

@@ -8,6 +8,7 @@ import json
 import random
 import time
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from pathlib import Path
@@ -23,9 +24,6 @@ MAX_AGE = 3.5
 MAX_LEAD = 1.0
 """Seconds by which it may be too new. The time of a backup is rounded down."""
 
-EXPIRING_KEYS = 9
-"""Number of keys with a short lease. Each can add a revision after the last observation of a cluster."""
-
 
 @dataclass(frozen=True)
 class Range:
@@ -39,7 +37,7 @@ class Range:
 class Answer:
     revision: int
     histories: list[History]
-    """The histories that had this data. It is empty if the revision was not observed."""
+    """The histories that had this data."""
     warnings: tuple[str, ...]
 
 
@@ -55,6 +53,8 @@ class Audit:
         self.etcd_version = etcd_version
         self.dice = dice
         self.histories = [History()]
+        self.observe: Callable[[], object] = lambda: None
+        """Adds the new revisions of the cluster to the last history."""
         self.counts: Counter[str] = Counter()
         self.faults: list[str] = []
         self.largest_error = 0.0
@@ -110,11 +110,13 @@ class Audit:
         try:
             with selection.open() as snapshot:
                 revision, found = snapshot.revision, fingerprint(read_entries(snapshot))
+                if revision > self.histories[-1].revision:
+                    # A lease can have expired since the last observation.
+                    self.observe()
                 histories = [it for it in self.histories if it.fingerprints.get(revision) == found]
                 if len(histories) == 1 and revision in histories[0].hashes:
                     self._compare_hash(snapshot, *histories[0].hashes[revision])
-                is_unobserved = any(0 < revision - it.revision <= EXPIRING_KEYS for it in self.histories)
-                self.expect(histories or is_unobserved, f"no cluster had the data of {selection} (revision {revision})")
+                self.expect(histories, f"no cluster had the data of {selection} (revision {revision})")
                 return Answer(revision, histories, tuple(snapshot.warnings))
         except dcos_etcd.EtcdError as error:
             return str(error)

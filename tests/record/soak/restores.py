@@ -25,8 +25,7 @@ DROP_LEASES = "--drop-leases"
 def restore_cluster(system: FaultySystem) -> str:
     """Restores two members, and the third one when the others are recorded. Returns the arguments, for the log."""
     cluster, audit, dice = system.cluster, system.audit, system.dice
-    system.wait_until_recorded()
-    cluster.stop()
+    system.stop()
     selection = choose_selection(system)
     is_fixed = selection.at or isinstance(selection.revision, int)
     if not is_fixed or dice.random() < 0.5:

@@ -11,7 +11,7 @@ from collections import Counter
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster, CommandFailedError, Member, NotReadyError
-from record.soak.audit import EXPIRING_KEYS, Audit
+from record.soak.audit import Audit
 from record.soak.history import History
 from support.etcd.gateway import Gateway, GatewayError, connect, hash_kv, open_connection
 from support.etcd.recording import Recorder, set_directory_available, write_randomly
@@ -33,6 +33,8 @@ minutes."""
 
 LARGE_VALUE = bytes(300_000)
 
+EXPIRING_KEYS = 9
+
 AUDIT_SAMPLES = 10
 """Number of revisions and of times that are compared before each `prune`."""
 
@@ -51,6 +53,7 @@ class FaultySystem:
         """The last revision before the last compaction. Later revisions have hashes that can be compared."""
         self.restore_kind = self.dice.randrange(100)
         self.events: Counter[str] = Counter()
+        audit.observe = self._observe_if_running
         # No later change shows whether a restore has dropped this key.
         self.gateway.put(b"/constant", b"")
         set_directory_available(self.repository, available=True)
@@ -138,6 +141,18 @@ class FaultySystem:
             self.gateway = self.connect()
             return False
         return True
+
+    def _observe_if_running(self) -> None:
+        if any(member.pid for member in self.cluster.members):
+            wait_until(self._observe)
+
+    def stop(self) -> None:
+        """Stops the cluster at a revision that is observed and recorded."""
+        self.repair()
+        self.gateway = self.connect()
+        wait_until(lambda: not self.gateway.range(b"/expires/", b"/expires0"))
+        self.wait_until_recorded()
+        self.cluster.stop()
 
     def start_without(self, late: Member) -> None:
         """Starts all other members of a restored cluster. `repair` starts the late one."""

@@ -23,6 +23,7 @@ use tempfile::TempDir;
 use crate::files::PRIVATE_KEY;
 use crate::history::{BUMP, Data, Rewrite, Version};
 use crate::world::KEYS;
+use dcos_etcd::base::option::Choice;
 
 /// 2021-01-01T00:00:00Z, when all stories have ended on every clock.
 const TODAY: u64 = 1_609_459_200;
@@ -138,7 +139,7 @@ impl Product {
     pub(crate) fn read(&self, query: &Query) -> Result<Answer, String> {
         let identities = if query.without_key { Identities::default() } else { self.identities.clone() };
         let input = Input::Stored { location: self.location(query), at: query.at, keep_history: false, identities };
-        let Opened { reader, revision, warnings } = text(input.open(query.revision, "", &NoProgress))?;
+        let Opened { reader, revision, warnings } = text(input.open(query.revision, Choice::ONLY, &NoProgress))?;
         let revision = text(reader.resolve_revision(revision))?;
         text(reader.ensure_index(&NoProgress))?;
         let mut data = Data::new();

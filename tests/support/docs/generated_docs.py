@@ -227,12 +227,18 @@ def format_entries(items: dict[str, Any]) -> Iterator[str]:
             yield from (format_signature(name, item), format_docstring(item.__doc__))
 
 
+def is_in(module: str, name: str, item: Any) -> bool:
+    """Returns whether a released module exports a name, or a part of `models` defines it."""
+    exported = getattr(import_module(f"dcos_etcd.{module}"), "__all__", ())
+    return name in exported or item.__module__ == f"dcos_etcd.{module}"
+
+
 def group_public_names() -> dict[str, dict[str, dict[str, Any]]]:
     """Returns the functions and classes by page, section and name."""
     items = {name: getattr(dcos_etcd, name) for name in dcos_etcd.__all__ if name not in {"__version__", "aio"}}
     pages = {
         page: {
-            title: {name: item for name, item in items.items() if item.__module__ == f"dcos_etcd.{module}"}
+            title: {name: item for name, item in items.items() if is_in(module, name, item)}
             for module, title in sections.items()
         }
         for page, sections in SECTIONS.items()

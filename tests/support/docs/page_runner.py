@@ -3,7 +3,7 @@
 `s3://backups` is a bucket of a real S3 server. `http://127.0.0.1:2379` is a single etcd.
 `https://10.0.0.1:2379` to `https://10.0.0.3:2379` are a cluster of three members with TLS and authentication. A
 server starts when a page first uses its URL. The real URLs of the clusters differ, and are replaced in the code and in
-the output. `/var/backups/kubernetes` is the repository of `support.kubernetes.stored_cluster`, and `encryption.yaml` has its keys.
+the output. `/var/backups/kubernetes` is the stored Kubernetes repository, and `encryption.yaml` has its keys.
 """
 
 from __future__ import annotations

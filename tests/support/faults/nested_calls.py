@@ -37,7 +37,7 @@ import pyarrow as pa  # type: ignore[import-untyped] # has no type information
 import dcos_etcd
 from dcos.fake_master.master import UNREACHABLE_URL, FakeMaster
 from dcos_etcd import _core, aio, dcos
-from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine.dcos import local_master
 from dcos_etcd.testing import make_snapshot
 
 HANG = 60
@@ -93,9 +93,9 @@ class CallTargets:
         dcos_etcd.Repository(self.repository).backup(endpoints=endpoint, **BACKUP_TIMEOUTS)
         self.plan = dcos_etcd.plan_put_back(self.db, endpoint, prefix=PREFIX, **TIMEOUTS)
         # The functions for DC/OS use this etcd, and no Mesos-DNS.
-        _local_master.CLIENT_PORT = int(endpoint.rpartition(":")[2])
-        _local_master.LEADER = "localhost"
-        _local_master.MESOS_DNS = UNREACHABLE_URL
+        local_master.CLIENT_PORT = int(endpoint.rpartition(":")[2])
+        local_master.LEADER = "localhost"
+        local_master.MESOS_DNS = UNREACHABLE_URL
 
     def new_path(self, suffix: str = "") -> Path:
         return self._directory / f"{next(self._numbers)}{suffix}"

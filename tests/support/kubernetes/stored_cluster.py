@@ -1,6 +1,6 @@
 """A small repository of a real Kubernetes cluster, for tests without a control plane.
 
-It has the sample objects of `support.kubernetes.control_plane` in the namespaces `shop` and `shop-test`. Only `shop` has a helm
+It has the sample objects of `control_plane` in the namespaces `shop` and `shop-test`. Only `shop` has a helm
 release. Custom resources are JSON in `shop`, and CBOR in `shop-test`. The moments are the states after these steps:
 
     start       shortly after the only backup, which also has all earlier versions

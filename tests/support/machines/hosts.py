@@ -21,7 +21,7 @@ from dcos_etcd.testing import NotReadyError
 from support.etcd.flags import GO_VARIABLES
 from support.machines import ssh
 from support.machines.namespaces import IMAGES, SUITE, Machine, Switch, skip_test_without_machines
-from support.paths import ROOT, TESTS
+from support.paths import ROOT
 from support.waiting import TIMEOUT, wait_until
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 TEMPORARY = "/var/tmp"  # noqa: S108 - each machine has its own
 
-STAND_INS = TESTS / "support" / "etcd_machine"
+STAND_INS = Path(__file__).with_name("etcd_machine")
 
 JOB_MESSAGES = {
     "7d4958e842da4a758f6c1cdc7b36dcc5": "start",

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import dcos_etcd
 
-_FLAGS = r"--revision (?P<revision>\d+)|--at (?P<at>\d{4}-[\d-]+T[\d:]+)Z"
-_ADVICE = re.compile(rf"(?:(?P<path>/[^\s']+)'? )?(?P<flags>(?:(?:{_FLAGS}) ?)+)")
+# The command line names flags, and Python names arguments.
+_OPTIONS = r"""(?:--revision |\brevision=)(?P<revision>\d+)|(?:--at |\bat=["'])(?P<at>\d{4}-[\d-]+T[\d:]+)Z["']?"""
+_ADVICE = re.compile(rf"(?:(?P<path>/[^\s']+?)'?,? )?(?:(?:{_OPTIONS}),? ?)+")
 
 
 @dataclass(frozen=True)

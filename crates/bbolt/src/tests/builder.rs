@@ -24,7 +24,6 @@ pub(super) struct DatabaseBuilder {
 impl DatabaseBuilder {
     /// Creates a builder for databases with the given page size in bytes. `page_size` is rounded up to a power of two
     /// from 512 bytes to 16 MiB.
-    #[must_use]
     pub(super) fn new(page_size: u32) -> Self {
         let page_size = page_size.clamp(MIN_PAGE_SIZE, MAX_PAGE_SIZE).next_power_of_two();
         Self { page_size, inline: true, free_pages: None, sequence: 0 }
@@ -32,21 +31,18 @@ impl DatabaseBuilder {
 
     /// Stores small buckets in their own pages. bbolt would store a small bucket inline, inside the value of its parent
     /// bucket.
-    #[must_use]
     pub(super) fn without_inline_buckets(mut self) -> Self {
         self.inline = false;
         self
     }
 
     /// Adds `free_page_count` free pages and a freelist page that lists them.
-    #[must_use]
     pub(super) fn with_free_pages(mut self, free_page_count: u64) -> Self {
         self.free_pages = Some(free_page_count);
         self
     }
 
     /// Sets the bbolt sequence number of every bucket, including the root bucket.
-    #[must_use]
     pub(super) fn with_bucket_sequences(mut self, sequence: u64) -> Self {
         self.sequence = sequence;
         self

@@ -1,29 +1,126 @@
-"""Writes commands that a user can paste into a shell."""
+"""Commands that a user can paste into a shell. A `Command` is a value, and only `str` turns it into text.
+
+The command line knows flags that the advised commands need too, such as the certificates. It puts them into
+`USER_FLAGS`, and a command says with a `Need` which of them it takes.
+"""
 
 import os
-import shlex
+from collections.abc import Generator, Iterable, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from enum import Enum
 from pathlib import Path
+from typing import Any, NamedTuple
+
+from dcos_etcd import _core
+
+PROGRAM = "dcos-etcdctl"
 
 
-def quote(argument: str) -> str:
-    """Quote an argument for bash. Control characters and bytes that are not text become escapes."""
-    if argument.isprintable():
-        return shlex.quote(argument)
-    return "$'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(argument)) + "'"
+def quote(word: str | os.PathLike[str]) -> str:
+    """Return a text or a path as one word of bash."""
+    return _core.shell_word(os.fspath(word))
 
 
-def format_flag(flag: str, value: object) -> str:
-    """Write a flag with its value, which can begin with a dash."""
+class Need(Enum):
+    """Stands for flags of the user among the arguments of a command."""
+
+    SOURCE = "source"
+    """The path of the backup, and the flags that are needed to read it."""
+    ENV_FILES = "env_files"
+    CLUSTER = "cluster"
+    """The endpoints, the certificates and the user, as flags."""
+    MEMBERS = "members"
+    """The flags with which `recover` reaches the members."""
+    ENDPOINTS = "endpoints"
+    """A variable before the program. etcdctl refuses the flag if the user's shell sets the variable."""
+    LOGIN = "login"
+    """Variables with the certificates and the user."""
+
+
+class UserFlags(NamedTuple):
+    """The flags that advised commands repeat. A password is never one of them, because the commands ask for it.
+
+    Attributes:
+        login: The certificates and the user, by the names of their flags. A switch has the value `True`.
+    """
+
+    path: str = "PATH"
+    identities: tuple[str, ...] = ()
+    env_files: tuple[str, ...] = ()
+    endpoints: str = ""
+    login: Mapping[str, str | bool] = {}
+    members: tuple[str, ...] = ()
+
+
+USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed
+
+
+@contextmanager
+def using(flags: UserFlags) -> Generator[None]:
+    token = USER_FLAGS.set(flags)
+    try:
+        yield
+    finally:
+        USER_FLAGS.reset(token)
+
+
+class Command:
+    """A program with its arguments, which are not quoted. `endpoint` replaces the endpoints of the user."""
+
+    def __init__(self, program: str, *arguments: str | Need, endpoint: str | None = None) -> None:
+        self._words, self._endpoint = (program, *arguments), endpoint
+
+    def __str__(self) -> str:
+        """Add the user's flags, and quote each word."""
+        user = USER_FLAGS.get()
+        variables: dict[str, str | bool] = {}
+        if Need.ENDPOINTS in self._words:
+            variables["endpoints"] = self._endpoint or user.endpoints
+        if Need.LOGIN in self._words:
+            # This flag has no variable.
+            variables |= {name: value for name, value in user.login.items() if name != "server-name"}
+        assignments = (
+            f"ETCDCTL_{name.upper().replace('-', '_')}={'true' if value is True else quote(value)}"
+            for name, value in variables.items()
+            if value
+        )
+        words = (word for one in self._words for word in ([one] if isinstance(one, str) else _expand(one, user)))
+        return " ".join([*assignments, *map(quote, words)])
+
+
+def _expand(need: Need, user: UserFlags) -> list[str]:
+    env_files = [word for path in user.env_files for word in flag("--env-file", path)]
+    cluster = {"endpoints": user.endpoints, **user.login}
+    return {
+        Need.SOURCE: [path_word(user.path), *env_files, *identity_flags(user.identities)],
+        Need.ENV_FILES: env_files,
+        Need.CLUSTER: [word for name, value in cluster.items() if value for word in flag(f"--{name}", value)],
+        Need.MEMBERS: [*user.members],
+    }.get(need, [])
+
+
+def format_steps(parts: Iterable[str | dict[str, Any]]) -> str:
+    """Write the `Steps` of the core, which are texts and commands."""
+
+    def build(part: dict[str, Any]) -> Command:
+        return Command(part["program"], *part["arguments"], *map(Need, part["needs"]), endpoint=part["endpoint"])
+
+    return "".join(part if isinstance(part, str) else str(build(part)) for part in parts)
+
+
+def flag(name: str, value: object) -> list[str]:
+    """Return the words of a flag with its value, which can begin with a dash. `True` gives a switch."""
     text = str(value)
-    return f"{flag}{'=' if text.startswith('-') else ' '}{quote(text)}"
+    return [name] if value is True else [f"{name}={text}"] if text.startswith("-") else [name, text]
 
 
-def format_path(path: str) -> str:
-    """Write a path as an argument that can't be taken for a flag."""
-    return quote(f"./{path}" if path.startswith("-") else path)
+def path_word(path: str) -> str:
+    """Return a path that can't be taken for a flag."""
+    return f"./{path}" if path.startswith("-") else path
 
 
-def format_identities(paths: list[str]) -> list[str]:
-    """Write `--identity` for each file. A pipe can't be read again, so it gets a placeholder."""
+def identity_flags(paths: Iterable[str]) -> list[str]:
+    """Return `--identity` for each file. A pipe can't be read again, so it gets a placeholder."""
     named = (one if Path(one).is_file() and not one.startswith("/dev/") else "KEY_FILE" for one in paths)
-    return [format_flag("--identity", one) for one in named]
+    return [word for one in named for word in flag("--identity", one)]

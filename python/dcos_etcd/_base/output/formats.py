@@ -83,30 +83,6 @@ def unescape_bytes(printed: bytes) -> bytes | None:
     return key if key != printed and escape_bytes(key) == text else None
 
 
-def add_variables(advice: str, endpoints_variable: str, credential_variables: str) -> str:
-    """Add connection variables to each advised command that connects to a cluster.
-
-    A line that begins with two spaces contains commands. The variables are empty or end with a space, as in
-    `ETCDCTL_ENDPOINTS=http://a:2379 `. The endpoints are added only to commands of `etcdctl` that have none.
-    """
-
-    def insert(found: re.Match[str]) -> str:
-        start, given_endpoints, command = found.groups()
-        endpoints = given_endpoints or (endpoints_variable if command == "etcdctl " else "")
-        return f"{start}{endpoints}{credential_variables}{command}"
-
-    return re.sub(
-        r"(?m)(^  |&& )(ETCDCTL_ENDPOINTS=\S+ )?(etcdctl |dcos-etcdctl (?:backup|diagnostic) )",
-        insert,
-        advice,
-    )
-
-
-def add_recover_flags(advice: str, flags: str) -> str:
-    """Add flags to the end of each advised `recover` command."""
-    return re.sub(r"(?m)^  dcos-etcdctl recover .*", lambda found: f"{found[0]} {flags}".rstrip(), advice)
-
-
 def format_count(count: int, noun: str) -> str:
     """Format a number of things, for example `1 member` or `3 members`."""
     return f"{count} {noun}{'s' if count != 1 else ''}"
@@ -173,3 +149,8 @@ def _bytes_field(field_name: str, content: bytes) -> dict[str, str]:
         return {field_name: content.decode()}
     except UnicodeDecodeError:
         return {f"{field_name}_base64": base64.b64encode(content).decode()}
+
+
+def format_bytes(byte_count: int | None, *notes: str) -> str | None:
+    """Format a size exactly and rounded, for example `20480 bytes (20 kB)`."""
+    return None if byte_count is None else f"{byte_count} bytes ({', '.join([format_size(byte_count), *notes])})"

@@ -1,8 +1,4 @@
-"""The base class of reports that display themselves as tables.
-
-IPython calls `_repr_html_` or `_repr_pretty_` to display an object. These methods import the module `display` only when
-they are called, because `display` itself imports the models.
-"""
+"""The base class of reports that display themselves as tables."""
 
 from __future__ import annotations
 
@@ -24,9 +20,7 @@ class ReportDisplay:
     __slots__ = ()
 
     def _printable(self) -> PrintableReport:
-        from dcos_etcd import display  # noqa: PLC0415 - see the module's description
-
-        return display.to_printable(self)
+        raise NotImplementedError
 
     def __str__(self) -> str:
         """Return the report as text with tables, for `print`."""

@@ -1,1 +1,1 @@
-"""The parts of a drill. `dcos_etcd.drilling` puts them together."""
+"""Restores a backup on real servers, and judges the result. `api` puts the parts together."""

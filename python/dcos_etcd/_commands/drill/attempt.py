@@ -10,13 +10,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd import api, reader
 from dcos_etcd._calls import log
 from dcos_etcd._calls.tasks import task_factory
+from dcos_etcd._commands import read
 from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_write
 from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd._commands.restore import restore
 from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import NotReadyError, ServerExitedError
@@ -43,8 +44,8 @@ async def try_restore(drill: Drill, source: Source) -> int:
     """
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
-    restore = partial(task_factory(api.restore), source.path, disable_auth=True, progress=drill.progress, **moment)
-    restore = partial(restore, skip_hash_check=drill.skip_hash_check)
+    create = partial(task_factory(restore), source.path, disable_auth=True, progress=drill.progress, **moment)
+    create = partial(create, skip_hash_check=drill.skip_hash_check)
     await drill.call(delete_leftovers)
     with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
@@ -54,18 +55,18 @@ async def try_restore(drill: Drill, source: Source) -> int:
             stack.enter_context(closing(cluster))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
-            await drill.run_task(restore(data_dir=Path(directory, "m1")))
+            await drill.run_task(create(data_dir=Path(directory, "m1")))
             raise
         stack.enter_context(_blame_machine(cluster))
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             with log.timed("drill", f"restoring {member.name}"):
-                await drill.run_task(restore(**arguments))
+                await drill.run_task(create(**arguments))
         with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
             await drill.start_cluster(cluster)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
-        opening = task_factory(reader.open)(source.path, **moment)
-        opening = replace(opening, build_result=partial(reader.Snapshot, path=str(source.path)))
+        opening = task_factory(read.open)(source.path, **moment)
+        opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))
         with await drill.run_task(opening) as snapshot:
             is_moment = source.backup is None
             drill.warnings += snapshot.warnings if is_moment else snapshot._core.properties()["origin_warnings"]

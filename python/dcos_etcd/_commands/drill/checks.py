@@ -5,17 +5,18 @@ from __future__ import annotations
 import errno
 import secrets
 
-from dcos_etcd import _core, reader
+from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import model_task, task_factory
+from dcos_etcd._commands import read
+from dcos_etcd._commands.compare import compare
 from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd._commands.put_back import put_back
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import NotReadyError
 from dcos_etcd._servers.snapshots import make_snapshot
-from dcos_etcd.comparing import compare
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import HashKv
-from dcos_etcd.putting_back import put_back
 
 _HASH_TIMEOUT = 60
 """Seconds in which a member must compute the hash of its key space."""
@@ -25,7 +26,7 @@ class RestoredClusterError(EtcdError):
     """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
 
 
-async def check_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
+async def check_keys(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> None:
     """Raise `RestoredClusterError` if the keys of a member differ from those of the snapshot."""
     for member in cluster.members:
         # The member is read at the snapshot's revision, because expired leases may delete keys in later revisions.
@@ -41,7 +42,7 @@ async def check_keys(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) 
             drill.warnings.append("the tested data has no keys: check that the backup is from the right cluster")
 
 
-async def check_hash(drill: Drill, cluster: Cluster, snapshot: reader.Snapshot) -> None:
+async def check_hash(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> None:
     """Raise `RestoredClusterError` if a member's hash differs from the snapshot's. Hashes include old revisions."""
     skipped = "the hash of the key space was not compared"
     if snapshot.compact_revision >= snapshot.revision:

@@ -9,6 +9,7 @@ from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import StrPath, core_path, is_repository, read_identities
 from dcos_etcd._calls.moments import choose_moment, locate
 from dcos_etcd._calls.tasks import StartableTask, model_task
@@ -56,7 +57,9 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
     """Return the repository in which the result is stored, if there is one, and the data to test."""
     is_random = isinstance(drill.at, str) and drill.at.strip().lower() == "random"
     if is_random and drill.revision is not None:
-        raise InvalidArgumentError("--at random chooses the revision itself: omit --revision, or omit --at")
+        raise InvalidArgumentError(
+            f"{option('at', 'random')} chooses the revision itself: omit {option('revision')}, or omit {option('at')}"
+        )
     moment = choose_moment(None if is_random else drill.at, drill.revision)
     drill.warnings += moment.warnings
     identities = drill.identity = read_identities(drill.identity)
@@ -73,7 +76,7 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
             drill.warnings.append(NOT_STORED.format("nothing is written next to the backups of another tool"))
         return None if source.is_foreign else drill.path, source
     if is_random:
-        raise InvalidArgumentError(f"--at random needs a repository, but {drill.path} is a single file")
+        raise InvalidArgumentError(f"{option('at', 'random')} needs a repository, but {drill.path} is a single file")
     at = None if moment.at is None or moment.at == _core.LATEST else datetime.fromtimestamp(moment.at, timezone.utc)
     try:
         if moment.revision is None and (found := await find_backup(drill)):

@@ -23,7 +23,7 @@ R = TypeVar("R")
 class Drill:
     """One test restore: the arguments of `drill_backup_and_store_result`, and the warnings so far.
 
-    Its methods run all slow tasks, and block the calling thread. The subclass in `dcos_etcd.aio` awaits the tasks.
+    Its methods run all slow tasks, and block the calling thread. `AwaitingDrill` awaits them.
     """
 
     path: StrPath
@@ -46,6 +46,21 @@ class Drill:
     async def call(self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
         return function()
+
+
+class AwaitingDrill(Drill):
+    """Awaits the tasks of a test restore, so the event loop continues to run."""
+
+    async def run_task(self, task: StartableTask[R]) -> R:
+        return await task.run_async()
+
+    async def start_cluster(self, cluster: Cluster) -> None:
+        await cluster.__aenter__()
+
+    async def call(self, function: Callable[[], R]) -> R:
+        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+
+        return await asyncio.to_thread(function)
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, R]) -> R:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import closing
 
+from dcos_etcd._base.output.options import switch
 from dcos_etcd._commands.drill.attempt import try_restore
 from dcos_etcd._commands.drill.checks import RestoredClusterError
 from dcos_etcd._commands.drill.choice import Source
@@ -78,7 +79,8 @@ async def _run_attempts(drill: Drill, source: Source) -> int:
 def _summarize(error: Exception) -> str:
     """Return the first line of an error, and the reason in the log of the server, if the error contains a log."""
     if isinstance(error, MissingHashError):
-        return f"{error.path} has no hash, like a copy of a data directory: if it is one, pass --skip-hash-check"
+        way_on = f"if it is one, pass {switch('skip_hash_check')}"
+        return f"{error.path} has no hash, like a copy of a data directory: {way_on}"
     if isinstance(error, EtcdError) and error._reason:
         # Reports and alarms say themselves that the revision can't be restored.
         return error._reason

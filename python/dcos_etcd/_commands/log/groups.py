@@ -6,8 +6,15 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
-from dcos_etcd._base.output.commands import format_flag, format_path
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    Need,
+    flag,
+    path_word,
+)
 from dcos_etcd._base.output.formats import encode_base64, escape_bytes, format_large_count, format_time, unescape_bytes
+from dcos_etcd._commands.log import objects
 from dcos_etcd.models import ChangeGroup
 
 Found = dict[str, Any]
@@ -24,7 +31,7 @@ class Request:
     Attributes:
         path: The repository or the backup.
         prefixes: The prefixes that were listed.
-        identities: The flags for the files with private keys.
+        identities: The words of the flags for the files with private keys.
         encryption_config: The file with the keys of Kubernetes.
         has_locked: True if some Kubernetes objects could not be decrypted.
     """
@@ -54,12 +61,10 @@ def _build(found: Found, deletions: list[Found], request: Request) -> ChangeGrou
         if can_undo:
             undo, note = _advise(found, deletions, request)
     else:
-        from dcos_etcd._commands.log import objects as _log  # noqa: PLC0415 - other data does not need this package
-
-        summary = _log.summarize(found)
+        summary = objects.summarize(found)
         if can_undo:
-            source = (format_path(request.path), _source_flags(found, request))
-            undo, note = _log.advise(found, *source, request.encryption_config, has_locked=request.has_locked)
+            source = (path_word(request.path), _source_flags(found, request))
+            undo, note = objects.advise(found, *source, request.encryption_config, has_locked=request.has_locked)
     same = ("is_late", "first_revision", "last_revision", "kind", "prefix", "created", "changed", "deleted")
     return ChangeGroup(
         **{name: found[name] for name in same},
@@ -118,15 +123,14 @@ def _advise(found: Found, deletions: list[Found], request: Request) -> tuple[str
         prefix = folder
     prefixes = [prefix] if is_listed(prefix) else [one for one in request.prefixes if one.startswith(prefix)]
     words = [
-        f"dcos-etcdctl put-back {format_path(request.path)}",
-        f"--deleted {first}" + f"-{last}" * (first < last),
-        *(format_flag("--prefix", _format_prefix(one)) for one in prefixes),
+        *("put-back", path_word(request.path), "--deleted", f"{first}" + f"-{last}" * (first < last)),
+        *(word for one in prefixes for word in flag("--prefix", _format_prefix(one))),
         *_source_flags(found, request),
     ]
     notes = [f"it leaves out {format_large_count(found['leased'], 'key')} with a lease"] * bool(found["leased"])
     if any(map(is_shared, prefixes)):
         notes.append("other keys were deleted there at the same time and can come back too, so read its plan")
-    return " ".join(words), "; ".join(notes) or None
+    return str(Command(PROGRAM, *words, Need.ENV_FILES, Need.CLUSTER)), "; ".join(notes) or None
 
 
 def _format_prefix(prefix: bytes) -> str:
@@ -137,5 +141,5 @@ def _format_prefix(prefix: bytes) -> str:
 
 
 def _source_flags(found: Found, request: Request) -> list[str]:
-    at = [] if found["at"] is None else [f"--at {format_time(_EPOCH + timedelta(seconds=found['at']))}"]
+    at = [] if found["at"] is None else ["--at", format_time(_EPOCH + timedelta(seconds=found["at"]))]
     return [*at, *request.identities]

@@ -6,7 +6,12 @@ The command goes through the API server, because controllers undo or misread key
 from collections.abc import Sequence
 from typing import Any
 
-from dcos_etcd._base.output.commands import format_flag, quote
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    Need,
+    flag,
+)
 from dcos_etcd._base.output.formats import escape_line, format_large_count
 
 
@@ -61,15 +66,15 @@ def _plural(kind: str) -> str:
 def advise(
     found: dict[str, Any], path: str, flags: Sequence[str], encryption_config: str | None, *, has_locked: bool
 ) -> tuple[str, str | None]:
-    """Return the command for a single deletion, and a note. `path` and `flags` are quoted already."""
+    """Return the command for a single deletion, and a note."""
     subject, notes = found["subject"], list[str]()
     teardown, names = subject["teardown"], subject["names"]
-    words = ["dcos-etcdctl objects", path]
+    words = ["objects", path]
     if teardown is None:
         # The name of a custom resource can be that of a built-in one.
         kind = subject["resource"] + f".{subject['group']}" * ("." in subject["group"])
         has_dash = any(word.startswith("-") for word in names)
-        words += map(quote, [f"{kind}/{name}" for name in names] if has_dash else [kind, *names])
+        words += [f"{kind}/{name}" for name in names] if has_dash else [kind, *names]
         if not names:
             notes.append("it has all objects of this kind, and kubectl refuses those that still exist")
     else:
@@ -81,12 +86,12 @@ def advise(
         if not teardown["has_start"]:
             notes.append("the start of the deletion was not found, so more objects may have been deleted before")
     if subject["namespace"]:
-        words.append(format_flag("-n", subject["namespace"]))
-    words += [f"--revision {found['began'] - 1}", *flags]
+        words += flag("-n", subject["namespace"])
+    words += [*flag("--revision", found["began"] - 1), *flags]
     if subject["root"] != "/registry":
-        words.append(format_flag("--etcd-prefix", subject["root"] or "/"))
+        words += flag("--etcd-prefix", subject["root"] or "/")
     if encryption_config is not None:
-        words.append(format_flag("--encryption-config", encryption_config))
+        words += flag("--encryption-config", encryption_config)
     elif has_locked and (teardown or subject["kind"] == "Secret"):
         notes.append("for encrypted objects, add --encryption-config FILE before the |")
-    return " ".join([*words, "--manifests | kubectl create -f -"]), "; ".join(notes) or None
+    return f"{Command(PROGRAM, *words, Need.ENV_FILES, '--manifests')} | kubectl create -f -", "; ".join(notes) or None

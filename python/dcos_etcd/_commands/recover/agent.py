@@ -16,6 +16,7 @@ from contextlib import ExitStack, closing, suppress
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
 from dcos_etcd._commands.recover import peers
 from dcos_etcd._commands.recover.export import export_member
@@ -33,16 +34,15 @@ from dcos_etcd._commands.recover.wire import (
     CHUNK_SIZE,
     LEVEL,
     PROTOCOL,
-    SILENCE,
     Channel,
     ChannelLostError,
     Message,
     choose_silence,
-    decode_changes,
 )
 from dcos_etcd._machine import lock
+from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.journal import Recovery, read_journal
-from dcos_etcd.discovery import discover_member
+from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
 from dcos_etcd.models import HashKv, MemberSetup
 from dcos_etcd.models._convert import build_model
@@ -159,7 +159,7 @@ class Agent:
     def on_export(self, setup: Message, changes: Message) -> Export:
         data_dir = build_model(MemberSetup, setup).data_dir
         target = self._create_file(data_dir)
-        options = decode_changes(changes)
+        options = Rewrite.from_json(changes)
         return run_task(export_member(data_dir, target, user=self._user, changes=options, progress=self._report))
 
     def on_fetch(self, offset: int) -> bytes:
@@ -195,7 +195,9 @@ class Agent:
     def on_stage(self, revision: int | None, changes: Message) -> Staged:
         snapshot = f"/proc/self/fd/{self._current_file().fileno()}"
         try:
-            return self._own_member().stage(snapshot, {"revision": revision, **decode_changes(changes)}, self._report)
+            return self._own_member().stage(
+                snapshot, {"revision": revision, **Rewrite.from_json(changes)._asdict()}, self._report
+            )
         finally:
             self._close_file()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import either, option
 from dcos_etcd._commands.recover import loss
 from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.planning import ask_peer, survey_hosts
@@ -52,7 +53,8 @@ def go_back(run: Run, failure: str | None) -> RecoveryReport:
         warnings.append("the revision is back too: restart the clients that have used the recovered cluster")
     warnings += _warn_about_empty(surveys)
     if run.recovery.earlier is not None and failure is None:
-        warnings.append(f"the recovery before this one stays; to undo it too, add --id {run.recovery.earlier}")
+        earlier = either(option("id", run.recovery.earlier), option("recovery_id", run.recovery.earlier))
+        warnings.append(f"the recovery before this one stays; to undo it too, add {earlier}")
     return run.report("undone", surveys, cluster_id=cluster_id, proof=proof, warnings=warnings)
 
 

@@ -1,14 +1,14 @@
 """Writes the data for a whole cluster into one archive, from which every member is restored."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import IO, Any
+from typing import IO
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
-from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, encode_keys, read_identities
+from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, read_identities
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd.models import Member
 from dcos_etcd.models._convert import build_model
@@ -65,16 +65,15 @@ def export_snapshot(
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
     user: tuple[str, str] | None = None,
-    changes: Mapping[str, Any] | None = None,
+    changes: Rewrite | None = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Export]:
     """Export a snapshot file or a repository into the empty file `target`, which must stay open.
 
-    By default, a repository gives the newest data that can be restored. `changes` has the arguments of `restore` that
-    the members apply: `prefixes`, `exclude_prefixes`, `compact`, `disable_auth` and `drop_leases`.
+    By default, a repository gives the newest data that can be restored. The members apply the `changes`.
     """
     moment = choose_moment(at, revision)
-    options = _encode_changes(changes or {}) | {
+    options = (changes or Rewrite())._asdict() | {
         "at": moment.at,
         "revision": moment.revision,
         "skip_hash_check": skip_hash_check,
@@ -94,20 +93,13 @@ def export_member(
     target: IO[bytes],
     *,
     user: tuple[str, str] | None = None,
-    changes: Mapping[str, Any] | None = None,
+    changes: Rewrite | None = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Export]:
     """Export the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
-    options = _encode_changes(changes or {}) | {"revision": None, "user": user}
+    options = (changes or Rewrite())._asdict() | {"revision": None, "user": user}
     task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
     return StartableTask(task, lambda result: build_model(Export, result), progress)
-
-
-def _encode_changes(changes: Mapping[str, Any]) -> dict[str, object]:
-    return {
-        **{name: encode_keys(name, changes.get(name, ())) for name in ("prefixes", "exclude_prefixes")},
-        **{name: bool(changes.get(name)) for name in ("compact", "disable_auth", "drop_leases")},
-    }
 
 
 def _fd_path(file: IO[bytes]) -> str:

@@ -14,7 +14,7 @@ from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._commands.recover.run import exchange_step, stop_steps
 from dcos_etcd._commands.recover.survey import LATE_WRITES
-from dcos_etcd._commands.recover.wire import CHUNK_SIZE, encode_changes
+from dcos_etcd._commands.recover.wire import CHUNK_SIZE
 from dcos_etcd._machine.journal import Log, Staged
 from dcos_etcd.exceptions import RecoveryError
 
@@ -44,7 +44,7 @@ def stage(run: Run, draft: Draft) -> Staged:
             host.report("receiving", offset, size)
             host.call("receive", os.pread(descriptor, CHUNK_SIZE, offset))
         host.report("staging")
-        changes = encode_changes(draft.request.changes)
+        changes = draft.request.changes.to_json()
         return host.ask(Staged, "stage", revision=draft.export.cut_revision, changes=changes)
 
     try:

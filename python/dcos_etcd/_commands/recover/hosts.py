@@ -5,7 +5,6 @@ from __future__ import annotations
 import getpass
 import os
 import secrets
-import shlex
 import socket
 import subprocess
 import tempfile
@@ -16,6 +15,11 @@ from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+)
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover.transport import SSH_FAILED, is_refusal
 from dcos_etcd._commands.recover.wire import LEVEL, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
@@ -56,8 +60,7 @@ class Access:
         """Return the command line that continues a recovery."""
         values = {"--hosts": ",".join(hosts), "--without": ",".join(without), "--user": self.user and self.user[0]}
         flags = [word for flag, value in values.items() if value for word in (flag, value)]
-        words = ["dcos-etcdctl", "recover", action, "--yes", *flags, *self.transport.flags()]
-        return shlex.join([*words, "--id", recovery_id])
+        return str(Command(PROGRAM, "recover", action, "--yes", *flags, *self.transport.flags(), "--id", recovery_id))
 
 
 class TakenOverError(RecoveryError):
@@ -199,7 +202,7 @@ class Host:
         except OSError as error:
             raise RecoveryError(
                 f"{command[0]} can't be run: {error.strerror}; install the client of OpenSSH, or name another program "
-                "with --ssh"
+                f"with {option('ssh')}"
             ) from None
         self._resources.callback(_end, process)
         return process, errors
@@ -220,7 +223,7 @@ def _check_greeting(greeting: object) -> None:
     if not isinstance(greeting, dict) or greeting.get("protocol") != PROTOCOL:
         raise RecoveryError(f"its dcos-etcdctl has another protocol; install version {_core.__version__} there")
     if not greeting["is_root"]:
-        raise RecoveryError("dcos-etcdctl does not run as root there; begin --remote-command with 'sudo -n'")
+        raise RecoveryError(f"dcos-etcdctl does not run as root there; begin {option('remote_command')} with 'sudo -n'")
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

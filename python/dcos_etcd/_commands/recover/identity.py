@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover.membership import url_hosts
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import RecoveryError
@@ -37,8 +38,8 @@ def refuse_strangers(surveys: Mapping[str, Survey], *, are_named: bool) -> None:
         first, second = (surveys[hosts[0]].cluster_id or "unknown" for hosts in (group, others))
         raise RecoveryError(
             f"{', '.join(group)} and {', '.join(others)} are in different clusters ({first} and {second}); name only "
-            "the machines of one cluster with --hosts. To add a machine of another cluster, first remove it from that "
-            "cluster, stop its etcd and move its data away"
+            f"the machines of one cluster with {option('hosts')}. To add a machine of another cluster, first remove it "
+            "from that cluster, stop its etcd and move its data away"
         )
 
 

@@ -9,19 +9,18 @@ from __future__ import annotations
 import threading
 from collections import deque
 from contextlib import contextmanager, suppress
-from functools import wraps
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from dcos_etcd._base.notes import add_note
+from dcos_etcd._calls.tasks import Task
 from dcos_etcd._commands.recover.progress import open_progress
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Generator
+    from collections.abc import Callable, Generator
 
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd.models import RecoveryProgress
 
-P = ParamSpec("P")
 R = TypeVar("R")
 
 _POLL_INTERVAL = 0.05
@@ -63,7 +62,7 @@ class Caller:
             self._is_shielded = was_shielded
 
 
-class Job(Generic[R]):
+class Job(Task[R]):
     """The work of a coordinator, which was not started yet."""
 
     def __init__(self, work: Callable[[Caller], R], progress: ProgressArgument) -> None:
@@ -130,28 +129,3 @@ class Job(Generic[R]):
         if not self._outcome:
             raise self._error
         return self._outcome[0]
-
-
-def make_blocking(create_job: Callable[P, Job[R]]) -> Callable[P, R]:
-    """Turn a function that returns a job into a function that runs it."""
-
-    @wraps(create_job)
-    def blocking(*args: P.args, **kwargs: P.kwargs) -> R:
-        __tracebackhide__ = True
-        return create_job(*args, **kwargs).run()
-
-    # The documentation shows the return type that callers get.
-    create_job.__annotations__["return"] = create_job.__annotations__["return"].removeprefix("Job[").removesuffix("]")
-    return blocking
-
-
-def make_async(blocking: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
-    """Return the coroutine function for a function of `make_blocking`."""
-    create_job: Callable[P, Job[R]] = blocking.__wrapped__  # type: ignore[attr-defined] # set by `wraps`
-
-    @wraps(blocking)
-    async def coroutine(*args: P.args, **kwargs: P.kwargs) -> R:
-        return await create_job(*args, **kwargs).run_async()
-
-    coroutine.__module__ = "dcos_etcd.aio"
-    return coroutine

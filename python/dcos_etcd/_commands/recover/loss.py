@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._commands.recover.export import Export
     from dcos_etcd._commands.recover.survey import Survey
-    from dcos_etcd._machine.journal import Log, Recovery
+    from dcos_etcd._machine.journal import Journal, Log, Recovery
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +52,20 @@ def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bo
     """Count what the members have lost, in the data that was put aside."""
     logs = {host: one.side_log for host, one in surveys.items() if one.before and one.has_new_data != is_undo}
     return _count(recovery, surveys, logs, is_undo=is_undo)
+
+
+def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str, Survey]) -> list[str]:
+    """Name the loss of an unfinished recovery that a new one replaces. No report of its own will count it."""
+    last = next((one for one in journals.values() if not one.is_finished), None)
+    if last is None:
+        return []
+    members = {host: surveys[host] for host, one in journals.items() if one.setup.name == surveys[host].setup.name}
+    lost = count_kept(last.recovery, members, is_undo=any(one.is_reversed for one in journals.values())).describe()
+    warning = (
+        f"the unfinished recovery {last.recovery.id} has already dropped {lost}, which only the data in "
+        f"DATA_DIR/{last.side_name} has. This plan does not count that"
+    )
+    return [warning] if lost else []
 
 
 def _has_fallen(survey: Survey, surveys: Mapping[str, Survey], export: Export) -> bool:

@@ -11,9 +11,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd import _core, api, reader
+from dcos_etcd import _core
+from dcos_etcd._commands import read
 from dcos_etcd._commands.recover import peers
 from dcos_etcd._commands.recover.survey import LATE_WRITES, inspect, to_log
+from dcos_etcd._commands.restore import restore
+from dcos_etcd._commands.verify import verify
 from dcos_etcd._machine import server_log
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
@@ -74,7 +77,7 @@ class LocalMember:
             # DC/OS takes a master with a data directory for one that has joined.
             start_files.forbid_new_cluster(setup)
         _core.discard_side(self._data_dir, journal.side_name)
-        report = api.restore(
+        report = restore(
             snapshot,
             data_dir=journal.side_dir,
             name=setup.name,
@@ -87,8 +90,8 @@ class LocalMember:
             **options,
         )
         database = journal.side_dir / "member/snap/db"
-        sha256 = api.verify(database, skip_hash_check=True, progress=progress).sha256
-        with reader.open(database, progress=progress) as restored:
+        sha256 = verify(database, skip_hash_check=True, progress=progress).sha256
+        with read.open(database, progress=progress) as restored:
             key_space = restored.hash_kv()
             leases = restored.range(prefix=_API_SERVERS, limit=_MAX_API_SERVERS, keys_only=True)
             api_servers = tuple(one.key.removeprefix(_API_SERVERS).decode(errors="replace")[:64] for one in leases)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover.survey import inspect
 from dcos_etcd._commands.recover.transport import check_host
 from dcos_etcd._machine.journal import Target
@@ -22,22 +22,21 @@ if TYPE_CHECKING:
 
 def find_masters(without: Collection[str]) -> list[str] | None:
     """Return the hosts of a DC/OS cluster, or `None` if this machine is no master or has no list of them."""
-    from dcos_etcd._machine.dcos import local_master as _local_master  # noqa: PLC0415 - slow, and `aio` imports this module
-    from dcos_etcd._machine.dcos import master_lists as _masters  # noqa: PLC0415 - slow, and `aio` imports this module
+    from dcos_etcd._machine.dcos import local_master, master_lists  # noqa: PLC0415 - slow, and `aio` imports this module
 
-    if not _local_master.is_master():
+    if not local_master.is_master():
         return None
     try:
-        found = _masters.find_masters(_local_master.read_local_master(), None, allow_disagreeing_sources=True)
+        found = master_lists.find_masters(local_master.read_local_master(), None, allow_disagreeing_sources=True)
     except DcosError:
         return None
     # A list that is too short is completed from the data of the masters, so its warnings don't apply.
-    return [host for host in found.addresses if host not in without and _local_master.member_name(host) not in without]
+    return [host for host in found.addresses if host not in without and local_master.member_name(host) not in without]
 
 
 def find_own_member(unit: str | None) -> tuple[MemberSetup | None, DataDirInspection | None]:
     """Return the settings and the data of this machine's member, as far as it has one that this user can read."""
-    from dcos_etcd.discovery import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
+    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
 
     try:
         setup = discover_member(unit=unit)
@@ -68,11 +67,13 @@ def is_named(member: Member, names: Collection[str]) -> bool:
 def default_hosts(members: Iterable[Member], without: Collection[str], origin: str) -> list[str]:
     hosts = [host_of(member) for member in sorted(members, key=lambda one: one.name) if not is_named(member, without)]
     if not hosts:
-        raise InvalidArgumentError(f"{origin} lists no members that can be used; name the machines with --hosts")
+        raise InvalidArgumentError(
+            f"{origin} lists no members that can be used; name the machines with {option('hosts')}"
+        )
     if len(set(hosts)) < len(hosts):
         raise RecoveryError(
             f"{origin} lists several members on one machine, and 'recover' needs a machine for each; name the machines "
-            "with --hosts, or use 'dcos-etcdctl restore' for each member"
+            f"with {option('hosts')}, or use 'dcos-etcdctl restore' for each member"
         )
     return [check_host(host, origin) for host in hosts]
 
@@ -92,8 +93,8 @@ def choose_targets(surveys: Mapping[str, Survey]) -> tuple[Target, ...]:
         if count > 1:
             hosts = " and ".join(target.host for target in targets if text in (target.name, *target.peer_urls))
             raise RecoveryError(
-                f"{hosts} are both set up as {text}: list each machine only once in --hosts, and give each member its "
-                "own name and peer URL"
+                f"{hosts} are both set up as {text}: list each machine only once in {option('hosts')}, and give each "
+                "member its own name and peer URL"
             )
     return tuple(sorted(targets, key=lambda target: target.name))
 
@@ -124,10 +125,10 @@ def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], w
         names = ",".join([*without, *(one.name if one.name and one.name not in taken else one.id for one in forgotten)])
         hosts = ",".join([*surveys, *map(host_of, forgotten)])
         listed = ", ".join(f"{member.name or member.id} ({', '.join(member.peer_urls)})" for member in forgotten)
-        way_on = "stop its etcd" if taken & {one.name for one in forgotten} else f"give --hosts {shlex.quote(hosts)}"
+        way_on = "stop its etcd" if taken & {one.name for one in forgotten} else f"give {option('hosts', hosts)}"
         raise RecoveryError(
-            f"the old cluster also has {listed}, which would keep the old data: {way_on}, or --without "
-            f"{shlex.quote(names)} if it is gone for good"
+            f"the old cluster also has {listed}, which would keep the old data: {way_on}, or "
+            f"{option('without', names)} if it is gone for good"
         )
 
 

@@ -151,6 +151,6 @@ def _check_connection(setup: MemberSetup, other: Peer) -> str | None:
     if found.cluster_id and other.cluster_id and found.cluster_id != other.cluster_id:
         return (
             f"it expects {where}, but the cluster {found.cluster_id} answers there, and {other.host} is in the cluster "
-            f"{other.cluster_id}; check --hosts, and initial-advertise-peer-urls on {other.host}"
+            f"{other.cluster_id}; check the hosts, and initial-advertise-peer-urls on {other.host}"
         )
     return None

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import shlex
 import socket
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import either, option
 from dcos_etcd._commands.recover import membership
 from dcos_etcd._commands.recover.backward import warn_about_undo
 from dcos_etcd._commands.recover.hosts import describe_failures
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.recover.hosts import Fleet, Host
     from dcos_etcd._commands.recover.survey import Survey
     from dcos_etcd._machine.journal import Recovery, Target
-
-_START_AGAIN = "Repeat this command with --undo instead of --resume, and then start a new recovery"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -115,24 +113,24 @@ def find_pending(
                 released=released,
                 successor=recovery.id,
             )
-        raise InvalidArgumentError(f"--id {recovery_id}: the last recovery is {recovery.id}")
+        raise InvalidArgumentError(f"{_name_id(recovery_id)}: the last recovery is {recovery.id}")
     setup = next(iter(journals.values())).setup
     if unit is not None and setup.unit not in (unit, f"{unit}.service"):
-        raise InvalidArgumentError(f"--unit {unit}: the last recovery was of {setup.unit or setup.source}")
+        raise InvalidArgumentError(f"{option('unit', unit)}: the last recovery was of {setup.unit or setup.source}")
     known = (*recovery.left_out, *(hosts or ()))
     for name in without:
         if name not in known and not any(_is_named(target, [name]) for target in recovery.members):
             names = ", ".join(target.name for target in recovery.members)
-            raise InvalidArgumentError(f"--without {name}: the members of the recovery are {names}")
+            raise InvalidArgumentError(f"{option('without', name)}: the members of the recovery are {names}")
     present = {journal.setup.name for journal in journals.values()}
     absent = tuple(one.name for one in recovery.members if one.name not in present and _is_named(one, without))
     is_begun = any(journal.before for journal in journals.values())
     blank = [target for target in recovery.members if target.name not in (*present, *absent)]
     if blank and is_begun:
-        names = shlex.quote(",".join([*without, *(target.name for target in blank)]))
+        skip = option("without", ",".join([*without, *(target.name for target in blank)]))
         raise RecoveryError(
             f"{', '.join(target.host for target in blank)} has no journal of the recovery {recovery.id} in {PATH}: "
-            f"give all machines with --hosts, or add --without {names} if it was reinstalled"
+            f"give all machines with {option('hosts')}, or add {skip} if it was reinstalled"
         )
     surveys = _survey(fleet, journals, without, recovery.id)
     is_forward, failure = (False, None) if is_undo else _choose_way(recovery, surveys, is_complete=not blank)
@@ -150,7 +148,16 @@ def _survey(fleet: Fleet, hosts: Iterable[str], without: Collection[str], recove
 
 
 def _advise_skip(without: Iterable[str], names: Iterable[str]) -> str:
-    return f"To go on with the other members, add --without {shlex.quote(','.join([*without, *names]))}"
+    return f"To go on with the other members, add {option('without', ','.join([*without, *names]))}"
+
+
+def _start_again() -> str:
+    undo = either("Repeat this command with --undo instead of --resume", "Call undo_recovery instead")
+    return f"{undo}, and then start a new recovery"
+
+
+def _name_id(recovery_id: str | None) -> str:
+    return either(option("id", recovery_id), option("recovery_id", recovery_id))
 
 
 def _default_hosts(without: Collection[str]) -> list[str]:
@@ -158,7 +165,9 @@ def _default_hosts(without: Collection[str]) -> list[str]:
         return masters
     if os.path.exists(PATH.parent):  # noqa: PTH110 - never raises
         return [check_host(socket.gethostname(), "the name of this machine")]
-    raise InvalidArgumentError("this machine was in no recovery; give one or more of its members with --hosts")
+    raise InvalidArgumentError(
+        f"this machine was in no recovery; give one or more of its members with {option('hosts')}"
+    )
 
 
 def _collect(
@@ -192,7 +201,7 @@ def _collect(
         raise RecoveryError(f"{describe_failures(failures)}. {_advise_skip(without, lost)}")
     chosen = (one.name for one in recovery.members if one.name in hosts_by_name and not _is_named(one, without))
     if not (journals := {hosts_by_name[name]: journals[hosts_by_name[name]] for name in chosen}):
-        raise InvalidArgumentError("--without leaves no member")
+        raise InvalidArgumentError(f"{option('without')} leaves no member")
     return recovery, journals, {host: journal for host, journal in found.items() if journal}
 
 
@@ -243,16 +252,17 @@ def _check_forward(fleet: Fleet, pending: Pending) -> Pending:
     """Refuse to go on without a quorum of the new cluster, or with a second cluster."""
     recovery, outdated = pending.recovery, _find_outdated(pending.surveys)
     if outdated and (not pending.is_begun or len(pending.surveys) - len(outdated) < recovery.quorum):
-        way_on = "Start a new recovery" if pending.is_begun else _START_AGAIN
+        way_on = "Start a new recovery" if pending.is_begun else _start_again()
         raise RecoveryError(f"the new data is missing on {', '.join(outdated)}. {way_on}")
     if len(pending.surveys) < recovery.quorum:
         raise RecoveryError(
-            f"the new cluster has no quorum without {', '.join(pending.absent)}. {_START_AGAIN} with the same --without"
+            f"the new cluster has no quorum without {', '.join(pending.absent)}. "
+            f"{_start_again()} with the same {option('without')}"
         )
     if pending.absent and not pending.is_begun:
         raise RecoveryError(
             f"it is not certain that {', '.join(pending.absent)} has got the new data, and etcd was not stopped yet. "
-            f"{_START_AGAIN} with the same --without"
+            f"{_start_again()} with the same {option('without')}"
         )
     old = {host: one for host, one in pending.surveys.items() if not one.has_new_data and host not in outdated}
     return replace(_release(pending, outdated), warnings=(*_check_skipped(fleet, pending), *warn_about_members(old)))
@@ -271,11 +281,12 @@ def _check_skipped(fleet: Fleet, pending: Pending) -> list[str]:
         if found.is_listening and found.cluster_id not in new_ids and is_quorum:
             raise RecoveryError(
                 f"{target.name} is skipped, but its etcd still answers with the old data, so there would be two "
-                "clusters. Stop its etcd first, or repeat this command without --without when it can be reached"
+                f"clusters. Stop its etcd first, or repeat this command without {option('without')} when it can be "
+                "reached"
             )
     warning = (
         f"{', '.join(pending.absent)} may be a quorum of the old cluster: etcd must not start there before this "
-        "command was repeated without --without, or there are two clusters"
+        f"command was repeated without {option('without')}, or there are two clusters"
     )
     return [warning]
 
@@ -287,7 +298,7 @@ def _check_age(pending: Pending) -> None:
     if (is_used or pending.is_forward) and recovery.is_old:
         raise RecoveryError(
             f"the last recovery is from {recovery.planned_at:%Y-%m-%d %H:%M} UTC, and the cluster may have been in use "
-            f"since then; if you mean this one, add --id {recovery.id}"
+            f"since then; if you mean this one, add {_name_id(recovery.id)}"
         )
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import shlex
 import tempfile
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
@@ -12,6 +11,8 @@ from typing import IO, TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_size
+from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._commands.recover import identity, loss, membership, risks
 from dcos_etcd._commands.recover.export import Export, export_snapshot
@@ -19,7 +20,6 @@ from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.peers import Chains, Peer, Probe
 from dcos_etcd._commands.recover.survey import Survey
 from dcos_etcd._commands.recover.transport import check_host
-from dcos_etcd._commands.recover.wire import encode_changes
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import RecoveryProgress
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
 
 _WAL_SPACE = 140 << 20
 """Bytes for the two first segments of a WAL, and for the small files of a member."""
-
-_SKIP_ADVICE = ". If etcd connects in a way that this check can't try, such as through a proxy, add --skip-peer-check"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,7 +51,7 @@ class Request:
     without: list[str]
     unit: str | None
     choice: Mapping[str, Any]
-    changes: dict[str, Any]
+    changes: Rewrite
     skip_peer_check: bool
 
 
@@ -159,6 +157,7 @@ class _Planner:
             former_ids=identity.list_former_ids(export, self._surveys),
         )
         warnings = [*(one for one in export.warnings if one != export.reset_warning), *self._warnings]
+        warnings += loss.warn_about_unfinished(self._last_journals(), self._surveys)
         return Draft(
             request=request,
             recovery=recovery,
@@ -187,13 +186,13 @@ class _Planner:
         if failures:
             absent = [host for host in failures if self._fleet.is_silent(host)]
             is_some = 0 < len(absent) < len(hosts) or (absent and self._surveys)
-            names = shlex.quote(",".join([*request.without, *absent]))
-            way_on = f". Only for machines that are gone for good, add --without {names}"
+            skip = option("without", ",".join([*request.without, *absent]))
+            way_on = f". Only for machines that are gone for good, add {skip}"
             is_guess = request.hosts is None and any(map(self._fleet.is_lost, failures))
-            other_hosts = ". These hosts are the default; --hosts names others" if is_guess else ""
+            other_hosts = f". These hosts are the default; {option('hosts')} names others" if is_guess else ""
             raise RecoveryError(describe_failures(failures) + (way_on if is_some else other_hosts))
         if not self._surveys:
-            raise InvalidArgumentError("--without leaves no member")
+            raise InvalidArgumentError(f"{option('without')} leaves no member")
         # The masters of DC/OS belong together whatever their data says.
         if not {host.rpartition("@")[2] for host in self._surveys} <= set(self._masters or ()):
             identity.refuse_strangers(self._surveys, are_named=request.hosts is not None)
@@ -246,29 +245,29 @@ class _Planner:
         """Return the host of a member. Without a list of hosts, the others are those in its data."""
         request = self._request
         if name in request.without:
-            raise InvalidArgumentError(f"--from-member {name} is also in --without")
+            raise InvalidArgumentError(f"{option('from_member', name)} is also in {option('without')}")
         if not has_hosts:
-            self._add_hosts([check_host(membership.find_address(name, request.unit), "--from-member")])
+            self._add_hosts([check_host(membership.find_address(name, request.unit), option("from_member"))])
             self._add_listed()
         for host, survey in self._surveys.items():
             is_listed = survey.own is not None and membership.is_named(survey.own, [name])
             if is_listed or name in (host, host.rpartition("@")[2], survey.setup.name):
                 break
         else:
-            raise InvalidArgumentError(f"--from-member {name} is none of the hosts {', '.join(self._surveys)}")
+            raise InvalidArgumentError(f"{option('from_member', name)} is none of the hosts {', '.join(self._surveys)}")
         if survey.inode is None:
             raise RecoveryError(f"{host} has no data in {survey.setup.data_dir}; choose another member, or a backup")
         if real := membership.find_empty_cluster(self._surveys).get(host):
             raise RecoveryError(
                 f"{host} is in a cluster that was started without data, and {real} has the data from before; use "
-                f"--from-member {real}. For the keys of {host}, take a backup there and recover from it"
+                f"{option('from_member', real)}. For the keys of {host}, take a backup there and recover from it"
             )
         return host
 
     def _export_survivor(self, survivor: str) -> Export:
         def fetch(host: Host) -> Export:
             host.report("reading")
-            changes = encode_changes(self._request.changes)
+            changes = self._request.changes.to_json()
             export = host.ask(Export, "export", setup=self._surveys[survivor].setup, changes=changes)
             self._file.seek(0)
             self._file.truncate()
@@ -282,8 +281,8 @@ class _Planner:
         others = [host for host, one in self._surveys.items() if host != survivor and one.has_keys]
         if export.revision <= 1 and others:
             raise RecoveryError(
-                f"{survivor} has never stored a key, so it may have started an empty cluster; use --from-member "
-                f"{others[0]}, or a backup"
+                f"{survivor} has never stored a key, so it may have started an empty cluster; use "
+                f"{option('from_member', others[0])}, or a backup"
             )
         return replace(export, cluster_id=self._surveys[survivor].cluster_id)
 
@@ -294,7 +293,7 @@ class _Planner:
             if name not in self._known_names and not any(
                 membership.is_named(one, [name]) for one in (*old, *in_backup)
             ):
-                self._warnings.append(f"--without {name} is no member of the old cluster")
+                self._warnings.append(f"{option('without', name)} is no member of the old cluster")
         if any(membership.is_covered(member, self._surveys) for member in in_backup):
             # A host that has started a cluster of its own no longer lists the others. Removed members don't answer.
             listed = {member.peer_urls for member in old}
@@ -332,13 +331,14 @@ class _Planner:
 
     def _check_members(self, export: Export) -> None:
         """Refuse members that lack space, or credentials for the final proof."""
-        is_rewritten = any(value for name, value in self._request.changes.items() if name != "disable_auth")
+        is_rewritten = any(self._request.changes._replace(disable_auth=False))
         copies = 2 if is_rewritten or export.cut_revision else 1
         needed = os.fstat(self._file.fileno()).st_size + copies * export.database_size + _WAL_SPACE
         if export.login_error:
             raise RecoveryError(
-                f"the result could not be checked, because {export.path} {export.login_error}; give --user with the "
-                "role root and the password from the time of this data, or restore with --disable-auth"
+                f"the result could not be checked, because {export.path} {export.login_error}; give {option('user')} "
+                "with the role root and the password from the time of this data, or restore with "
+                f"{switch('disable_auth')}"
             )
         failures: dict[str, str] = {}
         for host, survey in self._surveys.items():
@@ -352,7 +352,7 @@ class _Planner:
             elif export.auth_enabled and self._fleet.access.user is None and not has_name:
                 failures[host] = (
                     f"the result could not be checked, because {status.error if status.denied else 'etcd needs a user'}"
-                    "; give --user with the role root, or restore with --disable-auth"
+                    f"; give {option('user')} with the role root, or restore with {switch('disable_auth')}"
                 )
             elif status.denied and not status.answers:
                 failures[host] = (
@@ -381,8 +381,10 @@ class _Planner:
             return ". ".join(host.call("check_peers", setup=surveys[host.name].setup, others=others)[:1])
 
         if faults := {host: text for host, text in fleet.run(surveys, check).items() if text}:
-            way_on = "" if any("--skip-peer-check" in text for text in faults.values()) else _SKIP_ADVICE
-            raise RecoveryError(f"the new cluster could not start. {describe_failures(faults)}{way_on}")
+            raise RecoveryError(
+                f"the new cluster could not start. {describe_failures(faults)}. If etcd accepts this, or connects in a "
+                f"way that this check can't try, such as through a proxy, add {switch('skip_peer_check')}"
+            )
 
     def _find_risks(self, export: Export, survivor: str | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""

@@ -7,6 +7,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover.hosts import announce
 from dcos_etcd._commands.recover.survey import Status
 from dcos_etcd.models import HashKv
@@ -70,7 +71,8 @@ def wait_for_quorum(
             if status.has_quorum and (status.cluster_id == cluster_id or is_anonymous):
                 found.ready.append(host)
             elif status.denied and (needs_user or not status.answers):
-                failures[host] = f"{status.error}; give --user with the role root, and the password that this data has"
+                way_on = f"give {option('user')} with the role root, and the password that this data has"
+                failures[host] = f"{status.error}; {way_on}"
             elif answer["has_failed"]:
                 failures[host] = "etcd has failed to start"
             else:

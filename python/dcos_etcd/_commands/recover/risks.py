@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover import identity, membership
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.models import RecoveryRisk
@@ -49,7 +49,7 @@ def check_own_member(
             code="own-member-left-out",
             message=f"this machine has the member {setup.name} ({', '.join(setup.peer_urls)}), but the plan replaces "
             f"the data of {', '.join(surveys)}, which the backup or the survivor lists. To recover the cluster of this "
-            "machine, name its members with --hosts",
+            f"machine, name its members with {option('hosts')}",
         )
 
 
@@ -64,7 +64,7 @@ def check_survivor(survivor: str, surveys: Mapping[str, Survey], warnings: list[
         if log.cluster_id != own.cluster_id and origin is not None and own.cluster_id in origin.former_ids:
             message = (
                 f"{survivor} has the data from before the recovery {origin.id}, and {host} has the data from after it. "
-                f"To keep that, use --from-member {shlex.quote(host)}"
+                f"To keep that, use {option('from_member', host)}"
             )
             yield RecoveryRisk(code="survivor-behind", message=message)
             return
@@ -83,7 +83,7 @@ def check_survivor(survivor: str, surveys: Mapping[str, Survey], warnings: list[
     yield RecoveryRisk(
         code="survivor-behind",
         message=f"{', '.join(ahead)} has newer data than {survivor}: {ends}. To keep the acknowledged writes, use "
-        f"--from-member {shlex.quote(host)}, unless {host} was started without data and has another history",
+        f"{option('from_member', host)}, unless {host} was started without data and has another history",
     )
 
 

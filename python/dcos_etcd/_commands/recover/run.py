@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Literal
 
+from dcos_etcd._base.output.commands import (
+    Command,
+)
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover import loss
 from dcos_etcd._commands.recover.hosts import TakenOverError, announce, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
@@ -163,7 +166,7 @@ def exchange_step(answers: Mapping[str, Message]) -> Callable[[Host], None]:
 def _warn_about_services(surveys: Mapping[str, Survey]) -> Iterator[str]:
     for host, survey in surveys.items():
         if names := survey.stopped_dependents:
-            command = shlex.join(["systemctl", "status", *names])
+            command = Command("systemctl", "status", *names)
             way_on = f"move their manifests to {MANIFESTS}" if survey.setup.manifest else f'see "{command}"'
             yield f"on {host}, these dependents of etcd are down: {', '.join(names)}; {way_on}"
     journals = [survey.journal for survey in surveys.values() if survey.journal and survey.before]
@@ -181,6 +184,7 @@ def _warn_about_services(surveys: Mapping[str, Survey]) -> Iterator[str]:
 
 def warn_about_absent(absent: Iterable[str]) -> list[str]:
     return [
-        f"{name} is skipped, and may come back with other data: repeat this command without --without when it is up"
+        f"{name} is skipped, and may come back with other data: repeat this command without {option('without')} when "
+        "it is up"
         for name in absent
     ]

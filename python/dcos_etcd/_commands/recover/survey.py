@@ -42,6 +42,7 @@ class Status:
     denied: bool
     error: str | None
     is_learner: bool = False
+    version: str | None = None
 
     @property
     def is_leader(self) -> bool:

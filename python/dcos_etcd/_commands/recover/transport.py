@@ -13,6 +13,7 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
 from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def check_host(host: str, origin: str) -> str:
     if not _HOST.fullmatch(host):
         raise InvalidArgumentError(
             f"{origin}: {host!r} is no host name; write [USER@]HOST with letters, digits, dots and dashes, and put "
-            "ports and options into the configuration of ssh or into --ssh"
+            f"ports and options into the configuration of ssh or into {option('ssh')}"
         )
     return host
 
@@ -56,16 +57,16 @@ def is_refusal(errors: str) -> bool:
     return bool(re.search("Permission denied|Host key verification failed|authentication failures", errors))
 
 
-def split_command(flag: str, command: str | Sequence[str] | None) -> tuple[str, ...]:
+def split_command(name: str, command: str | Sequence[str] | None) -> tuple[str, ...]:
     """Split a command into words as a shell would, but expand nothing."""
     if command is None:
         return ()
     try:
         words = tuple(shlex.split(command) if isinstance(command, str) else map(os.fspath, command))
     except ValueError as error:
-        raise InvalidArgumentError(f"{flag}: {command!r} can't be split into words: {error}") from None
+        raise InvalidArgumentError(f"{option(name)}: {command!r} can't be split into words: {error}") from None
     if not words or any("\0" in word for word in words):
-        raise InvalidArgumentError(f"{flag}: {command!r} is no command")
+        raise InvalidArgumentError(f"{option(name)}: {command!r} is no command")
     return words
 
 
@@ -100,7 +101,7 @@ class Transport:
             bundle = f"dcos-etcd-{_core.__version__}-linux-$(uname -m).tar.xz"
             return (
                 f'dcos-etcdctl is not installed there: copy its bundle to the host, and run "sudo tar -xf {bundle} '
-                '-C /opt" there, or give its place with --remote-command "sudo -n PATH"'
+                f'-C /opt" there, or give its place with {option("remote_command", "sudo -n PATH")}'
             )
         if status == _USAGE:
             return (
@@ -108,7 +109,8 @@ class Transport:
                 "link /usr/local/bin/dcos-etcdctl to it"
             )
         if status in (None, SSH_FAILED):
-            return f'"{login} true" must work without a question (--hosts takes other names, and --ssh another user)'
+            others = f"{option('hosts')} takes other names, and {option('ssh')} another user"
+            return f'"{login} true" must work without a question ({others})'
         if "must have a tty" in said:
             return 'add the line "Defaults:USER !requiretty" for the user of ssh to sudoers there, or log in as root'
         return f'the user of "{login}" must be root, or be allowed to run dcos-etcdctl with sudo and no password'

@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._machine.lock import SILENCE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,8 +31,6 @@ A new recovery needs agents of this level. An older agent can only finish or und
 CHUNK_SIZE = 4 << 20
 """The maximum size of a line, and of the bytes after it."""
 
-SILENCE = 20.0
-"""Seconds without a byte after which the other side counts as lost."""
 
 _HEARTBEAT_INTERVAL = 0.5
 
@@ -131,15 +130,6 @@ class Channel:
 def choose_silence(timeout: float) -> float:
     """Return the longest silence for an operator who waits `timeout` seconds for etcd."""
     return min(SILENCE, max(timeout, 10 * _HEARTBEAT_INTERVAL))
-
-
-def encode_changes(changes: Message) -> Message:
-    """Convert the options that change the restored data to JSON. Its lists are prefixes, which can be any bytes."""
-    return {name: [key.hex() for key in value] if isinstance(value, list) else value for name, value in changes.items()}
-
-
-def decode_changes(changes: Message) -> Message:
-    return {name: [*map(bytes.fromhex, value)] if isinstance(value, list) else value for name, value in changes.items()}
 
 
 def _parse(line: bytes) -> Message | None:

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd._machine import system as _system
+from dcos_etcd._base.output.options import either
+from dcos_etcd._machine import system
 from dcos_etcd.exceptions import DcosError
 from dcos_etcd.models import Tls
 
@@ -137,7 +138,8 @@ def read_local_master(root: StrPath = "/") -> LocalMaster:
 def _detect_ip(script: Path) -> str:
     if not script.exists():
         raise DcosError(
-            f"this is not a DC/OS master ({script} does not exist); give --endpoints or --data-dir, or --root DIR"
+            f"this is not a DC/OS master ({script} does not exist); give "
+            + either("--endpoints or --data-dir, or --root DIR", "`root`, or use the functions of dcos_etcd itself")
         )
     try:
         result = subprocess.run(  # noqa: S603 - a script of DC/OS
@@ -193,9 +195,9 @@ def etcd_owner(master: LocalMaster) -> tuple[int, int]:
 
     If `master.root` is not `/`, the ids are read from the files `etc/passwd` and `etc/group` below it.
     """
-    user = _system.find_user(master.root, USER)
+    user = system.find_user(master.root, USER)
     if user is None:
         where = "this machine" if master.root == Path("/") else master.root / "etc/passwd"
         raise DcosError(f"{where} has no user {USER}, which must own the files of etcd")
-    group = _system.find_group(master.root, USER)
+    group = system.find_group(master.root, USER)
     return user[0], user[1] if group is None else group

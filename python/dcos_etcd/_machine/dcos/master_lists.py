@@ -37,6 +37,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls.arguments import to_list
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._machine.dcos.local_master import LocalMaster, parse_ipv4
@@ -81,7 +82,7 @@ def find_masters(
     sources = _MasterListSources(master, mesos_dns, initial_nodes, old_members, allow_disagreeing_sources)
     if wanted is not None:
         warnings = [
-            f"--masters says {_join(wanted)}, {name} says {text}: using --masters"
+            f"{option('masters')} says {_join(wanted)}, {name} says {text}: using {option('masters')}"
             for name, text in sources.disagreements(wanted).items()
         ]
         return MasterList(addresses=wanted, source="--masters", warnings=tuple(warnings))
@@ -90,7 +91,7 @@ def find_masters(
     if initial_nodes is None:
         raise DcosError(
             f"the list of masters is unknown: Mesos-DNS ({master.mesos_dns}): {mesos_dns_error}; {initial_nodes_error}"
-            "; give all masters with --masters IP,..."
+            f"; give all masters with {name_masters()}"
         )
     source = str(master.initial_nodes_path)
     found = MasterList(addresses=initial_nodes, source=source)
@@ -99,7 +100,7 @@ def find_masters(
     warnings = [f"Mesos-DNS did not return the masters ({mesos_dns_error}): using the list from {found.source}"]
     warnings += found.warnings
     if initial_nodes == (master.address,):
-        warnings.append(f"{source} lists only this master; if there are others, give all masters with --masters IP,...")
+        warnings.append(f"{source} lists only this master; if there are others, give all masters with {name_masters()}")
     return replace(found, warnings=tuple(warnings))
 
 
@@ -159,7 +160,7 @@ def _reconcile(sources: _MasterListSources, mesos_dns: tuple[str, ...]) -> Maste
             f"{master.data_dir} also has the members {_join(other_members)}, but Mesos-DNS lists "
             f"{_join(mesos_dns)}, which are all {master.master_count} masters of "
             f"{master.config_path}: assuming that the others were replaced; if they were not, give all masters "
-            "with --masters IP,..."
+            f"with {name_masters()}"
         )
     return replace(found, warnings=tuple(warnings))
 
@@ -179,7 +180,7 @@ def _report_conflict(
     listed = "; ".join(f"{name} says {text}" for name, text in statements.items())
     message = f"the sources for the list of masters disagree: {listed}"
     if not sources.may_disagree:
-        raise DcosError(f"{message}; give all masters with --masters IP,...")
+        raise DcosError(f"{message}; give all masters with {name_masters()}")
     merged = _sort_unique(host for addresses in sources.by_source.values() for host in addresses)
     if keep_preferred_list or set(merged) == set(preferred_list.addresses):
         return replace(preferred_list, warnings=(message,))
@@ -189,9 +190,9 @@ def _report_conflict(
 def _parse_masters(given_masters: str | Iterable[str]) -> tuple[str, ...]:
     listed = [text.strip() for text in to_list(given_masters)]
     if not listed:
-        raise InvalidArgumentError("--masters: at least one address is needed")
+        raise InvalidArgumentError(f"{option('masters')}: at least one address is needed")
     try:
-        return _sort_unique(parse_ipv4(text, "--masters") for text in listed)
+        return _sort_unique(parse_ipv4(text, option("masters")) for text in listed)
     except DcosError as error:
         raise InvalidArgumentError(error.message) from None
 
@@ -267,3 +268,8 @@ def _sort_unique(addresses: Iterable[str]) -> tuple[str, ...]:
 
 def _join(addresses: Iterable[str]) -> str:
     return ", ".join(addresses)
+
+
+def name_masters() -> str:
+    """Return the option that gives all masters, for advice."""
+    return either("--masters IP,...", "masters=[IP, ...]")

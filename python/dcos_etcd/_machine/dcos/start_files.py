@@ -1,16 +1,22 @@
-"""The files `initial-nodes` and `initial-state` of a DC/OS master. Other set-ups have none, and nothing is done.
+"""The files `initial-nodes` and `initial-state`, which the start script of a DC/OS master reads at every start.
 
 Without data, the state `new` starts an empty cluster, and `existing` can't. So the state is `existing` whenever the
-master may be without data; `dcos_etcd.dcos._restore` has the details.
+master may be without data; `dcos_etcd.dcos._restore` has the details. For other set-ups, nothing is done.
+
+A file is replaced with a rename, so a reader never sees an incomplete file. The etcd user owns the directory of the
+files, and root owns its parents. So the etcd user can replace the files, but not the directory itself. `_core` reads
+and writes the files without following links of the etcd user. The renames and deletions here are safe with ordinary
+paths, because they never follow a link at the end of a path.
 """
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.paths import sync_dir
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE
-from dcos_etcd._machine.dcos.start_file import SavedFile
-from dcos_etcd._machine.journal import StartFile
+from dcos_etcd._machine.dcos.start_file import StartFile
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,18 +25,8 @@ if TYPE_CHECKING:
 
 
 def read(setup: MemberSetup) -> tuple[StartFile, ...]:
-    if setup.kind != "dcos":
-        return ()
-    files = (SavedFile.read(setup.data_dir.with_name(name)) for name in (INITIAL_NODES, INITIAL_STATE))
-    return tuple(
-        StartFile(
-            path=file.path,
-            content=None if file.content is None else file.content.decode("latin-1"),
-            mode=file.mode,
-            owner=file.owner,
-        )
-        for file in files
-    )
+    names = (INITIAL_NODES, INITIAL_STATE) if setup.kind == "dcos" else ()
+    return tuple(StartFile.read(setup.data_dir.with_name(name)) for name in names)
 
 
 def forbid_new_cluster(setup: MemberSetup) -> None:
@@ -46,12 +42,31 @@ def describe_cluster(setup: MemberSetup, initial_cluster: str) -> None:
 
 def put_back(files: Iterable[StartFile]) -> None:
     for file in files:
-        content = None if file.content is None else file.content.encode("latin-1")
-        saved = SavedFile(file.path, content, file.mode, file.owner)
-        if SavedFile.read(file.path) != saved:
-            saved.restore()
+        if StartFile.read(file.path) != file:
+            file.write()
 
 
 def _write(setup: MemberSetup, name: str, content: str) -> None:
     if setup.kind == "dcos":
-        SavedFile(setup.data_dir.with_name(name), content.encode(), owner=setup.owner).restore()
+        StartFile(path=setup.data_dir.with_name(name), content=content, owner=setup.owner).write()
+
+
+def stage_file(target_path: Path, content: str, owner: tuple[int, int] | None) -> None:
+    """Write a temporary file next to `target_path`. Renaming it to `target_path` later works even on a full disk."""
+    discard_staged(target_path)
+    StartFile(path=_staged_path(target_path), content=content, owner=owner).write()
+
+
+def commit_file(target_path: Path) -> None:
+    """Rename the temporary file to `target_path`, and replace an existing file."""
+    _staged_path(target_path).replace(target_path)
+    sync_dir(target_path.parent)
+
+
+def discard_staged(target_path: Path) -> None:
+    _staged_path(target_path).unlink(missing_ok=True)
+
+
+def _staged_path(target_path: Path) -> Path:
+    """Return the path of the temporary file. The name is fixed, so killed restores leave at most one file."""
+    return target_path.with_name(f".{target_path.name}.restore")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._machine import system as _system
+from dcos_etcd._machine import system
 from dcos_etcd._machine.discovery.access import choose_access, describe_peer
 from dcos_etcd._machine.discovery.launch import UNKNOWN
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
@@ -64,12 +64,12 @@ def _choose_owner(machine: Machine, launch: Launch, data_dir: Path) -> tuple[int
     if launch.user in ("", "root", "0"):
         return present or (0, 0)
     # The names of a container's users are in its image.
-    user = None if launch.in_container else _system.find_user(machine.root, launch.user)
+    user = None if launch.in_container else system.find_user(machine.root, launch.user)
     if user is None and launch.user.isdecimal():
         user = int(launch.user), 0
     if user is None or (present and present[0] == user[0]):
         return present
-    group = _system.find_group(machine.root, launch.group) if launch.group else None
+    group = system.find_group(machine.root, launch.group) if launch.group else None
     return user[0], user[1] if group is None else group
 
 

@@ -6,8 +6,8 @@ import os
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._machine import system as _system
-from dcos_etcd._machine.dcos import local_master as _local_master
+from dcos_etcd._machine import system
+from dcos_etcd._machine.dcos import local_master
 from dcos_etcd._machine.discovery import process, units
 from dcos_etcd._machine.discovery.member import BY_HAND, describe
 from dcos_etcd._machine.discovery.settings import read_settings
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dcos_etcd._machine.discovery.machine import Machine
     from dcos_etcd._machine.discovery.settings import Settings
 
-DCOS_UNIT = f"{_local_master.UNIT}.service"
+DCOS_UNIT = f"{local_master.UNIT}.service"
 
 
 def find_units(machine: Machine, *, only_running: bool) -> list[MemberSetup]:
@@ -55,22 +55,22 @@ def read_named(machine: Machine, name: str) -> MemberSetup:
 def read_dcos(machine: Machine) -> MemberSetup:
     """Return the member of a DC/OS master, whose start script is known."""
     try:
-        master = _local_master.read_local_master(machine.root)
-        owner = _local_master.etcd_owner(master)
+        master = local_master.read_local_master(machine.root)
+        owner = local_master.etcd_owner(master)
     except DcosError as error:
         raise DiscoveryError(error.message) from None
     tls = master.tls
     setup = MemberSetup(
         kind="dcos",
         source="the settings of this DC/OS master",
-        name=_local_master.member_name(master.address),
+        name=local_master.member_name(master.address),
         data_dir=master.data_dir,
-        peer_urls=(_local_master.peer_url(master.address),),
+        peer_urls=(local_master.peer_url(master.address),),
         client_url=master.client_url(master.address),
         tls=tls and replace(tls, cacert=str(tls.cacert), cert=str(tls.cert), key=str(tls.key)),
         owner=owner,
         unit=DCOS_UNIT,
-        peer=PeerSetup(listen_urls=(_local_master.peer_url(master.address),)),
+        peer=PeerSetup(listen_urls=(local_master.peer_url(master.address),)),
     )
     unit = units.read_unit(machine, DCOS_UNIT)
     masked = [_masked(unit)] if unit and unit.is_masked else []
@@ -123,12 +123,12 @@ def _check_state(machine: Machine, unit: units.Unit, setup: MemberSetup) -> Iter
 def _check_access(machine: Machine, unit: units.Unit, settings: Settings, setup: MemberSetup) -> Iterator[str]:
     """Yield the files that the user of the unit can't use, unless something may change this at the start."""
     launch, values = settings.launch, unit.values
-    user = _system.find_user(machine.root, launch.user) if machine.is_local and os.geteuid() == 0 else None
+    user = system.find_user(machine.root, launch.user) if machine.is_local and os.geteuid() == 0 else None
     is_changing = launch.is_dynamic_user or values.get("ExecStartPre") or values.get("AmbientCapabilities")
     if user is None or user[0] == 0 or launch.in_container or is_changing:
         return
-    named = (_system.find_group(machine.root, name) for name in values.get("SupplementaryGroups", "").split())
-    group = _system.find_group(machine.root, launch.group) if launch.group else None
+    named = (system.find_group(machine.root, name) for name in values.get("SupplementaryGroups", "").split())
+    group = system.find_group(machine.root, launch.group) if launch.group else None
     groups = os.getgrouplist(launch.user, user[1] if group is None else group)
     groups += [one for one in named if one is not None]
     names = (f"{side}{kind}-file" for side in ("", "peer-") for kind in ("cert", "key", "trusted-ca"))
@@ -138,7 +138,7 @@ def _check_access(machine: Machine, unit: units.Unit, settings: Settings, setup:
     for name, test in wanted.items():
         path = launch.absolute(name)
         is_direct = launch.host_path(path) == path and machine.exists(path)
-        if is_direct and not _system.can_access(machine.path(path), test, user[0], groups):
+        if is_direct and not system.can_access(machine.path(path), test, user[0], groups):
             verb = "read" if test == "-r" else "write to"
             yield f"{setup.source} runs etcd as {launch.user}, who can't {verb} {path}; correct its owner or mode"
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import UserFlags
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list
 from dcos_etcd.cli._output import UsageError, print_stderr, warn_about_mode
 from dcos_etcd.cli._parsing.etcdctl import LOGIN_HINT, UNSUPPORTED_VARIABLES
@@ -110,3 +111,23 @@ def _ask_password(user_name: str) -> str:
         ) from None
     os.close(terminal)
     return getpass(f"Password for {user_name}: ")
+
+
+def read_user_flags(flags: argparse.Namespace, found: Mapping[str, Any] | None = None) -> UserFlags:
+    """Return the flags that advised commands repeat. `found` is a connection that was discovered on this machine."""
+
+    def given(name: str) -> Any:  # noqa: ANN401 - the value of any flag
+        return getattr(flags, name, getattr(flags, f"unused_{name}", None))
+
+    login = {name: getattr(found["tls"], name, None) if found else given(name) for name in ("cacert", "cert", "key")}
+    login |= {"server-name": given("server_name"), "insecure-skip-tls-verify": given("insecure_skip_tls_verify")}
+    login["user"] = user = (given("user") or "").partition(":")[0]
+    return UserFlags(
+        path=given("path") or "PATH",
+        identities=tuple(given("identity") or ()),
+        env_files=tuple(dict.fromkeys(flags.env_files)),
+        endpoints=",".join(found["endpoints"] if found else given("endpoints") or ()),
+        login={name: value if value is True else os.fspath(value) for name, value in login.items() if value},
+        # `recover` finds the certificates on the members.
+        members=(f"--user={user}",) if user else (),
+    )

@@ -16,10 +16,6 @@ RECIPIENTS = f"{_PREFIX}RECIPIENTS"
 RECIPIENTS_FILE = f"{_PREFIX}RECIPIENTS_FILE"
 _VARIABLES = (REPOSITORY, IDENTITY, RECIPIENTS, RECIPIENTS_FILE)
 
-# The names in `--help` of the arguments that can be a repository.
-_PLACES = ("PATH", "REPO", "A")
-# The flags with which `recover` reads no backup.
-_WITHOUT_BACKUP = ("from_member", "resume", "undo")
 # Public keys are separated by commas or lines. White space counts only before a key, because those of SSH contain it.
 _KEY_SEPARATOR = r"[,\r\n]|\s(?=age1|ssh-)"
 
@@ -30,7 +26,7 @@ def allow_omitted_path(parser: argparse.ArgumentParser, environment: Mapping[str
     `nargs="?"` would take the first argument of `get PATH --history KEY` as the key.
     """
     positionals = parser._get_positional_actions()
-    if not (environment.get(REPOSITORY, "").strip() and positionals and positionals[0].metavar in _PLACES):
+    if not (environment.get(REPOSITORY, "").strip()):
         return []
     needed = [positionals[0], *(action for action in positionals[1:] if action.required)]
     for action in needed:
@@ -78,7 +74,7 @@ def warn_about_typos(names: Iterable[str], prefix: str = _PREFIX) -> None:
 
 
 def _uses_backup(flags: argparse.Namespace) -> bool:
-    return all(getattr(flags, name, None) in (None, False) for name in _WITHOUT_BACKUP)
+    return all(getattr(flags, name, None) in (None, False) for name in flags.spec.without_backup)
 
 
 def _list_files(variable: str, environment: Mapping[str, str]) -> list[str]:

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Collection
 from functools import partial
 
-from dcos_etcd.cli._output import PROGRAM
+from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd.exceptions import CorruptSnapshotError
 
 _SNAPSHOT_COMMANDS = {"save": "backup", "status": "status", "restore": "restore"}
@@ -35,22 +35,12 @@ _FLAG_HINTS = {
     "-d": UNSUPPORTED_VARIABLES["ETCDCTL_DISCOVERY_SRV"][1],
 }
 
-# Flags of etcdutl that only tune how it opens the database.
-_FLAGS_OF_ETCDUTL = {"status": ("--timeout",), "restore": ("--timeout", "--initial-memory-map-size")}
-
 
 def add_switch(group: argparse._ActionsContainer, flag: str, help_text: str = argparse.SUPPRESS) -> None:
     """Add a flag whose value `false` differs from leaving it out. `normalize_bools` turns it into `--no-NAME`."""
     add = partial(group.add_argument, dest=flag[2:].replace("-", "_"), default=argparse.SUPPRESS)
     add(flag, action="store_true", help=help_text)
     add(f"--no-{flag[2:]}", action="store_false", help=argparse.SUPPRESS)
-
-
-def accept_etcdutl_flags(parser: argparse.ArgumentParser) -> None:
-    """Accept the flags of etcdutl that have no effect on the result of the command."""
-    for flag in _FLAGS_OF_ETCDUTL.get(parser.prog.rpartition(" ")[2], ()):
-        if flag not in parser._option_string_actions:
-            parser.add_argument(flag, dest=f"unused_{flag[2:]}", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
 
 
 def translate_command(command_and_arguments: list[str]) -> list[str]:

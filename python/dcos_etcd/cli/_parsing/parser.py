@@ -11,18 +11,14 @@ from itertools import takewhile
 from typing import Any, NoReturn
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat as _compat
+from dcos_etcd._base import compat
+from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import check_text
-from dcos_etcd.cli._output import DONE, FAILED, PROGRAM, UsageError
+from dcos_etcd.cli._output import DONE, UsageError
 from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
 from dcos_etcd.cli._parsing.env_file import add_env_flag
-from dcos_etcd.cli._parsing.etcdctl import (
-    command_hint,
-    flag_hint,
-    run_like_etcdctl,
-    translate_command,
-)
+from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
 from dcos_etcd.cli._parsing.help import COMMANDS, HIDDEN_COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
@@ -33,17 +29,7 @@ from dcos_etcd.cli._parsing.shared import (
     is_debug,
     normalize_bools,
 )
-
-# Maps commands to the module that contains them. Each other command has a module with its own name.
-_SHARED_MODULES = {
-    "agent": "recover",
-    "log": "changes",
-    "status": "verify",
-    "objects": "kubernetes.objects",
-    "serve": "kubernetes.serve",
-    **dict.fromkeys(("keys", "get", "stats"), "reading"),
-    **dict.fromkeys(("list", "prune", "check", "drill"), "repository"),
-}
+from dcos_etcd.cli._parsing.spec import Spec
 
 
 class _Store(argparse.Action):
@@ -118,20 +104,17 @@ def build_global_parser() -> CommandLineParser:
 
 
 def build_command_parser(command: str) -> CommandLineParser:
-    """Create the parser for the arguments after a command, and import the module of the command.
-
-    The module has two functions, here for the command `put-back`: `add_put_back_args(parser)`, and
-    `run_put_back(flags)`, which returns the exit status.
-    """
-    name = command.replace("-", "_")
-    module = import_module(f"dcos_etcd.cli._{_SHARED_MODULES.get(command, name)}")
+    """Create the parser for the arguments after a command, and import the module of the command."""
+    spec: Spec = import_module(f"dcos_etcd.cli._commands.{command.replace('-', '_')}").SPEC
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=(COMMANDS | HIDDEN_COMMANDS)[command])
-    parser.set_defaults(run=getattr(module, f"run_{name}"), failure_status=FAILED, is_service=False)
-    getattr(module, f"add_{name}_args")(parser)
+    parser.set_defaults(spec=spec, run=spec.run)
+    spec.add_args(parser)
+    for flag in spec.ignored_flags:
+        parser.add_argument(flag, dest=f"unused_{flag[2:]}", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
     accept_global_flags(parser)
     add_log_flags(parser)
     add_env_flag(parser)
-    for flag in _compat.SWITCHES.get(command, ()):
+    for flag in compat.SWITCHES.get(command, ()):
         parser.add_argument(flag, action="store_true", help=argparse.SUPPRESS)
     required = [
         " ".join([*action.option_strings, str(action.metavar)]) for action in parser._actions if action.required
@@ -157,7 +140,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     """
     parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
-    leading = list(takewhile(lambda word: word not in (*COMMANDS, *_compat.COMMANDS, "snapshot"), arguments))
+    leading = list(takewhile(lambda word: word not in (*COMMANDS, *compat.COMMANDS, "snapshot"), arguments))
     given = GivenFlags()
     normalized = [*normalize_bools(leading, parser_before_command, given), *arguments[len(leading) :]]
     flags, unknown = parser_before_command.parse_known_args(normalized, argparse.Namespace(given=given))
@@ -166,27 +149,27 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_command(flags.command)
-    command = _compat.COMMANDS.get(command, command)
+    command = compat.COMMANDS.get(command, command)
     if command not in COMMANDS | HIDDEN_COMMANDS:
         raise UsageError(f"unknown command: {command}", command_hint(command, COMMANDS))
     parser = build_command_parser(command)
     warn_about_typos(os.environ)
-    positionals = allow_omitted_path(parser, os.environ)
+    spec: Spec = parser.get_default("spec")
+    positionals = allow_omitted_path(parser, os.environ) if spec.has_repository else []
     flags, unknown = parser.parse_known_args(normalize_bools(rest, parser, given), flags)
     given.apply(flags)
-    if hasattr(flags, "words"):
+    if spec.rest is not None:
         # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
-        flags.words = [*flags.words, *(word for word in unknown if not word.startswith("-"))]
+        words = [word for word in unknown if not word.startswith("-")]
+        setattr(flags, spec.rest, [*getattr(flags, spec.rest), *words])
         unknown = [word for word in unknown if word.startswith("-")]
     _reject_unknown(unknown, parser)
     fill_path(flags, positionals, os.environ)
     fill_keys(flags, os.environ)
     _clean_paths(flags, parser)
     _check_texts(flags, parser)
-    is_offline = parser._option_string_actions["--cacert"].dest != "cacert"
-    # `log` passes the endpoints on to the command that it prints.
-    is_offline &= command != "log"
-    flags.ignores_endpoints = is_offline and (hasattr(flags, "endpoints") or hasattr(flags, "unused_endpoints"))
+    has_endpoints = hasattr(flags, "endpoints") or hasattr(flags, "unused_endpoints")
+    flags.ignores_endpoints = has_endpoints and spec.ignores_endpoints is not None
     if flags.is_etcdctl_command:
         flags.run = partial(run_like_etcdctl, flags.run)
     flags.quiet = getattr(flags, "quiet", False)

@@ -9,7 +9,7 @@ from typing import Literal, TypeVar
 
 from dcos_etcd._calls import moments, quantities, times
 from dcos_etcd.cli._output import UsageError, print_stderr
-from dcos_etcd.cli._parsing.etcdctl import accept_etcdutl_flags, add_switch
+from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
 
 T = TypeVar("T")
@@ -196,7 +196,6 @@ def accept_global_flags(parser: argparse.ArgumentParser) -> None:
     for name in ("--insecure-skip-tls-verify", "--insecure-transport", "--insecure-discovery"):
         if name not in parser._option_string_actions:
             add_switch(parser, name)
-    accept_etcdutl_flags(parser)
 
 
 def add_log_flags(parser: argparse.ArgumentParser) -> None:
@@ -318,3 +317,16 @@ def add_revision_flag(parser: argparse.ArgumentParser, help_start: str, *flags: 
 def add_moment_flags(parser: argparse.ArgumentParser) -> None:
     add_revision_flag(parser, "read the keys", "--revision", "--rev")
     add_at_flag(parser, "read the keys of a repository as they were")
+
+
+def add_repository(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="REPO", help="directory or URL that contains the backups")
+
+
+def add_reading_flags(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--read-all",
+        action="store_true",
+        help="check all change files, and not only the newest 1,000 or 64 MiB; verify all backups of other tools",
+    )
+    add_identity_flag(parser)

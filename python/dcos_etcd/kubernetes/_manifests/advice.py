@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import quote
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
@@ -16,31 +16,31 @@ from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.kubernetes._store import Store
 
 # Volumes have advice of their own, and the API server manages the addresses.
 _NOT_SEARCHED = ("persistentvolumes", "ipaddresses.networking.k8s.io", "namespaces", DEFINITIONS)
 
 
-def read(cluster: Cluster, kind: str, namespace: str | None, name: str) -> Field:
+def read(store: Store, kind: str, namespace: str | None, name: str) -> Field:
     """Return an object, or an empty field if it is missing or unreadable."""
-    if entry := cluster._snapshot.get(cluster._key(cluster.resource(kind), namespace, name)):
+    if entry := store.snapshot.get(store.key(store.resource(kind), namespace, name)):
         with suppress(ObjectDecodeError):
-            return Field(cluster._decode(entry).to_dict(managed_fields=False))
+            return Field(store.decode(entry).to_dict(managed_fields=False))
     return Field(None)
 
 
 def _patch(target: str, patch: Object, *flags: str) -> str:
-    return " ".join(map(quote, ["kubectl", "patch", target, *flags, "--type=merge", "--patch", dump_json(patch)]))
+    return str(Command("kubectl", "patch", target, *flags, "--type=merge", "--patch", dump_json(patch)))
 
 
-def for_claim(cluster: Cluster, claim: Field) -> Iterator[Advice]:
+def for_claim(store: Store, claim: Field) -> Iterator[Advice]:
     """Yield the patch with which a released volume accepts a new claim of the old name."""
     name, volume_name = claim["metadata.name"].text, claim["spec.volumeName"].text
     if not volume_name:
         return
-    policy = read(cluster, "persistentvolumes", None, volume_name)["spec.persistentVolumeReclaimPolicy"].text
+    policy = read(store, "persistentvolumes", None, volume_name)["spec.persistentVolumeReclaimPolicy"].text
     text = f"The claim {name} is Pending until its volume {volume_name} is patched."
     if policy in ("Delete", "Recycle"):
         text = (
@@ -75,12 +75,12 @@ def for_secret(secret: Field) -> Iterator[Advice]:
         name, version = labels["name"].text, labels["version"].text
         words = ["helm", "rollback", f"--namespace={secret['metadata.namespace'].text}", "--", name, version]
         text = f"The helm release {name} was being uninstalled, so helm can refuse to upgrade it before a rollback."
-        yield Advice(text, " ".join(map(quote, words)))
+        yield Advice(text, str(Command(*words)))
 
 
-def for_namespace(cluster: Cluster, namespace: str) -> Iterator[Advice]:
+def for_namespace(store: Store, namespace: str) -> Iterator[Advice]:
     """Yield the names of the objects without a namespace that refer to this one."""
-    found = [name for name, content in _read_candidates(cluster, namespace) if _refers(content, namespace)]
+    found = [name for name, content in _read_candidates(store, namespace) if _refers(content, namespace)]
     if found:
         text = f"These objects have no namespace and no manifest, but refer to {namespace}: {', '.join(found)}."
         if any("webhookconfigurations." in name for name in found):
@@ -88,16 +88,16 @@ def for_namespace(cluster: Cluster, namespace: str) -> Iterator[Advice]:
         yield Advice(text)
 
 
-def _read_candidates(cluster: Cluster, namespace: str) -> Iterator[tuple[str, Object]]:
-    for resource in cluster._select(None):
+def _read_candidates(store: Store, namespace: str) -> Iterator[tuple[str, Object]]:
+    for resource in store.select(None):
         if resource.definition is not None:
             yield f"{DEFINITIONS}/{resource.name}", resource.definition
         if resource.namespaced or resource.name in _NOT_SEARCHED:
             continue
-        for entry in cluster._entries(resource, None):
+        for entry in store.entries(resource, None):
             if namespace.encode() in entry.value or _core.kubernetes_form(entry.value) == "encrypted":
                 with suppress(ObjectDecodeError):
-                    found = cluster._decode(entry)
+                    found = store.decode(entry)
                     yield f"{resource.name}/{found.name}", found.to_dict(managed_fields=False)
 
 

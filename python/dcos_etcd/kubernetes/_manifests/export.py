@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.notes import get_notes
-from dcos_etcd._base.output.commands import format_flag
 from dcos_etcd._base.output.formats import escape_bytes, escape_line
 from dcos_etcd.exceptions import (
     IncompleteManifestsError,
@@ -15,7 +14,7 @@ from dcos_etcd.exceptions import (
     ObjectDecodeError,
     ObjectNotFoundError,
 )
-from dcos_etcd.kubernetes._errors import SOURCE, list_some, with_hints
+from dcos_etcd.kubernetes._errors import deletion_hint, list_some, with_hints
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, namespaces, rules
 from dcos_etcd.kubernetes._manifests.result import Advice, Manifests, Omission
@@ -25,8 +24,8 @@ from dcos_etcd.kubernetes._warnings import warn
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object, Resource
+    from dcos_etcd.kubernetes._store import Store
     from dcos_etcd.models import Entry
 
 # Each of these is followed by the objects to which it applies.
@@ -43,7 +42,7 @@ _ADDED_CRDS = "If kubectl does not know their new kinds yet, run it again. These
 
 
 def export(
-    cluster: Cluster,
+    store: Store,
     targets: Sequence[tuple[Resource, str | None]] | None,
     *,
     namespace: str | None,
@@ -55,38 +54,38 @@ def export(
 
     Without `targets`, they are those of the whole namespace. `wants_crd` gets the name of each CRD that they need.
     """
-    collector = _Collector(cluster, selector, allow_incomplete=allow_incomplete)
+    collector = _Collector(store, selector, allow_incomplete=allow_incomplete)
     if targets is None:
         if namespace is None:
             error = InvalidArgumentError("manifests need a namespace or a kind")
             raise with_hints(error, "pass namespace=", "add -n NAMESPACE, or KIND [NAME]")
         collector.check_namespace(namespace)
-        collector.add_all(cluster.resource("namespaces"), [cluster._find(cluster.resource("ns"), None, namespace)])
-        collector.check_definitions(cluster.resources())
-    for resource, name in targets or [(one, None) for one in cluster._select(None, namespace)]:
+        collector.add_all(store.resource("namespaces"), [store.find(store.resource("ns"), None, namespace)])
+        collector.check_definitions(store.resources())
+    for resource, name in targets or [(one, None) for one in store.select(None, namespace)]:
         if name is not None:
-            collector.add(resource, _find_named(cluster, resource, namespace, name), is_named=True)
+            collector.add(resource, _find_named(store, resource, namespace, name), is_named=True)
             continue
         if namespace is not None and resource.namespaced:
             collector.check_namespace(namespace)
-        collector.add_all(resource, cluster._entries(resource, namespace))
+        collector.add_all(resource, store.entries(resource, namespace))
     collector.add_definitions(wants_crd)
-    manifests = collector.finish(advice.for_namespace(cluster, namespace) if namespace and not targets else ())
+    manifests = collector.finish(advice.for_namespace(store, namespace) if namespace and not targets else ())
     if not manifests:
-        raise _nothing_found(manifests, cluster.revision)
+        raise _nothing_found(manifests, store.revision)
     return manifests
 
 
-def _find_named(cluster: Cluster, resource: Resource, namespace: str | None, name: str) -> Entry:
+def _find_named(store: Store, resource: Resource, namespace: str | None, name: str) -> Entry:
     try:
-        return cluster._find(resource, namespace, name)
+        return store.find(resource, namespace, name)
     except ObjectNotFoundError as error:
-        key = resource.prefix if resource.namespaced and namespace is None else cluster._key(resource, namespace, name)
+        key = resource.prefix if resource.namespaced and namespace is None else store.key(resource, namespace, name)
         prefix, start = escape_bytes(key), "if it was deleted, this shows when"
         raise with_hints(
             error,
             f"{start}: dcos_etcd.log(path, deleted=True, prefix={prefix!r})",
-            f"{start}: dcos-etcdctl log {SOURCE} --deleted {format_flag('--prefix', prefix)}",
+            deletion_hint(key),
         ) from None
 
 
@@ -101,8 +100,8 @@ def _nothing_found(manifests: Manifests, revision: int) -> ObjectNotFoundError:
 class _Collector:
     """Sorts objects into manifests and omissions, and gathers the advice."""
 
-    def __init__(self, cluster: Cluster, selector: str | None, *, allow_incomplete: bool) -> None:
-        self._cluster = cluster
+    def __init__(self, store: Store, selector: str | None, *, allow_incomplete: bool) -> None:
+        self._store = store
         self._is_selected = parse_labels(selector) if selector else None
         self._allow_incomplete = allow_incomplete
         self._checked: set[str] = set()
@@ -115,7 +114,7 @@ class _Collector:
         if name in self._checked:
             return
         self._checked.add(name)
-        if error := namespaces.check(self._cluster, name):
+        if error := namespaces.check(self._store, name):
             if not self._allow_incomplete:
                 raise error
             warn(error.message)
@@ -131,7 +130,7 @@ class _Collector:
                 if self._is_selected is None:
                     self._omit(resource, entry, "about the old objects")
                 continue
-            namespace = self._cluster._split_key(resource, entry.key)[0]
+            namespace = self._store.split_key(resource, entry.key)[0]
             if namespace is not None:
                 # Without a namespace in the arguments, an object whose namespace is gone must not hide all others.
                 with suppress(ObjectNotFoundError):
@@ -140,7 +139,7 @@ class _Collector:
 
     def add(self, resource: Resource, entry: Entry, *, is_named: bool) -> None:
         try:
-            found = self._cluster._decode(entry)
+            found = self._store.decode(entry)
         except ObjectDecodeError as error:
             if not self._allow_incomplete:
                 raise _add_hint(error) from None
@@ -170,12 +169,12 @@ class _Collector:
 
     def _find_reason(self, resource: Resource, stored: Field) -> str | None:
         namespace, name = stored["metadata.namespace"].text, stored["metadata.name"].text
-        if resource.name == "endpoints" and advice.read(self._cluster, "services", namespace, name)["spec.selector"]:
+        if resource.name == "endpoints" and advice.read(self._store, "services", namespace, name)["spec.selector"]:
             return "managed by a Service"
         return rules.find_reason(resource, stored)
 
     def _omit(self, resource: Resource, entry: Entry, reason: str) -> None:
-        namespace, name = self._cluster._split_key(resource, entry.key)
+        namespace, name = self._store.split_key(resource, entry.key)
         self._left_out.append(Omission(resource=resource.name, namespace=namespace, name=name, reason=reason))
 
     def _report_unknown(self, label: str, unknown: Iterable[str]) -> None:
@@ -203,12 +202,12 @@ class _Collector:
         if resource.name == "secrets":
             self._advice += advice.for_secret(stored)
         if resource.name == "persistentvolumeclaims":
-            self._advice += advice.for_claim(self._cluster, stored)
+            self._advice += advice.for_claim(self._store, stored)
 
     def add_definitions(self, is_wanted: Callable[[str], bool]) -> None:
-        definitions = self._cluster.resource(rules.DEFINITIONS)
+        definitions = self._store.resource(rules.DEFINITIONS)
         for name in [one.name for one in self._objects if one.definition is not None]:
-            entry = self._cluster._find(definitions, None, name)
+            entry = self._store.find(definitions, None, name)
             if entry.key not in self._objects[definitions] and is_wanted(name):
                 self.add(definitions, entry, is_named=True)
             self._remarks[_ADDED_CRDS if entry.key in self._objects[definitions] else _ASSUMED_CRDS].append(name)

@@ -5,50 +5,47 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import quote
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_time
-from dcos_etcd.exceptions import IncompleteManifestsError, ObjectDecodeError, ObjectNotFoundError
-from dcos_etcd.kubernetes._errors import SOURCE, with_hints
+from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd.exceptions import IncompleteManifestsError, ObjectNotFoundError
+from dcos_etcd.kubernetes._errors import deletion_hint, with_hints
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._cluster import Cluster
+    from dcos_etcd.kubernetes._store import Store
 
 
-def _key(cluster: Cluster, name: str) -> bytes:
-    return cluster._key(cluster.resource("namespaces"), None, name)
+def _key(store: Store, name: str) -> bytes:
+    return store.key(store.resource("namespaces"), None, name)
 
 
-def _find_last_whole(cluster: Cluster, name: str) -> int | None:
+def _find_last_whole(store: Store, name: str) -> int | None:
     """Return the revision before the last deletion of a namespace began, or `None` if etcd has compacted it."""
-    began = None
-    for entry in reversed(cluster._snapshot.history(_key(cluster, name))):
-        try:
-            is_whole = entry.version and not Field(cluster._decode(entry).to_dict())["metadata.deletionTimestamp"]
-        except ObjectDecodeError:
-            return None
-        if is_whole:
-            return began and began - 1
-        began = entry.mod_revision
-    return None
+    key = _key(store, name)
+    versions = store.snapshot.history(key)
+    if not versions:
+        return None
+    task = _core.revision_before_deletion(store.snapshot._core, key, versions[-1].mod_revision - 1, store.decoder)
+    return run_quietly(int, task) or None
 
 
-def check(cluster: Cluster, name: str) -> IncompleteManifestsError | None:
+def check(store: Store, name: str) -> IncompleteManifestsError | None:
     """Return an error if the deletion of a namespace had begun, so that any of its objects can be missing.
 
     Raises:
         ObjectNotFoundError: The namespace does not exist.
         ObjectDecodeError: The namespace can't be decrypted.
     """
-    entry = cluster._snapshot.get(_key(cluster, name))
+    entry = store.snapshot.get(_key(store, name))
     if entry is None:
-        raise _not_found(cluster, name)
-    deletion = Field(cluster._decode(entry).to_dict())["metadata.deletionTimestamp"]
+        raise _not_found(store, name)
+    deletion = Field(store.decode(entry).to_dict())["metadata.deletionTimestamp"]
     if not deletion:
         return None
-    revision = _find_last_whole(cluster, name)
+    revision = _find_last_whole(store, name)
     message = (
-        f"namespace {name} was already being deleted at revision {cluster.revision}, so objects may be missing; "
+        f"namespace {name} was already being deleted at revision {store.revision}, so objects may be missing; "
         f"its deletion began at {deletion.text}" + (f", after revision {revision}" if revision else "")
     )
     error = IncompleteManifestsError(escape_line(message), revision=revision)
@@ -63,14 +60,14 @@ def check(cluster: Cluster, name: str) -> IncompleteManifestsError | None:
     )
 
 
-def _not_found(cluster: Cluster, name: str) -> ObjectNotFoundError:
-    message = f"namespace {name} does not exist at revision {cluster.revision}"
-    if revision := _find_last_whole(cluster, name):
+def _not_found(store: Store, name: str) -> ObjectNotFoundError:
+    message = f"namespace {name} does not exist at revision {store.revision}"
+    if revision := _find_last_whole(store, name):
         error = ObjectNotFoundError(escape_line(f"{message}; its deletion began after revision {revision}"))
         return with_hints(error, f"open it with revision={revision}", f"choose the moment with --revision {revision}")
-    prefix = f"{cluster.etcd_prefix.rstrip('/')}/namespaces/"
+    prefix = f"{store.etcd_prefix.rstrip('/')}/namespaces/"
     return with_hints(
         ObjectNotFoundError(escape_line(message)),
         f'cluster.list("namespaces") lists the namespaces, and dcos_etcd.log(path, prefix={prefix!r}) their changes',
-        f"if it was deleted, this shows when: dcos-etcdctl log {SOURCE} --deleted --prefix {quote(prefix + name)}",
+        deletion_hint(_key(store, name)),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
@@ -27,19 +28,6 @@ _FIRST = (
     "services",
 )
 
-# The resources that the controller of each owner creates again. An owner alone is no reason to leave an object out: a
-# StatefulSet can own its claims, and would create empty ones.
-_DEPENDENTS = {
-    ("apps", "Deployment"): {"replicasets.apps"},
-    ("apps", "ReplicaSet"): {"pods"},
-    ("apps", "DaemonSet"): {"pods", "controllerrevisions.apps"},
-    ("apps", "StatefulSet"): {"pods", "controllerrevisions.apps"},
-    ("batch", "CronJob"): {"jobs.batch"},
-    ("batch", "Job"): {"pods"},
-    ("", "ReplicationController"): {"pods"},
-    ("", "Node"): {"pods"},
-    ("", "Pod"): {"persistentvolumeclaims", "resourceclaims.resource.k8s.io"},
-}
 _SLICE_CONTROLLERS = ("endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io")
 _JOB_ENDS = ("Complete", "Failed", "SuccessCriteriaMet", "FailureTarget")
 _JOB_LABELS = ("controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")
@@ -77,11 +65,10 @@ def rank(resource: Resource) -> int:
 def find_reason(resource: Resource, stored: Field) -> str | None:
     """Return why an object is left out, or `None`."""
     for owner in stored["metadata.ownerReferences"]:
-        group, kind = owner["apiVersion"].text.rpartition("/")[0], owner["kind"].text
-        if owner["controller"] and resource.name in _DEPENDENTS.get((group, kind), ()):
+        version, kind = owner["apiVersion"].text, owner["kind"].text
+        is_custom = resource.definition is not None
+        if _core.is_recreated(resource.name, (version, kind, bool(owner["controller"])), is_custom=is_custom):
             return f"managed by a {kind}"
-        if (group, kind) == ("", "Pod") and resource.definition is not None:
-            return "managed by a Pod"
     if (resource.name, stored["metadata.name"].text) in (
         ("serviceaccounts", "default"),
         ("configmaps", "kube-root-ca.crt"),

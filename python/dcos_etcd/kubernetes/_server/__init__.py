@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
     from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd.kubernetes._cluster import Cluster
+    from dcos_etcd.kubernetes._store import Store
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -36,7 +36,7 @@ class Server:
 
 
 @contextmanager
-def serve(cluster: Cluster, path: StrPath | None, report: Callable[[str], None] | None = None) -> Generator[Server]:
+def serve(store: Store, path: StrPath | None, report: Callable[[str], None] | None = None) -> Generator[Server]:
     """Answer requests in threads during a `with` block. `report` gets the warnings that clients get."""
     # These imports are slow, and only this function needs them.
     import secrets  # noqa: PLC0415
@@ -48,6 +48,6 @@ def serve(cluster: Cluster, path: StrPath | None, report: Callable[[str], None] 
         if path is None:
             path = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dcos-etcd-"))) / "kubeconfig"
         file, token = Path(clean_local_path("kubeconfig", path)).absolute(), secrets.token_hex(32)
-        url = stack.enter_context(listener.listen(routes.Api(cluster), token, report))
+        url = stack.enter_context(listener.listen(routes.Api(store), token, report))
         stack.enter_context(kubeconfig.written(file, url, token))
         yield Server(kubeconfig=file, url=url, token=token)

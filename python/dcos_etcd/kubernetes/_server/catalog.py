@@ -17,8 +17,8 @@ from dcos_etcd.kubernetes._server.messages import StatusError
 from dcos_etcd.kubernetes._warnings import warn
 
 if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object, Resource
+    from dcos_etcd.kubernetes._store import Store
 
 VERBS = ("get", "list", "watch")
 
@@ -46,12 +46,12 @@ _STABLE_GROUPS = ("", "apps", "apiextensions.k8s.io", "rbac.authorization.k8s.io
 class Catalog:
     """The resources of a cluster. Each version of a resource is a `Resource` of its own."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, store: Store) -> None:
         self._groups: dict[str, dict[str, dict[str, Resource]]] = {"": {"v1": {}}}
-        for resource in cluster._select(None):
+        for resource in store.select(None):
             # The kind and the version are unknown if all objects are encrypted, and no CRD describes them.
             named = replace(resource, kind=resource.kind or resource.plural.title(), version=resource.version or "v1")
-            for version in _find_versions(cluster, named):
+            for version in _find_versions(store, named):
                 self._add(replace(named, version=version))
             if (resource.group, resource.plural) == ("", "events"):
                 self._add(replace(resource, group=_EVENTS))
@@ -144,7 +144,7 @@ def _has_one_form(resource: Resource) -> bool:
     return bool(resource.definition) and Field(resource.definition)["spec.conversion.strategy"].text in ("", "None")
 
 
-def _find_versions(cluster: Cluster, resource: Resource) -> set[str]:
+def _find_versions(store: Store, resource: Resource) -> set[str]:
     """Return the versions in which a resource is served, and warn if its objects can't be read."""
     definition = Field(resource.definition)
     is_uniform = (
@@ -152,10 +152,10 @@ def _find_versions(cluster: Cluster, resource: Resource) -> set[str]:
     )
     stored: set[str] = set()
     failure = None
-    entries = islice(cluster._entries(resource, None, batch=1), 1) if is_uniform else cluster._entries(resource, None)
+    entries = islice(store.entries(resource, None, batch=1), 1) if is_uniform else store.entries(resource, None)
     for entry in entries:
         try:
-            group, _, version = cluster._decode(entry).api_version.rpartition("/")
+            group, _, version = store.decode(entry).api_version.rpartition("/")
         except ObjectDecodeError as error:  # noqa: PERF203 - the other objects are still read
             failure = error
         else:

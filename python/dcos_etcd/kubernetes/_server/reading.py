@@ -21,8 +21,8 @@ from dcos_etcd.kubernetes._server.views import View
 from dcos_etcd.kubernetes._warnings import describe_unknown
 
 if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object, Resource
+    from dcos_etcd.kubernetes._store import Store
     from dcos_etcd.models import Entry
 
 _MIN_BATCH = 64
@@ -33,9 +33,9 @@ class Query:
     """One request for the objects of a resource, in one namespace or in all."""
 
     def __init__(
-        self, cluster: Cluster, catalog: Catalog, request: Request, resource: Resource, namespace: str | None
+        self, store: Store, catalog: Catalog, request: Request, resource: Resource, namespace: str | None
     ) -> None:
-        self._cluster = cluster
+        self._store = store
         self._catalog = catalog
         self._request = request
         self._resource = resource
@@ -45,7 +45,7 @@ class Query:
         # The terms that a key can answer. With them, a client can avoid an object that can't be read.
         terms = [] if "\\" in fields else [term for term in fields.split(",") if term.startswith("metadata.")]
         try:
-            self._prefix = cluster._prefix(resource, namespace)
+            self._prefix = store.prefix(resource, namespace)
             self._tests = [parse_labels(labels), parse_fields(fields, resource)]
             self._key_test = parse_fields(",".join(terms))
         except InvalidArgumentError as error:
@@ -58,7 +58,7 @@ class Query:
 
     def get(self, name: str) -> Reply:
         resource = self._resource
-        entry = self._cluster._snapshot.get(self._cluster._key(resource, self._namespace, name))
+        entry = self._store.snapshot.get(self._store.key(resource, self._namespace, name))
         if entry is None:
             details = {"name": name, "group": resource.group, "kind": resource.plural}
             raise StatusError(404, f'{resource.name} "{name}" not found', details)
@@ -69,7 +69,7 @@ class Query:
         return Reply(self._view.one(self._read(entry)), warnings=self._warnings())
 
     def page(self) -> Reply:
-        request, revision = self._request, self._cluster.revision
+        request, revision = self._request, self._store.revision
         wanted = request.number("resourceVersion")
         if wanted > revision or (request.query.get("resourceVersionMatch") == "Exact" and wanted != revision):
             raise self._other_revision(wanted)
@@ -85,7 +85,7 @@ class Query:
         if request.flag("sendInitialEvents"):
             raise StatusError(400, "sendInitialEvents is not supported; list the objects, and then watch them")
         start = request.number("resourceVersion")
-        if start not in (0, self._cluster.revision):
+        if start not in (0, self._store.revision):
             raise self._other_revision(start)
         seconds = min(request.number("timeoutSeconds") or _MAX_WATCH_SECONDS, _MAX_WATCH_SECONDS)
         keys = [] if start else self._choose(None, 0)[0]
@@ -93,7 +93,7 @@ class Query:
         return Reply(events, warnings=self._warnings(), hold=seconds)
 
     def _other_revision(self, wanted: int) -> StatusError:
-        return StatusError(410, f"only resourceVersion {self._cluster.revision} is served, and not {wanted}")
+        return StatusError(410, f"only resourceVersion {self._store.revision} is served, and not {wanted}")
 
     def _resume(self) -> bytes | None:
         """Return the last key of the previous page."""
@@ -103,7 +103,7 @@ class Query:
             revision, _, key = base64.urlsafe_b64decode(token).partition(b" ")
         except ValueError:
             revision = key = b""
-        if revision != b"%d" % self._cluster.revision or not key.startswith(self._prefix):
+        if revision != b"%d" % self._store.revision or not key.startswith(self._prefix):
             raise StatusError(400, "the value of continue does not belong to this list")
         return key
 
@@ -112,7 +112,7 @@ class Query:
         keys: list[bytes] = []
         # A larger batch would read the values of the following pages, again for each page.
         batch = max(limit + 1, _MIN_BATCH) if limit else sys.maxsize
-        for entry in self._cluster._entries(self._resource, self._namespace, after, batch):
+        for entry in self._store.entries(self._resource, self._namespace, after, batch):
             self._request.check_client()
             if limit and len(keys) == limit:
                 return keys, True
@@ -123,7 +123,7 @@ class Query:
     def _admit(self, entry: Entry) -> bool:
         """Return whether an object is part of the reply, and count the reasons for warnings."""
         try:
-            found = self._cluster._decode(entry)
+            found = self._store.decode(entry)
         except ObjectDecodeError as error:
             text = f"{error}; {error._shell_hint}" if error._shell_hint else str(error)
             if self._needs_content or not self._view.shows_unread:
@@ -142,11 +142,11 @@ class Query:
         return True
 
     def _objects(self, keys: Iterable[bytes]) -> Iterator[Object]:
-        return (self._read(self._cluster._snapshot[key]) for key in keys)
+        return (self._read(self._store.snapshot[key]) for key in keys)
 
     def _read(self, entry: Entry) -> Object:
         try:
-            return convert(self._resource, self._cluster._decode(entry).to_dict())
+            return convert(self._resource, self._store.decode(entry).to_dict())
         except ObjectDecodeError:
             if not self._view.shows_unread:
                 raise
@@ -154,7 +154,7 @@ class Query:
 
     def _outline(self, entry: Entry) -> Object:
         """Return what the key says about an object."""
-        namespace, name = self._cluster._split_key(self._resource, entry.key)
+        namespace, name = self._store.split_key(self._resource, entry.key)
         place = {"namespace": namespace} if namespace else {}
         return {"metadata": {"name": name, **place, "resourceVersion": str(entry.mod_revision)}}
 

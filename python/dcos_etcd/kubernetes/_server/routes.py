@@ -15,8 +15,8 @@ from dcos_etcd.kubernetes._server.messages import Reply, Request, StatusError, e
 from dcos_etcd.kubernetes._server.reading import Query
 
 if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._cluster import Cluster
     from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.kubernetes._store import Store
 
 # The release whose columns and behavior are served. etcd does not store the version of the cluster.
 _VERSION = {"major": "1", "minor": "34", "gitVersion": "v1.34.0+dcos-etcd"}
@@ -35,9 +35,9 @@ _LIVE = {
 class Api:
     """The Kubernetes API of a cluster. Several threads can use it at the same time."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._catalog = Catalog(cluster)
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._catalog = Catalog(store)
 
     def answer(self, request: Request) -> Reply:
         """Return the reply to a request, or raise `StatusError`."""
@@ -91,7 +91,7 @@ class Api:
             raise StatusError(404, f"{resource.name} have {'a' if resource.namespaced else 'no'} namespace")
         if subresource not in ("", "status") or path[3:]:
             raise StatusError(405, f'{_READ_ONLY}: the subresource "{subresource}" is not served')
-        query = Query(self._cluster, self._catalog, request, resource, namespace)
+        query = Query(self._store, self._catalog, request, resource, namespace)
         if name:
             return query.get(name)
         return query.watch() if request.flag("watch") else query.page()
@@ -117,7 +117,7 @@ class Api:
     def _parse_spec(self, body: bytes) -> Field:
         try:
             is_protobuf = _core.kubernetes_form(body) == "protobuf"
-            spec = Field(self._cluster._decoder.decode(b"", body, 1).to_dict() if is_protobuf else json.loads(body))[
+            spec = Field(self._store.decoder.decode(b"", body, 1).to_dict() if is_protobuf else json.loads(body))[
                 "spec"
             ]
         except (ObjectDecodeError, RecursionError, ValueError):

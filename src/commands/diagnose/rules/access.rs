@@ -3,6 +3,8 @@
 
 use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
 use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, known_members, recover};
+use crate::base::advice::steps;
+use crate::base::option::{CACERT, CERT, COMMAND_TIMEOUT, ENDPOINTS, KEY, USER};
 use crate::commands::diagnose::{EndpointFacts, Finding, RAFT_REQUESTS, Severity, TestReadResult};
 
 pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
@@ -47,7 +49,7 @@ pub(super) fn check_quorum_proof(endpoints: &[EndpointFacts], findings: &mut Vec
         "quorum-unknown",
         "no voting member answered a read, so the cluster may be down",
         endpoints.iter().map(describe).collect::<Vec<_>>().join("; "),
-        "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
+        format!("Give the endpoints of all members ({ENDPOINTS}), and run this diagnosis again."),
     ));
 }
 
@@ -82,13 +84,16 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
             "cluster-unreachable",
             "no endpoint answered",
             endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
-            format!(
-                "Check the addresses (--endpoints) and the certificates (--cacert, --cert, --key). If they are right, \
-                 start etcd on all members that have their data: after a start, etcd answers only when a majority of \
-                 the members runs. {NEVER_START_WITHOUT_DATA}\nOnly if most members have lost their data, {}\nWithout \
-                 SSH, stop etcd, and run 'dcos-etcdctl restore' with the same data on every member.",
-                recover::open_steps()
-            ),
+            steps![
+                format!(
+                    "Check the addresses ({ENDPOINTS}) and the certificates ({CACERT}, {CERT}, {KEY}). If they are \
+                     right, start etcd on all members that have their data: after a start, etcd answers only when a \
+                     majority of the members runs. {NEVER_START_WITHOUT_DATA}\nOnly if most members have lost their \
+                     data, "
+                ),
+                recover::open_steps(),
+                "\nWithout SSH, stop etcd, and run 'dcos-etcdctl restore' with the same data on every member."
+            ],
         ));
         return;
     }
@@ -96,7 +101,7 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     for entry in endpoints {
         let error = entry.error.clone().unwrap_or_default();
         if entry.denied {
-            let remedy = entry.tls_remedy.as_deref().unwrap_or("give a user with the role root (--user)");
+            let remedy = entry.tls_remedy.clone().unwrap_or_else(|| format!("give a user with the role root ({USER})"));
             findings.push(Severity::Critical.for_endpoint(
                 "access-denied",
                 entry,
@@ -113,12 +118,17 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
             // Failed requests are reported here only if the linearizable read did not fail, because a missing leader
             // explains both failures.
             let (evidence, advice) = if error.is_empty() {
-                ("a learner does not return the member list".to_owned(), "Give the endpoints of all members.")
+                (
+                    "a learner does not return the member list".to_owned(),
+                    "Give the endpoints of all members.".to_owned(),
+                )
             } else {
                 (
                     error,
-                    "If authentication is enabled, use a user with the role root (--user). Otherwise, run this \
-                     diagnosis again.",
+                    format!(
+                        "If authentication is enabled, use a user with the role root ({USER}). Otherwise, run this \
+                         diagnosis again."
+                    ),
                 )
             };
             findings.push(Severity::Warning.for_endpoint(
@@ -156,7 +166,7 @@ fn unreachable_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error
                 entry,
                 format!("member {name} can't be reached"),
                 format!("{}: {error}", entry.endpoint),
-                format!("Start etcd there again if it has its data; if it does not start, its log says why. {steps}"),
+                steps!["Start etcd there again if it has its data; if it does not start, its log says why. ", steps],
             );
             return finding.with_repair(repair);
         }
@@ -197,14 +207,16 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
                 format!("{label} does not answer a linearizable read"),
                 evidence,
                 if entry.is_proxy {
-                    "This endpoint is etcd grpc-proxy. The cluster behind it is down, or the proxy can't reach it. Run \
-                     this diagnosis with the addresses of the members (--endpoints)."
-                        .to_owned()
+                    format!(
+                        "This endpoint is etcd grpc-proxy. The cluster behind it is down, or the proxy can't reach \
+                         it. Run this diagnosis with the addresses of the members ({ENDPOINTS})."
+                    )
                 } else {
                     format!(
                         "This read needs a leader and a majority of the members. Start etcd on all members that have \
-                         their data. {NEVER_START_WITHOUT_DATA} If they all run, check the network between the members, \
-                         and the log of this member. Do not remove or add a member before this read works again."
+                         their data. {NEVER_START_WITHOUT_DATA} If they all run, check the network between the \
+                         members, and the log of this member. Do not remove or add a member before this read works \
+                         again."
                     )
                 },
             ));
@@ -223,18 +235,21 @@ pub(super) fn check_timeouts(endpoints: &[EndpointFacts], findings: &mut Vec<Fin
             let (names, error) = (entry.overdue_requests.join(" and "), entry.error.as_deref().unwrap_or_default());
             format!("{}: {names} timed out twice ({error})", entry.label())
         };
-        let mut advice = "Check the log, the load and the disk latency (etcd_disk_wal_fsync_duration_seconds) of each \
-                          of these members. To see if a member is only slow, use a longer --command-timeout."
-            .to_owned();
+        let mut advice = steps![format!(
+            "Check the log, the load and the disk latency (etcd_disk_wal_fsync_duration_seconds) of each of these \
+             members. To see if a member is only slow, use a longer {COMMAND_TIMEOUT}."
+        )];
         let mut problem = "other requests time out";
         if stuck.iter().any(|entry| is_write_stuck(entry)) {
             problem = "no write is applied in time";
-            advice += " A member also applies no write if its WAL was removed or has lost its end. Only in this case, ";
+            advice.push(
+                " A member also applies no write if its WAL was removed or has lost its end. Only in this case, ",
+            );
             if reachable.iter().any(|entry| applies_writes(entry)) {
-                advice += "stop it. This diagnosis then shows how to replace it.";
+                advice.push("stop it. This diagnosis then shows how to replace it.");
             } else {
-                advice += "create a new cluster from its data. ";
-                advice += &steps::rebuild_steps(endpoints, source);
+                advice.push("create a new cluster from its data. ");
+                advice.push(steps::rebuild_steps(endpoints, source));
             }
         }
         findings.push(Severity::Critical.for_cluster(

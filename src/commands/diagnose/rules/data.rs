@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{by_cluster, has_no_leader, join_endpoints, known_members, steps};
+use crate::base::advice::{Command, steps};
 use crate::base::facts::Alarm;
 use crate::base::size::format_size;
 use crate::base::version::EtcdVersion;
@@ -43,39 +44,46 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
             None if members.is_empty() => format!("{member_id:x}"),
             None => format!("{member_id:x}, which is not a member any more"),
         };
+        let disarm = || Command::etcdctl(&["alarm", "disarm"]);
         let (finding_id, message, mut advice) = match alarm.as_str() {
             "NOSPACE" => (
                 "alarm-nospace",
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
-                format!(
-                    "{}\nThen clear the alarm:\n  etcdctl alarm disarm\nIf the alarm comes back at once, the current \
-                     values need the space: delete keys, or start every member with a larger --quota-backend-bytes. \
-                     Old versions fill the database again unless the members run with --auto-compaction-retention.",
-                    steps::shrink_steps(endpoints)
-                ),
+                steps![
+                    steps::shrink_steps(endpoints),
+                    "\nThen clear the alarm:\n  ",
+                    disarm(),
+                    "\nIf the alarm comes back at once, the current values need the space: delete keys, or start every \
+                     member with a larger --quota-backend-bytes. Old versions fill the database again unless the members \
+                     run with --auto-compaction-retention."
+                ],
             ),
             "CORRUPT" => (
                 "alarm-corrupt",
                 format!(
                     "the data of member {name} differs from the other members: the cluster rejects reads and writes"
                 ),
-                "If there is a finding key-space-mismatch, follow its advice first. When all members have the same \
-                 keys, clear the alarm:\n  etcdctl alarm disarm"
-                    .to_owned(),
+                steps![
+                    "If there is a finding key-space-mismatch, follow its advice first. When all members have the same \
+                 keys, clear the alarm:\n  ",
+                    disarm()
+                ],
             ),
             other => (
                 "alarm-unknown",
                 format!("member {name} has an alarm of the unknown type {other}"),
-                "Read about this alarm in the documentation of your etcd version. When its cause is repaired, clear \
-                 it:\n  etcdctl alarm disarm"
-                    .to_owned(),
+                steps![
+                    "Read about this alarm in the documentation of your etcd version. When its cause is repaired, clear \
+                 it:\n  ",
+                    disarm()
+                ],
             ),
         };
         if member.is_none() && !members.is_empty() {
-            advice = String::from(
-                "The alarm is left over from a removed member, or from before a restore. Clear it:\n  etcdctl alarm \
-                 disarm",
-            );
+            advice = steps![
+                "The alarm is left over from a removed member, or from before a restore. Clear it:\n  ",
+                disarm()
+            ];
         }
         let entry = endpoints.iter().find(|entry| entry.member_id == Some(*member_id));
         let size = entry.and_then(|entry| entry.db_size);
@@ -147,11 +155,11 @@ pub(super) fn check_fragmentation(endpoints: &[EndpointFacts], findings: &mut Ve
                     format_size(size),
                     format_size(MIN_WARNED_FREE_BYTES)
                 ),
-                format!(
+                steps![
                     "Defragment the database. The member does not answer during this time, so do one member after the \
-                     other, and the leader last:\n  {}",
+                     other, and the leader last:\n  ",
                     steps::defrag_command(&entry.endpoint)
-                ),
+                ],
             ));
         }
     }
@@ -181,10 +189,10 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
             format_size(database_bytes),
             format_size(quota)
         ),
-        format!(
-            "{}\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes.",
-            steps::shrink_steps(endpoints)
-        ),
+        steps![
+            steps::shrink_steps(endpoints),
+            "\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes."
+        ],
     ))
 }
 

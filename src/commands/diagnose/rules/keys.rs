@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{by_cluster, join_endpoints, known_members, recover, steps};
+use crate::base::advice::{Steps, steps};
 use crate::base::facts::HashKv;
 use crate::base::hex::hex_id;
+use crate::base::option::{COMMAND_TIMEOUT, ENDPOINTS, USER};
 use crate::base::version::EtcdVersion;
 use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Repair, Severity};
 use crate::snapshot::read::HashKvVariant;
@@ -134,14 +136,16 @@ fn describe_hash(entry: &EndpointFacts, hash: &HashKv) -> String {
 }
 
 /// Returns the reasons why keys were not compared, and the advice.
-fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, &'static str) {
+fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, String) {
     let proxies: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.is_proxy).collect();
     let members = members_by_cluster(endpoints).concat();
     if !proxies.is_empty() && members.len() < known_members(endpoints).len().max(1) {
         return (
             format!("{}: etcd grpc-proxy hides the members behind it", join_endpoints(&proxies)),
-            "The cluster answers reads through the proxy, but single members may be down or have other keys. Give the \
-             address of a member (--endpoints).",
+            format!(
+                "The cluster answers reads through the proxy, but single members may be down or have other keys. Give \
+                 the address of a member ({ENDPOINTS})."
+            ),
         );
     }
     let reasons = group_by(&members, |entry| match (&entry.key_digest, &entry.hash_kv) {
@@ -156,9 +160,11 @@ fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, &'static str) {
         } else {
             describe_groups(&reasons)
         },
-        "Give the endpoints of all members, and run this again when no member lags behind. If authentication is \
-         enabled, use a user with the role root (--user); a learner accepts only a client certificate with this name. \
-         For a large database, increase --command-timeout.",
+        format!(
+            "Give the endpoints of all members, and run this again when no member lags behind. If authentication is \
+             enabled, use a user with the role root ({USER}); a learner accepts only a client certificate with this \
+             name. For a large database, increase {COMMAND_TIMEOUT}."
+        ),
     )
 }
 
@@ -166,7 +172,7 @@ fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, &'static str) {
 ///
 /// The steps replace a member only if a majority of all members agrees, and no other member has a higher revision. Such
 /// a member may have the only copy of newer data, so the operator must choose.
-fn mismatch_advice(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (String, Option<Repair>) {
+fn mismatch_advice(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (Steps, Option<Repair>) {
     let members = known_members(endpoints);
     let member_count = members.len().max(groups.values().map(Vec::len).sum());
     let (right, wrong): (Vec<_>, Vec<_>) = groups.values().partition(|members| members.len() * 2 > member_count);
@@ -181,15 +187,15 @@ fn mismatch_advice(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (String,
             let (steps, repair) = steps::replace_advice(endpoints, id, "To repair it,");
             let advice = format!(
                 "Most members agree, so {} is wrong. Keep its data directory until you are sure that it has no keys \
-                 that you need. {steps}",
+                 that you need. ",
                 join_endpoints(&wrong)
             );
-            return (advice, repair);
+            return (steps![advice, steps], repair);
         }
         _ => "No majority agrees",
     };
     let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable && !entry.is_proxy).collect();
     let steps =
         steps::choice_steps(&servers, "", recover::member_hosts(endpoints), &steps::initial_cluster_of(&members));
-    (format!("{reason}, so the correct data is unknown. {steps}"), Some(Repair::Restore))
+    (steps![reason, ", so the correct data is unknown. ", steps], Some(Repair::Restore))
 }

@@ -5,9 +5,11 @@ use std::net::IpAddr;
 
 use super::steps::{self, can_change_members, can_remove_member};
 use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, join_members, known_members, recover};
+use crate::base::advice::{Command, Need, Steps, steps};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, MemberList};
 use crate::base::hex::hex_id;
+use crate::base::option::ENDPOINTS;
 use crate::base::size::format_size;
 use crate::commands::diagnose::{EndpointFacts, Finding, Repair, Severity, StatusSample};
 
@@ -60,16 +62,16 @@ pub(super) fn check_duplicates(endpoints: &[EndpointFacts], findings: &mut Vec<F
             "duplicate-member-id",
             format!("{} servers run as the same member {id:x}", servers.len()),
             format!("{}. These values never decrease within one server: {}", described.join("; "), proofs.join("; ")),
-            format!(
+            steps![
                 "If the data directory of a member was copied, stop the copy. Nothing else is needed. Otherwise these \
-                 servers were started with the same peer URL and token. {}",
+                 servers were started with the same peer URL and token. ",
                 steps::choice_steps(
                     &servers,
                     "Stop etcd, and give each server its own name and peer URL in its settings. ",
                     recover::hosts(servers.iter().map(|entry| &entry.endpoint)),
                     &names.join(",")
                 )
-            ),
+            ],
         );
         findings.push(finding.with_repair(Some(Repair::Restore)));
     }
@@ -99,25 +101,27 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
         .map(|(id, members)| format!("cluster {}: {}", id.map(hex_id).unwrap_or_default(), join_endpoints(members)));
     let commands = clusters.values().map(|members| {
         let urls: Vec<&str> = members.iter().map(|entry| entry.endpoint.as_str()).collect();
-        format!("  dcos-etcdctl diagnostic --endpoints {}", urls.join(","))
+        Command::own(&["diagnostic", "--endpoints", &urls.join(",")], &[Need::Login])
     });
-    let unite = recover::member_hosts(endpoints).map_or_else(String::new, |hosts| {
-        format!(
-            "\nOnly if they should be one cluster, give all members the data of the HOST that has the correct keys. {}\n\
-             Without SSH, back up this member, stop etcd, and run 'dcos-etcdctl restore' with this backup on every member.",
-            recover::commands(&[&format!("--from-member HOST --hosts {hosts}")])
-        )
+    let unite = recover::member_hosts(endpoints).map_or_else(Steps::default, |hosts| {
+        steps![
+            "\nOnly if they should be one cluster, give all members the data of the HOST that has the correct keys. ",
+            recover::commands(&[&["--from-member", "HOST", "--hosts", &hosts]]),
+            "\nWithout SSH, back up this member, stop etcd, and run 'dcos-etcdctl restore' with this backup on every \
+             member."
+        ]
     });
     findings.push(Severity::Critical.for_cluster(
         "cluster-id-mismatch",
         format!("the endpoints belong to {} clusters", clusters.len()),
         evidence.collect::<Vec<_>>().join("; "),
-        format!(
+        steps![
             "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member \
              was restored or started with another backup, other flags or another list of members: stop that member \
-             before clients write to both. Check each cluster separately:\n{}{unite}",
-            commands.collect::<Vec<_>>().join("\n")
-        ),
+             before clients write to both. Check each cluster separately:\n  ",
+            Steps::join(commands, "\n  "),
+            unite
+        ],
     ));
 }
 
@@ -177,40 +181,43 @@ pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Fi
     }
 }
 
-fn unstarted_advice(endpoints: &[EndpointFacts], member: &Member) -> (String, Option<Repair>) {
+fn unstarted_advice(endpoints: &[EndpointFacts], member: &Member) -> (Steps, Option<Repair>) {
     const BY_HAND: &str = "Restore the same backup with the same flags there too, and start it.";
     let lists_it = |entry: &&EndpointFacts| known_members([*entry]).contains_key(&member.id);
     let peers = endpoints.iter().filter(lists_it);
-    let start = if !recover::is_absent_founder(member) {
-        let warning = if member.is_learner { "" } else { "It already counts for the majority. " };
-        format!("{warning}Start etcd there with --initial-cluster-state existing.")
-    } else if peers.clone().any(recover::may_be_empty) {
-        let advice = format!(
-            "If it did run before, and the other members were started without their data, they have formed a new, empty \
-             cluster. Then do not start or remove it, because it has the only data. Give this data to all members. \
-             {}Stop all members, and restore them from its data or from a backup.\nIf the cluster is new, start etcd \
-             there. If it was restored: {BY_HAND}",
-            steps::before_manual(recover::from_member(endpoints, member.id))
-        );
-        return (advice, Some(Repair::Rescue(member.id)));
-    } else {
-        let source = recover::survivor(peers).and_then(|entry| entry.member_id);
-        let give_data = source.and_then(|id| recover::from_member(endpoints, id)).map(|command| {
-            format!(
-                "If 'recover' was interrupted, run it with --resume. Otherwise stop the programs that write to etcd, and \
-                 give all members the data of the running cluster. {command}"
-            )
+    let start =
+        if !recover::is_absent_founder(member) {
+            let warning = if member.is_learner { "" } else { "It already counts for the majority. " };
+            steps![warning, "Start etcd there with --initial-cluster-state existing."]
+        } else if peers.clone().any(recover::may_be_empty) {
+            let advice = steps![
+                "If it did run before, and the other members were started without their data, they have formed a new, \
+             empty cluster. Then do not start or remove it, because it has the only data. Give this data to all \
+             members. ",
+                steps::before_manual(recover::from_member(endpoints, member.id)),
+                "Stop all members, and restore them from its data or from a backup.\nIf the cluster is new, start etcd \
+             there. If it was restored: ",
+                BY_HAND
+            ];
+            return (advice, Some(Repair::Rescue(member.id)));
+        } else {
+            let source = recover::survivor(peers).and_then(|entry| entry.member_id);
+            let give_data = source.and_then(|id| recover::from_member(endpoints, id)).map(|command| {
+            steps![
+                "If 'recover' was interrupted, run it with --resume. Otherwise stop the programs that write to etcd, \
+                 and give all members the data of the running cluster. ", command]
         });
-        format!(
-            "The cluster was restored. Start etcd there if it has the restored data. If not, it was skipped. {}{BY_HAND}",
-            steps::before_manual(give_data)
-        )
-    };
+            steps![
+                "The cluster was restored. Start etcd there if it has the restored data. If not, it was skipped. ",
+                steps::before_manual(give_data),
+                BY_HAND
+            ]
+        };
     if !can_remove_member(endpoints, member.id) {
         return (start, None);
     }
     let remove = steps::remove_command(endpoints, member.id);
-    (format!("{start} If it is listed by mistake, remove it:\n  {remove}"), Some(Repair::Remove(member.id)))
+    (steps![start, " If it is listed by mistake, remove it:\n  ", remove], Some(Repair::Remove(member.id)))
 }
 
 pub(super) fn check_learners(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
@@ -240,7 +247,7 @@ pub(super) fn check_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<
         "even-voter-count",
         format!("the cluster has {voters} voting members"),
         format!("{needed} are needed for a majority, so {spare} can fail, as with {} members", voters - 1),
-        format!("Add a member, so that one more can fail:\n  {}", steps::rejoin_steps("", "NAME", "URL")),
+        steps!["Add a member, so that one more can fail:\n  ", steps::rejoin_steps(None, "NAME", "URL")],
     );
     findings.push(finding.with_repair(Some(Repair::Add)));
 }
@@ -286,7 +293,7 @@ pub(super) fn check_expected(
                 "members-unknown",
                 format!("the members can't be compared with {flag}"),
                 "no endpoint returned the member list; a proxy and a learner never do",
-                "Give the endpoints of all members (--endpoints), and run this diagnosis again.",
+                format!("Give the endpoints of all members ({ENDPOINTS}), and run this diagnosis again."),
             ));
         }
         return;
@@ -295,17 +302,17 @@ pub(super) fn check_expected(
     let missing: Vec<&str> = expected.iter().copied().filter(is_missing).collect();
     let can_add = can_change_members(endpoints);
     let add_steps = if can_add {
-        let steps = steps::rejoin_steps("", "NAME", "URL");
-        format!("If the member is really missing, add it with its NAME and peer URL:\n  {steps}")
+        let steps = steps::rejoin_steps(None, "NAME", "URL");
+        steps!["If the member is really missing, add it with its NAME and peer URL:\n  ", steps]
     } else {
-        "A member can be added when the cluster has a quorum again.".to_owned()
+        "A member can be added when the cluster has a quorum again.".into()
     };
     for item in &missing {
         let finding = Severity::Critical.for_cluster(
             "expected-member-missing",
             format!("{item} is expected, but it is not a member"),
             format!("members: {}", join_members(members.values())),
-            format!("First check {flag}: it takes names, IPs and peer URLs. {add_steps}"),
+            steps![format!("First check {flag}: it takes names, IPs and peer URLs. "), add_steps.clone()],
         );
         findings.push(finding.with_repair(can_add.then_some(Repair::Add)));
     }
@@ -314,18 +321,18 @@ pub(super) fn check_expected(
     // removed.
     let mut can_remove = missing.is_empty();
     for member in members.values().filter(is_unexpected) {
-        let mut advice = format!("First check {flag}: if this member belongs to the cluster, add it there.");
+        let mut advice = steps![format!("First check {flag}: if this member belongs to the cluster, add it there.")];
         let mut repair = None;
         let is_voting_now = !member.is_learner && is_reachable(endpoints, member.id);
         if can_remove && can_remove_member(endpoints, member.id) {
             can_remove = false;
-            advice += " Otherwise ";
+            advice.push(" Otherwise ");
             // The advice never removes a healthy member at once, because `expected_members` may be incomplete.
             if is_voting_now {
-                advice += "stop its etcd, and run this diagnosis again. It then prints the command that removes it.";
+                advice.push("stop its etcd, and run this diagnosis again. It then prints the command that removes it.");
             } else {
-                advice += "remove it, and run this diagnosis again:\n  ";
-                advice += &steps::remove_command(endpoints, member.id);
+                advice.push("remove it, and run this diagnosis again:\n  ");
+                advice.push(steps::remove_command(endpoints, member.id));
                 repair = Some(Repair::Remove(member.id));
             }
         }

@@ -12,29 +12,31 @@ use std::net::IpAddr;
 use super::known_members;
 use super::membership::split_port;
 use super::steps::shell_safe;
+use crate::base::advice::{Command, Need, Steps, steps};
 use crate::base::facts::Member;
 use crate::commands::diagnose::EndpointFacts;
 
 const PLAN_NOTE: &str = "'recover' needs SSH to all members, and only prints its plan until you add --yes:";
 
 /// Returns a sentence and the commands, one for each list of arguments.
-pub(super) fn commands(alternatives: &[&str]) -> String {
-    alternatives.iter().fold(PLAN_NOTE.to_owned(), |text, arguments| text + "\n  dcos-etcdctl recover " + arguments)
+pub(super) fn commands(alternatives: &[&[&str]]) -> Steps {
+    let command = |arguments: &&[&str]| Command::own(&[&["recover"], *arguments].concat(), &[Need::Members]);
+    steps![PLAN_NOTE, "\n  ", Steps::join(alternatives.iter().map(command), "\n  ")]
 }
 
 /// Returns steps for a cluster in which the operator must find the data.
-pub(super) fn open_steps() -> String {
-    format!(
-        "recover the cluster from the disk of a HOST that still has the data, or else from a BACKUP. {}",
-        commands(&["--from-member HOST", "BACKUP"])
-    )
+pub(super) fn open_steps() -> Steps {
+    steps![
+        "recover the cluster from the disk of a HOST that still has the data, or else from a BACKUP. ",
+        commands(&[&["--from-member", "HOST"], &["BACKUP"]])
+    ]
 }
 
 /// Returns the command that uses the data of a member, or `None` if `recover` can't restore this cluster.
-pub(super) fn from_member(endpoints: &[EndpointFacts], member_id: u64) -> Option<String> {
+pub(super) fn from_member(endpoints: &[EndpointFacts], member_id: u64) -> Option<Steps> {
     member_hosts(endpoints)?;
     let (host, _) = split_port(known_members(endpoints).get(&member_id)?.peer_urls.first()?);
-    Some(commands(&[&format!("--from-member {host}")]))
+    Some(commands(&[&["--from-member", host]]))
 }
 
 /// Returns the machines of all members, as [`hosts`] does.

@@ -1,5 +1,4 @@
-//! Creates the repair steps for the advice of a finding, and decides whether they may change the members. A line of the
-//! steps that starts with two spaces is a command.
+//! Creates the repair steps for the advice of a finding, and decides whether they may change the members.
 //!
 //! A command that needs the success of another command is joined to it with `&&`. Backup files have new names for each
 //! diagnosis. Otherwise the steps could restore the file of an earlier repair.
@@ -12,9 +11,11 @@ use std::collections::BTreeMap;
 
 use super::access::applies_writes;
 use super::{by_cluster, join_members, known_members, recover};
+use crate::base::advice::{Command, Need, Steps, steps};
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::facts::Member;
 use crate::base::hex::hex_id;
+use crate::base::option::ENDPOINTS;
 use crate::commands::diagnose::{EndpointFacts, Repair};
 use crate::snapshot::schema::USUAL_BUMP;
 
@@ -24,56 +25,63 @@ pub(super) const NEVER_START_WITHOUT_DATA: &str = "Never start a member whose da
     run, stop them first.";
 
 /// Returns steps that repair a cluster without a quorum.
-pub(super) fn quorum_steps(endpoints: &[EndpointFacts], votes: &VoterReachability<'_>) -> (String, Option<Repair>) {
+pub(super) fn quorum_steps(endpoints: &[EndpointFacts], votes: &VoterReachability<'_>) -> (Steps, Option<Repair>) {
     let is_silent = |member: &&&Member| !votes.answering.iter().any(|entry| entry.member_id == Some(member.id));
     let start = format!(
-        "Start etcd again on the members that do not answer, if they have their data: {}. The cluster works again, with \
-         all its data, as soon as {} voting members run. {NEVER_START_WITHOUT_DATA}\nDo not run 'member remove' or \
-         'member add' now: the command times out, but etcd executes it later and removes a healthy member permanently.",
+        "Start etcd again on the members that do not answer, if they have their data: {}. The cluster works again, \
+         with all its data, as soon as {} voting members run. {NEVER_START_WITHOUT_DATA}\nDo not run 'member remove' \
+         or 'member add' now: the command times out, but etcd executes it later and removes a healthy member \
+         permanently.",
         join_members(votes.voters.values().filter(is_silent)),
         votes.needed_votes()
     );
     let initial_cluster = initial_cluster_of(&votes.voters);
     let survivor = recover::survivor(votes.answering.iter().copied());
     let Some((survivor, id)) = survivor.and_then(|entry| Some((entry, entry.member_id?))) else {
-        let rescue = match recover::member_hosts(endpoints) {
-            Some(_) => format!("{}\nWithout SSH:", recover::open_steps()),
-            None => "restore a BACKUP of the real data.".to_owned(),
+        let rescue = if recover::member_hosts(endpoints).is_some() {
+            steps![recover::open_steps(), "\nWithout SSH: "]
+        } else {
+            steps!["restore a BACKUP of the real data. "]
         };
-        let advice = format!(
-            "{start}\nNo member that answers is known to have the data of the cluster. Only if most members have lost \
-             their data permanently, {rescue} {}",
-            restore_steps("BACKUP", &initial_cluster)
-        );
-        return (advice, None);
+        let unknown = "\nNo member that answers is known to have the data of the cluster. Only if most members have \
+                       lost their data permanently, ";
+        return (steps![start, unknown, rescue, restore_steps("BACKUP", &initial_cluster)], None);
     };
     let file = format!("{}.tar.gz", dated_name("rescue"));
-    let advice = format!(
-        "{start}\nOnly if their data is permanently lost, create a new cluster from the data of {}. It lacks the last \
-         writes if this member lagged behind. {}Take a backup. Do not stop or restart this member before, because it \
-         would not answer again:\n  dcos-etcdctl backup {file} --endpoints {}\n{}",
-        survivor.label(),
+    let advice = steps![
+        format!(
+            "{start}\nOnly if their data is permanently lost, create a new cluster from the data of {}. It lacks the \
+             last writes if this member lagged behind. ",
+            survivor.label()
+        ),
         before_manual(recover::from_member(endpoints, id)),
-        survivor.endpoint,
+        "Take a backup. Do not stop or restart this member before, because it would not answer again:\n  ",
+        backup_command(&file, survivor),
+        "\n",
         restore_steps(&file, &initial_cluster)
-    );
+    ];
     (advice, Some(Repair::Rescue(id)))
 }
 
 /// Returns steps that save the keys of a running member, and restore them on all machines.
-pub(super) fn rebuild_steps(endpoints: &[EndpointFacts], source: &EndpointFacts) -> String {
+pub(super) fn rebuild_steps(endpoints: &[EndpointFacts], source: &EndpointFacts) -> Steps {
     let file = format!("{}.tar.gz", dated_name("rescue"));
-    format!(
-        "Take a backup while it runs:\n  dcos-etcdctl backup {file} --endpoints {}\n{}{}",
-        source.endpoint,
-        before_manual(recover::member_hosts(endpoints).map(|_| recover::commands(&[&file]))),
+    steps![
+        "Take a backup while it runs:\n  ",
+        backup_command(&file, source),
+        "\n",
+        before_manual(recover::member_hosts(endpoints).map(|_| recover::commands(&[&[&file]]))),
         restore_steps(&file, &initial_cluster_of(&known_members(endpoints)))
-    )
+    ]
+}
+
+fn backup_command(file: &str, source: &EndpointFacts) -> Command {
+    Command::own(&["backup", file, "--endpoints", &source.endpoint], &[Need::Login])
 }
 
 /// Returns the steps with `recover`, if there are any, as the text before the steps by hand.
-pub(super) fn before_manual(recover_steps: Option<String>) -> String {
-    recover_steps.map_or_else(String::new, |steps| format!("{steps}\nWithout SSH: "))
+pub(super) fn before_manual(recover_steps: Option<Steps>) -> Steps {
+    recover_steps.map(|steps| steps![steps, "\nWithout SSH: "]).unwrap_or_default()
 }
 
 /// Returns `prefix` and the current time, for example `rescue-20261122T230000Z`. It is a name for backup files.
@@ -97,14 +105,20 @@ pub(super) fn initial_cluster_of(members: &BTreeMap<u64, &Member>) -> String {
 ///
 /// The steps give no cluster token. The restore then derives it from the data, so a member that got another file can't
 /// join.
-fn restore_steps(file: &str, initial_cluster: &str) -> String {
-    format!(
-        "Stop etcd on all machines, and copy {file} to each. Restore it there with the NAME and data \
-         directory DIR of the member:\n  dcos-etcdctl restore {file} --data-dir DIR --replace \
-         --name NAME --initial-cluster {initial_cluster} --bump-revision {USUAL_BUMP} --mark-compacted\nIf etcd does not \
-         run as the user who restores, add --owner with etcd's user. If a restore names a higher --bump-revision, \
-         repeat it with that value on all members. When all members are restored, start etcd on all of them."
-    )
+fn restore_steps(file: &str, initial_cluster: &str) -> Steps {
+    let member = ["restore", file, "--data-dir", "DIR", "--replace", "--name", "NAME"];
+    let cluster =
+        ["--initial-cluster", initial_cluster, "--bump-revision", &USUAL_BUMP.to_string(), "--mark-compacted"];
+    steps![
+        format!(
+            "Stop etcd on all machines, and copy {file} to each. Restore it there with the NAME and data directory DIR \
+             of the member:\n  "
+        ),
+        Command::own(&[&member[..], &cluster].concat(), &[]),
+        "\nIf etcd does not run as the user who restores, add --owner with etcd's user. If a restore names a higher \
+         --bump-revision, repeat it with that value on all members. When all members are restored, start etcd on all \
+         of them."
+    ]
 }
 
 /// Returns steps for servers with different data, if it is unknown which data is correct. The user saves the data of
@@ -115,20 +129,18 @@ pub(super) fn choice_steps(
     preparation: &str,
     hosts: Option<String>,
     initial_cluster: &str,
-) -> String {
+) -> Steps {
     let name = dated_name("repair");
-    let file = format!("{name}.tar.gz");
-    let backup_command = |(number, entry): (usize, &&EndpointFacts)| {
-        format!("dcos-etcdctl backup {name}-{number}.tar.gz --endpoints {}", entry.endpoint)
-    };
-    format!(
-        "Stop all programs that write to etcd, and save the keys of each server:\n  {}\nCompare the files two by two \
-         to find the one with the correct keys:\n  dcos-etcdctl diff {name}-1.tar.gz {name}-2.tar.gz\nRename this file \
-         to {file}. {preparation}Then restore it on all machines. {}{}",
-        (1..).zip(servers).map(backup_command).collect::<Vec<_>>().join(" && "),
-        before_manual(hosts.map(|hosts| recover::commands(&[&format!("{file} --hosts {hosts}")]))),
+    let (file, copy) = (format!("{name}.tar.gz"), |number: usize| format!("{name}-{number}.tar.gz"));
+    steps![
+        "Stop all programs that write to etcd, and save the keys of each server:\n  ",
+        Steps::join((1..).zip(servers).map(|(number, entry)| backup_command(&copy(number), entry)), " && "),
+        "\nCompare the files two by two to find the one with the correct keys:\n  ",
+        Command::own(&["diff", &copy(1), &copy(2)], &[]),
+        format!("\nRename this file to {file}. {preparation}Then restore it on all machines. "),
+        before_manual(hosts.map(|hosts| recover::commands(&[&[&file, "--hosts", &hosts]]))),
         restore_steps(&file, initial_cluster)
-    )
+    ]
 }
 
 /// Returns steps that replace a member with lost or wrong data. `sentence_start` is the start of the first sentence,
@@ -137,86 +149,85 @@ pub(super) fn replace_advice(
     endpoints: &[EndpointFacts],
     member_id: u64,
     sentence_start: &str,
-) -> (String, Option<Repair>) {
+) -> (Steps, Option<Repair>) {
     if !can_remove_member(endpoints, member_id) {
-        return ("Do not remove it now: without it, the other members that answer have no quorum.".to_owned(), None);
+        return ("Do not remove it now: without it, the other members that answer have no quorum.".into(), None);
     }
     let members = known_members(endpoints);
     let member = members.get(&member_id);
     let peer_url = member.and_then(|member| member.peer_urls.first()).map_or("", String::as_str);
     let add_steps = rejoin_steps(
-        &removal_prefix(endpoints, member_id),
+        staying_member(endpoints, member_id),
         shell_safe(member.map_or("", |member| &member.name), "NAME"),
         shell_safe(peer_url, "URL"),
     );
     let remove = remove_command(endpoints, member_id);
-    (format!("{sentence_start} replace the member:\n  {remove} && {add_steps}"), Some(Repair::Replace(member_id)))
+    (steps![sentence_start, " replace the member:\n  ", remove, " && ", add_steps], Some(Repair::Replace(member_id)))
 }
 
 /// Returns the command that removes a member.
-pub(super) fn remove_command(endpoints: &[EndpointFacts], member_id: u64) -> String {
-    format!("{}etcdctl member remove {}", removal_prefix(endpoints, member_id), hex_id(member_id))
+pub(super) fn remove_command(endpoints: &[EndpointFacts], member_id: u64) -> Command {
+    Command::etcdctl(&["member", "remove", &hex_id(member_id)]).at(staying_member(endpoints, member_id))
 }
 
-/// Returns the prefix `ETCDCTL_ENDPOINTS=URL `, which sends `etcdctl member remove` to a member that stays in the
-/// cluster. Returns an empty text if the member to remove is not running.
+/// Returns the endpoint of a member that stays in the cluster, or `None` if the member to remove is not running.
 ///
 /// A member that is asked to remove itself may stop before it answers etcdctl.
-fn removal_prefix(endpoints: &[EndpointFacts], removed_member_id: u64) -> String {
+fn staying_member(endpoints: &[EndpointFacts], removed_member_id: u64) -> Option<&str> {
     let (removed, others): (Vec<_>, Vec<_>) =
         endpoints.iter().filter(|entry| entry.reachable).partition(|entry| entry.member_id == Some(removed_member_id));
-    match others.iter().find(|entry| entry.is_learner == Some(false)) {
-        Some(other) if !removed.is_empty() => format!("ETCDCTL_ENDPOINTS={} ", other.endpoint),
-        _ => String::new(),
-    }
+    let other = others.into_iter().find(|entry| entry.is_learner == Some(false))?;
+    (!removed.is_empty()).then_some(&other.endpoint)
 }
 
 /// Returns steps that add a member as a learner. A learner has no vote. So the cluster keeps its quorum, even if the
-/// new member does not start or has a wrong URL. The text starts with a command, which the caller must indent.
+/// new member does not start or has a wrong URL. The steps start with a command, which the caller must indent.
 ///
-/// `command_prefix` is the result of [`removal_prefix`], or an empty text.
-pub(super) fn rejoin_steps(command_prefix: &str, member_name: &str, peer_url: &str) -> String {
-    format!(
-        "{command_prefix}etcdctl member add {member_name} --learner --peer-urls={peer_url}\nThen start \
-         etcd there with a new data directory and the settings that 'member add' printed, and run this diagnosis \
-         again. It prints the command that makes the new member a voting member."
-    )
+/// `endpoint` is the result of [`staying_member`].
+pub(super) fn rejoin_steps(endpoint: Option<&str>, member_name: &str, peer_url: &str) -> Steps {
+    steps![
+        Command::etcdctl(&["member", "add", member_name, "--learner", &format!("--peer-urls={peer_url}")]).at(endpoint),
+        "\nThen start etcd there with a new data directory and the settings that 'member add' printed, and run this \
+         diagnosis again. It prints the command that makes the new member a voting member."
+    ]
 }
 
 /// Returns steps that make a learner a voting member. If the cluster has no quorum, the text says that this must wait.
-pub(super) fn learner_advice(endpoints: &[EndpointFacts], learner_id: u64) -> String {
+pub(super) fn learner_advice(endpoints: &[EndpointFacts], learner_id: u64) -> Steps {
     if !can_change_members(endpoints) {
-        return "It can become a voting member when the cluster has a quorum again.".to_owned();
+        return "It can become a voting member when the cluster has a quorum again.".into();
     }
-    format!(
-        "Make it a voting member when it has caught up. etcd rejects the command before that:\n  etcdctl member \
-         promote {}",
-        hex_id(learner_id)
-    )
+    steps![
+        "Make it a voting member when it has caught up. etcd rejects the command before that:\n  ",
+        Command::etcdctl(&["member", "promote", &hex_id(learner_id)])
+    ]
 }
 
 /// Returns steps that delete old versions of keys, and free their space in the databases of a cluster. Current values
 /// are not deleted.
-pub(super) fn shrink_steps(endpoints: &[EndpointFacts]) -> String {
+pub(super) fn shrink_steps(endpoints: &[EndpointFacts]) -> Steps {
     let revision = endpoints.iter().filter_map(|entry| entry.revision).max();
     let revision = revision.map_or_else(|| "REVISION".to_owned(), |revision| revision.to_string());
     if known_members(endpoints).is_empty() && endpoints.iter().any(|entry| entry.is_proxy) {
-        return "A proxy can't defragment all members. Run this diagnosis with the address of a member (--endpoints), \
-                and free space as it advises."
-            .to_owned();
+        return format!(
+            "A proxy can't defragment all members. Run this diagnosis with the address of a member ({ENDPOINTS}), and \
+             free space as it advises."
+        )
+        .into();
     }
     // With the default timeout, etcdctl gives up on a long compaction, and the defragmentation keeps the old versions.
-    format!(
+    steps![
         "Delete old versions of the keys, and free their space. Each member stops answering while it is defragmented, \
-         one after the other:\n  etcdctl compact --physical {revision} --command-timeout=10m\n  etcdctl defrag \
-         --cluster --command-timeout=10m"
-    )
+         one after the other:\n  ",
+        Command::etcdctl(&["compact", "--physical", &revision, "--command-timeout=10m"]),
+        "\n  ",
+        Command::etcdctl(&["defrag", "--cluster", "--command-timeout=10m"])
+    ]
 }
 
-/// Returns the command that defragments the database of one member. The endpoint is passed in `ETCDCTL_ENDPOINTS`,
-/// because etcdctl rejects `--endpoints` if the user's shell already sets that variable.
-pub(super) fn defrag_command(endpoint: &str) -> String {
-    format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl defrag --command-timeout=10m")
+/// Returns the command that defragments the database of one member.
+pub(super) fn defrag_command(endpoint: &str) -> Command {
+    Command::etcdctl(&["defrag", "--command-timeout=10m"]).at(Some(endpoint))
 }
 
 /// Returns `name_or_url` if it is safe in a shell command, else `placeholder`. Names and URLs of members are not

@@ -142,7 +142,7 @@ fn stores_that_the_clock_was_set_back() {
     let header = pop_file(&mut builder).file.header;
 
     assert_eq!(header.arrivals, [(6, 3000), (7, 500), (8, 1000)]);
-    assert!(header.may_exist_at(550, 8));
+    assert!(header.late.iter().any(|late| (late.first..=late.last).contains(&8) && late.written_after <= 550));
 }
 
 #[test]

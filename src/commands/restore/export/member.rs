@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::pack::Target;
 use super::{Export, describe, wrong_database};
+use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::commands::restore::RewriteOptions;
@@ -91,7 +92,7 @@ fn explain(refusal: Refusal, data_dir: &Path) -> Error {
                 "{}: {cause}. Keys may be missing or out of date. {OTHER_SOURCE}. To go on with the keys that are left, \
                  run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
                 data_dir.display(),
-                database.display()
+                shell_word(database)
             );
             return Error::MemberData { path: data_dir.to_owned(), message };
         }
@@ -113,7 +114,7 @@ fn explain(refusal: Refusal, data_dir: &Path) -> Error {
         "the WAL in {} can't be added to the database: {cause}. {advice}. To go on without the writes that are only in \
          the WAL, run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
         wal_dir.display(),
-        file.display()
+        shell_word(file)
     );
     Error::MemberData { path: data_dir.to_owned(), message }
 }

@@ -16,7 +16,6 @@ pub use self::member::export_member;
 use self::pack::Target;
 use super::content::Content;
 use super::database::Database;
-use super::from::{highest_revision, review_backup};
 use super::options::RewriteOptions;
 use super::report::{warn_about_changes, warn_about_file, warn_about_quota};
 use super::rewrite::RewriteOutcome;
@@ -24,7 +23,7 @@ use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::{Member, known_cluster};
 use crate::base::progress::Progress;
-use crate::repository::{LATEST, Repository, Search, Selection, Source};
+use crate::repository::{Policy, Request, Selection, Source, choose};
 use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
@@ -90,54 +89,25 @@ pub fn export_snapshot(
 ) -> Result<Export> {
     options.rewrite.validate()?;
     let target = Target::open(target)?;
-    let revision = options.rewrite.revision;
-    let is_newest = options.at.is_none() && revision.is_none() && Repository::detect(location).is_some();
-    let selection = Selection { at: if is_newest { Some(LATEST) } else { options.at }, revision, flag_suffix: "" };
-    let mut search = Search::new(location, selection, &options.identities, progress)?;
-    if let Some(survey) = search.survey().filter(|_| selection.is_latest()) {
-        survey.timeline_mut().skip_bad_backups();
-    }
-    let (highest, unlisted) = highest_revision(&mut search, location, &options.identities, progress)?;
-    let (mut export, snapshot) = loop {
-        search.plan()?;
-        match search.open().and_then(|source| {
-            let warnings = review(&mut search, selection)?;
-            prepare(&source, options, warnings, progress)
-        }) {
-            Ok(prepared) => break prepared,
-            Err(error) => search.reject(error)?,
-        }
-    };
-    let looked = search.look_for_other_data();
-    export.warnings.extend(search.warnings(&looked, export.revision, "pass").into_iter().chain(unlisted));
-    export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
-    if let Some((survey, plan)) = search.planned() {
-        export.reset_warning = survey.timeline().warn_about_reset(plan, "pass");
-        if export.cut_revision.is_none() {
-            export.time = Some(format_rfc3339(survey.ask(|timeline| timeline.fixed_time(plan))?));
-        }
+    let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
+    let request = Request { location, selection, identities: &options.identities, policy: Policy::Cluster };
+    let chosen = choose(request, progress, |source, highest| {
+        let (mut export, snapshot) = prepare(&source, options, progress)?;
+        export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
+        Ok((export.revision, (export, snapshot)))
+    })?;
+    let (mut export, snapshot) = chosen.value;
+    export.warnings.extend(chosen.warnings);
+    export.reset_warning = chosen.reset_warning;
+    if let Some(time) = chosen.time.filter(|_| export.cut_revision.is_none()) {
+        export.time = Some(format_rfc3339(time));
     }
     target.write(&snapshot, &export, progress)?;
     Ok(export)
 }
 
-/// Checks the plan of a search, and returns warnings.
-fn review(search: &mut Search<'_>, selection: Selection) -> Result<Vec<String>> {
-    let Some((survey, plan)) = search.planned() else { return Ok(Vec::new()) };
-    let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
-    if selection.is_latest() {
-        warnings.extend(survey.ask(|timeline| timeline.warn_about_restore(plan))?);
-    }
-    Ok(warnings)
-}
-
 /// Verifies the database of a source, and describes it.
-fn prepare(
-    source: &Source,
-    options: &ExportOptions,
-    warnings: Vec<String>,
-    progress: &dyn Progress,
-) -> Result<(Export, VerifiedSnapshot)> {
+fn prepare(source: &Source, options: &ExportOptions, progress: &dyn Progress) -> Result<(Export, VerifiedSnapshot)> {
     let Database { snapshot, built } = match source {
         Source::File { file, .. } | Source::Backup { file, .. } => {
             VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, options.rewrite.compact, progress)?.into()
@@ -149,7 +119,7 @@ fn prepare(
     let rewrite = RewriteOptions { revision: source.revision_in_file(), ..options.rewrite.clone() };
     let mut export = describe(&snapshot, source.path(), &rewrite, options.user.as_ref(), progress)?;
     let changes = warn_about_changes(source, built.as_ref(), &rewrite);
-    export.warnings = [warn_about_file(&snapshot), export.warnings, changes, warnings].concat();
+    export.warnings = [warn_about_file(&snapshot), export.warnings, changes].concat();
     let manifest = match source {
         Source::BackupWithChanges(composite) => composite.backup.manifest(),
         _ => snapshot.manifest(),

@@ -37,7 +37,6 @@ pub struct Name {
 
 impl Name {
     /// Parses the last part of a path. Returns `None` for the names of other programs, and for unfinished copies.
-    #[must_use]
     pub fn parse(path: &str) -> Option<Self> {
         let mut parts = path.rsplit('/').next()?.split('.');
         let [kind @ ("Full" | "Incr"), first, last, time] = parts.next()?.split('-').collect::<Vec<_>>()[..] else {
@@ -61,7 +60,6 @@ impl Name {
     }
 
     /// Returns the name of a file of Gardener, and the directory that has it together with the files before and after it.
-    #[must_use]
     pub fn locate(file: &Location) -> Option<(Self, Location)> {
         let (name, dir) = (Self::parse(file.file_name()?)?, file.parent()?);
         let is_of_one_backup = dir.file_name().is_some_and(|name| name.starts_with("Backup-"));
@@ -72,7 +70,6 @@ impl Name {
 
 impl ChangeLog {
     /// Returns the `Incr` files among `files`, whose names are paths in `root`. `backups` are the snapshots next to them.
-    #[must_use]
     pub fn of_gardener(
         root: &Location,
         files: &[ListedFile],
@@ -92,7 +89,6 @@ impl ChangeLog {
 }
 
 /// Returns a warning if the newest of Gardener's `Incr` files is not read, because of the end of its name.
-#[must_use]
 pub fn warn_about_ignored(files: &[ListedFile]) -> Option<String> {
     let parse_start = |file: &ListedFile| {
         let numbers = file.name.rsplit('/').next()?.strip_prefix("Incr-")?.split(|one: char| !one.is_ascii_digit());

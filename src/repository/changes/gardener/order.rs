@@ -56,19 +56,16 @@ impl Order {
     }
 
     /// Returns the falls after which no `Incr` continues the earlier files, oldest first.
-    #[must_use]
     pub fn falls(&self) -> &[Fall] {
         &self.falls
     }
 
     /// Returns the number of new histories up to a file.
-    #[must_use]
     pub fn history(&self, file: &Name) -> usize {
         self.falls.iter().filter(|fall| fall.repeats && fall.full.place() <= file.place()).count()
     }
 
     /// Returns the time of the first earlier file of its history that has a higher revision than a `Full`.
-    #[must_use]
     pub fn passed_at(&self, full: &Name) -> Option<u64> {
         let history = self.history(full);
         let mut earlier = self.files.iter().take_while(|file| file.place() < full.place());
@@ -78,7 +75,6 @@ impl Order {
 
     /// Returns the time at which the cluster has started without its data, if it has not reached its old revision since.
     /// Gardener restores none of the files from then on.
-    #[must_use]
     pub fn emptied_at(&self) -> Option<u64> {
         let is_behind = |fall: &&Fall| {
             let mut later = self.files.iter().rev().take_while(|file| file.place() >= fall.full.place());

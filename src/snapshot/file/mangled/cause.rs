@@ -10,7 +10,8 @@ use super::super::codec::Codec;
 use super::super::tar_header::has_tar_magic;
 use super::has_signature;
 use super::text::{is_text, leading_len, quote};
-use crate::base::text::{decode, shell_word};
+use crate::base::advice::shell_word;
+use crate::base::text::decode;
 use crate::storage::disk::open_trusted;
 use crate::storage::encryption::is_encrypted;
 
@@ -203,7 +204,7 @@ fn advise_filter(path: &Path, codec: Codec, filter: &str) -> String {
         Some(path) => ("", shell_word(path)),
         None => ("download or decrypt it to FILE, and ", "FILE".to_owned()),
     };
-    let copy = shell_word(&format!("{name}.fixed"));
+    let copy = shell_word(format!("{name}.fixed"));
     format!("To undo this, {first}use the copy that this command writes: {reader} < {input} | {filter} > {copy}")
 }
 

@@ -42,13 +42,11 @@ impl IgnoredText {
     }
 
     /// Says where the text is and how it begins. Returns `None` if there is none.
-    #[must_use]
     pub fn describe(&self) -> Option<String> {
         (!self.0.is_empty()).then(|| self.0.join(", and "))
     }
 
     /// Returns a warning if there is any text.
-    #[must_use]
     pub fn warning(&self, path: &Path) -> Option<String> {
         let text = self.describe()?;
         Some(format!(

@@ -9,7 +9,9 @@ use super::super::content::Content;
 use super::super::mangled::IgnoredText;
 use super::super::member_files::{MemberFiles, PackedMember};
 use super::super::origin::Origin;
+use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
+use crate::base::option::REVISION;
 use crate::base::size::format_size;
 
 /// Maximum number of WAL segments that are kept open. etcd keeps 5 by default.
@@ -230,8 +232,9 @@ impl<'a> Findings<'a> {
         self.has_changes.then(|| {
             format!(
                 "the recorded changes in {} are left out. For the newest data, unpack it, and pass the directory with \
-                 --revision latest",
-                self.path.display()
+                 {}",
+                self.path.display(),
+                REVISION.text("latest")
             )
         })
     }
@@ -245,7 +248,7 @@ impl<'a> Findings<'a> {
 
     fn describe(&self, index: usize) -> String {
         let (name, len) = self.databases.get(index).map_or(("", 0), |found| (&found.name, found.len));
-        format!("'{}' for {name} ({})", self.path_of(index).display(), format_size(len))
+        format!("{} for {name} ({})", shell_word(self.path_of(index)), format_size(len))
     }
 
     fn ask(&self, problem: &str) -> Error {

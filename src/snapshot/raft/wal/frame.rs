@@ -23,7 +23,6 @@ const PADDING_FLAG: u64 = 1 << 63;
 const PADDING_SHIFT: u32 = 56;
 
 /// Returns the file name of the WAL segment that a restore writes. A restored WAL has only one segment.
-#[must_use]
 pub fn first_segment_name() -> String {
     segment_name(0, 0)
 }

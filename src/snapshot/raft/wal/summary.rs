@@ -68,19 +68,16 @@ pub struct WalSummary {
 
 impl WalSummary {
     /// Returns the number of writes of clients with a raft index above `index`.
-    #[must_use]
     pub fn writes_after(&self, index: u64) -> u64 {
         self.writes.iter().map(|range| range.end.saturating_sub(range.start.max(index.saturating_add(1)))).sum()
     }
 
     /// Returns the raft index of the last write of a client.
-    #[must_use]
     pub fn last_write_index(&self) -> Option<u64> {
         self.writes.last().map(|range| range.end.saturating_sub(1))
     }
 
     /// Returns the term of the entry with a raft index, also if a snapshot has replaced it.
-    #[must_use]
     pub fn term_at(&self, index: u64) -> Option<u64> {
         let of_snapshot = self.snapshots.iter().rfind(|one| one.index == index && index > 0).map(|one| one.term);
         let of_entry = self.terms.iter().rfind(|(first, _)| *first <= index).map(|(_, term)| *term);
@@ -110,7 +107,6 @@ impl WalSummary {
     /// the last hard state.
     ///
     /// etcd's `ValidSnapshotEntries` selects the same records.
-    #[must_use]
     pub fn valid_snapshots(&self) -> impl DoubleEndedIterator<Item = &WalSnapshotRecord> {
         let commit = self.hard_state.map_or(0, |state| state.commit);
         self.snapshots.iter().filter(move |snapshot| snapshot.index <= commit)

@@ -25,7 +25,6 @@ pub const RESTORED_TERM: u64 = 1;
 ///
 /// The WAL contains one entry for each member, which adds the member to the cluster. All entries are committed, and a
 /// snapshot record follows them. In the file, the rest of the segment up to [`SEGMENT_SIZE`] contains zeros.
-#[must_use]
 pub fn encode_wal(membership: &InitialMembership) -> Vec<u8> {
     let mut segment = WalEncoder::default();
     segment.push_crc();

@@ -13,6 +13,7 @@ use super::ini::{self, IniFile};
 use super::provider::{Provider, explained, named};
 use super::service::Service;
 use super::{Options, Origin, RETRIES, incomplete, unsupported};
+use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::storage::cloud::http::HttpsClient;
 use crate::storage::cloud::region::RegionFollower;
@@ -254,7 +255,7 @@ impl Settings<'_> {
     /// Returns the credentials of a profile, which `depth` other profiles use as their source.
     fn profile_keys(&self, profile: &Profile<'_>, client: &HttpsClient, depth: usize) -> Result<Option<Found>> {
         let refuse = |setting: Setting| {
-            let name = shlex::try_quote(profile.name).unwrap_or_default();
+            let name = shell_word(profile.name);
             let command = format!("aws configure export-credentials --profile {name}");
             let advice = format!(
                 "run 'eval \"$({command} --format env)\"', or use a profile with 'credential_process = {command}'"

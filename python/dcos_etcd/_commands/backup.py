@@ -1,0 +1,95 @@
+"""Saves a snapshot of a cluster."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Literal
+
+from dcos_etcd import _core
+from dcos_etcd._base.paths import resolve_path
+from dcos_etcd._calls.arguments import (
+    COMMAND_TIMEOUT,
+    DEFAULT_ENDPOINTS,
+    DIAL_TIMEOUT,
+    STALL_TIMEOUT,
+    ClusterAccess,
+    core_path,
+    to_list,
+    to_rate,
+    to_seconds,
+)
+from dcos_etcd._calls.tasks import StartableTask, make_blocking
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import BackupReport
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
+    from dcos_etcd.models import Tls
+
+
+@make_blocking
+def backup(
+    path: StrPath,
+    *,
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    stall_timeout: Duration = STALL_TIMEOUT,
+    max_rate: Rate = None,
+    kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None = None,
+    as_database: bool = False,
+    recipients: str | Iterable[str] = (),
+    allow_other_cluster: bool = False,
+    progress: ProgressArgument = None,
+) -> StartableTask[BackupReport]:
+    """Save a snapshot of a cluster to a verified file.
+
+    The archive gets its name only when it is complete and synced to disk. If the backup fails, there is no archive. If
+    a signal or a `progress` callback raises an exception after the archive is complete, the archive is kept. The
+    exception then has a note (`__notes__`) that says so.
+
+    Args:
+        path: The new file, which must not exist. The extension decides what it contains: `.tar.zst`, `.tar.gz` and
+            `.tar` are archives, and `.db` is a snapshot like that of `etcdctl`. Any other name gets an archive with
+            gzip, or with zstd if it ends with `.zst`. In a repository, a name is chosen.
+        endpoints: The members. The first healthy one is used. Without a quorum, the most up-to-date one is used.
+        tls: The certificates.
+        user: Name and password. The user needs the role root.
+        dial_timeout: The time limit for a connection.
+        command_timeout: The time limit for a request. It does not limit the duration of the backup.
+        stall_timeout: The backup fails if the server sends no data for so long.
+        max_rate: The maximum number of bytes per second to read from the server, or text such as `"20 MiB/s"`. During
+            a slow backup the database of a busy cluster can grow, because etcd can't reuse freed pages.
+        kind: The format of the file, whatever its extension is.
+        as_database: The same as `kind="db"`.
+        recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
+            of the file must end with `.age`, for example `monday.tar.zst.age`.
+        allow_other_cluster: Accept a repository whose newest backup is of another cluster. This is only needed for the
+            first backup after a restore on new machines. Use one repository for each cluster, because
+            `Repository.prune` does not distinguish them.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        ArchiveExistsError: `path` already exists.
+        SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
+        StalledError: The server stopped sending data.
+    """
+    if as_database and kind not in (None, "db"):
+        raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    core_task = _core.back_up_cluster(
+        core_path(path),
+        access=access,
+        stall_timeout=to_seconds("stall_timeout", stall_timeout),
+        max_rate=to_rate(max_rate),
+        kind="db" if as_database else kind,
+        recipients=to_list(recipients),
+        allow_other_cluster=allow_other_cluster,
+    )
+    note = f"the archive {resolve_path(path)} is complete"
+    return StartableTask(core_task, partial(build_model, BackupReport), progress, completion_note=note)

@@ -1,0 +1,252 @@
+"""Compares two snapshots, or a snapshot and a live cluster."""
+
+from __future__ import annotations
+
+import os
+import sys
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.arguments import (
+    COMMAND_TIMEOUT,
+    DIAL_TIMEOUT,
+    ClusterAccess,
+    check_integer,
+    encode_prefixes,
+    read_identities,
+)
+from dcos_etcd._calls.moments import Moment, choose_moment
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.times import is_newest
+from dcos_etcd._commands.read import SnapshotAtRevision, core_snapshot
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
+from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.contents import ClusterMetadata
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from typing import TypeAlias
+
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Source, Time
+    from dcos_etcd.models import Tls
+
+    Side: TypeAlias = StrPath | SnapshotAtRevision | list[str] | tuple[str, ...]
+
+
+_HIDDEN_MEMBERS_WARNING = "the members were not compared, because etcd grpc-proxy hides them; pass the URL of a member"
+
+
+@make_blocking
+def compare(
+    a: Side,
+    b: Side,
+    *,
+    prefix: Key | Iterable[Key] = b"",
+    revision_a: Revision = None,
+    revision_b: Revision = None,
+    at_a: Time = None,
+    at_b: Time = None,
+    values: bool = False,
+    only_keys: bool = False,
+    ignore_rewritten: bool = False,
+    limit: int | None = 10_000,
+    on_difference: Callable[[KeyDifference], object] | None = None,
+    identity: IdentityFiles = None,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    progress: ProgressArgument = None,
+) -> StartableTask[Comparison]:
+    """Find the differences between A and B.
+
+    Each side is one of these:
+
+    * the path of a snapshot or a repository
+    * an open `Snapshot`, or a view of it
+    * a live cluster: an endpoint such as `http://10.0.0.1:2379`, or a list of endpoints. The first one that answers is
+      read.
+
+    Keys are always compared. Members, leases, users, roles, alarms and versions are only compared without `prefix` and
+    at the newest revision of both sides. A live cluster does not report `auth_enabled`, `cluster_version` and
+    `no_password`, so these are compared only between two snapshots. With a live cluster, the permissions of the role
+    root are skipped too. Passwords, the keys of leases and their remaining time are never compared.
+
+    A live cluster is read after the snapshots are opened, at its newest revision. Opening a snapshot can take minutes,
+    and the cluster could compact an older revision in the meantime.
+
+    The memory use does not depend on the number of differences or the size of the values: about 80 MB for each side,
+    and the index of each snapshot. The returned differences need additional memory, so reduce `limit` if you use
+    `values`: a value can be larger than 1.5 MB. `values` also needs about 70 MB during the comparison.
+
+    Args:
+        a: The first side.
+        b: The second side.
+        prefix: Compare only keys that begin with this prefix, or with one of a list of prefixes.
+        revision_a: The revision of A. `None` uses the newest one of the snapshot or cluster, or that of the view. For a
+            repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
+        revision_b: The same for B.
+        at_a: If A is the path of a repository, read it as it was at this time. See `open`.
+        at_b: The same for B.
+        values: Return the values of the different keys.
+        only_keys: Do not compare members, leases, users, roles, alarms and versions.
+        ignore_rewritten: Treat keys with the same value and lease as equal, even if their revisions differ.
+        limit: The maximum number of returned keys, or `None` for all. `counts` always counts all of them.
+        on_difference: A function that is called with each different key, in order. The keys are then not returned, and
+            `limit` has no effect. So the differences need no memory.
+        identity: The file with the private keys, if a snapshot is encrypted.
+        tls: The certificates for clusters.
+        user: Name and password for clusters. Comparing more than keys needs the role root.
+        dial_timeout: The time limit for a connection.
+        command_timeout: The time limit for a request.
+        progress: See `dcos_etcd.api`.
+
+    Warns:
+        SnapshotWarning: A file can be read, but it is not a normal snapshot. See `open`.
+    """
+    if limit is not None:
+        limit = check_integer("limit", limit, bits=128)
+    build_access = partial(
+        ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
+    )
+    prefixes = encode_prefixes(prefix)
+    keys: list[KeyDifference] = []
+    handle_difference = on_difference or keys.append
+
+    def on_differences(core_differences: list[dict[str, Any]]) -> None:
+        for difference in core_differences:
+            handle_difference(build_model(KeyDifference, difference))
+
+    def build_comparison(core_result: dict[str, Any]) -> Comparison:
+        issue_warnings(core_result["warnings"])
+        counts = build_model(ComparedKeyCounts, core_result["counts"])
+        parts: list[str] = []
+        state: list[ClusterStateDifference] = []
+        if core_result["metadata"] is not None:
+            parts, state = _diff_metadata(*(build_model(ClusterMetadata, side) for side in core_result["metadata"]))
+        proxy_warnings = [_HIDDEN_MEMBERS_WARNING] if parts and "members" not in parts else []
+        return Comparison(
+            revision_a=core_result["revision_a"],
+            revision_b=core_result["revision_b"],
+            counts=counts,
+            keys=tuple(keys),
+            state=tuple(state),
+            compared=("keys", *parts),
+            equal=not counts.total_different and not state,
+            prefixes=tuple(filter(None, prefixes)),
+            ignore_rewritten=ignore_rewritten,
+            warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"], *proxy_warnings),
+        )
+
+    identities = read_identities(identity)
+    side_a, moment_a = _core_side(a, "a", at_a, revision_a, identities, build_access)
+    side_b, moment_b = _core_side(b, "b", at_b, revision_b, identities, build_access)
+    core_task = _core.compare_key_spaces(
+        side_a,
+        side_b,
+        prefixes=prefixes,
+        revision_a=moment_a.revision,
+        revision_b=moment_b.revision,
+        with_values=values,
+        with_metadata=not only_keys,
+        ignore_rewritten=ignore_rewritten,
+        max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
+    )
+    handlers = {"found": on_differences}
+    return StartableTask(core_task, build_comparison, progress, handlers=handlers)
+
+
+def _core_side(
+    side: Side,
+    side_name: str,
+    at: Time,
+    revision: Revision,
+    identities: _core.Identities,
+    build_access: Callable[..., ClusterAccess],
+) -> tuple[_core.SnapshotReader | tuple[Source, int | None, _core.Identities] | ClusterAccess, Moment]:
+    """Convert a side to a snapshot for the core, or to the connection arguments of a cluster."""
+    if is_live_cluster(side):
+        if at is not None and not is_newest(at):
+            raise InvalidArgumentError(
+                f"{option('at_' + side_name)} needs a repository, but {side_name.upper()} is a cluster: use "
+                f"{option('revision_' + side_name)}"
+            )
+        return build_access(side), choose_moment(None, revision, f"_{side_name}")
+    if isinstance(side, (str, os.PathLike)):
+        if _is_bare_endpoint(side) and not os.path.lexists(side):
+            raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
+    elif not isinstance(side, SnapshotAtRevision):
+        raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
+    return core_snapshot(side, at, revision, identities, f"_{side_name}")
+
+
+def is_live_cluster(side: object) -> bool:
+    """Return whether a side is a live cluster: a list of endpoints, or the URL of an endpoint."""
+    is_url = isinstance(side, str) and side.lstrip().lower().startswith(("http://", "https://", "unix:/", "unixs:/"))
+    return is_url or isinstance(side, (list, tuple))
+
+
+def _is_bare_endpoint(path_or_endpoint: object) -> bool:
+    """Return whether the text is an endpoint such as `localhost:2379`, which etcdctl accepts."""
+    _, colon, port = str(path_or_endpoint).rpartition(":")
+    return bool(colon) and port.isdecimal()
+
+
+def _group_metadata(metadata: ClusterMetadata) -> dict[str, dict[str, Any]]:
+    """Return the members, leases, users, roles, alarms and versions of one side, by part and name."""
+    parts: dict[str, dict[str, Any]] = {
+        "members": {one.id: one for one in metadata.members},
+        # The core returns lease ids as signed numbers, but etcdctl prints them as unsigned hexadecimal numbers.
+        "leases": {f"{one.id & (1 << 64) - 1:x}": one for one in metadata.leases},
+        "users": {one.name: one for one in metadata.users},
+        "roles": {one.name: one for one in metadata.roles},
+        "alarms": {f"{one.member_id} {one.name}": one for one in metadata.alarms},
+        "storage_version": {"": metadata.storage_version},
+    }
+    if metadata.auth_enabled is not None:
+        parts |= {"auth_enabled": {"": metadata.auth_enabled}, "cluster_version": {"": metadata.cluster_version}}
+    return parts
+
+
+def _diff_metadata(a: ClusterMetadata, b: ClusterMetadata) -> tuple[list[str], list[ClusterStateDifference]]:
+    """Return the names of the compared parts, such as `users`, and all differences in these parts."""
+    # A live cluster does not report `auth_enabled`. It has no members only if a proxy hides them.
+    is_behind_proxy = any(side.auth_enabled is None and not side.members for side in (a, b))
+    if (a.auth_enabled is None) != (b.auth_enabled is None):
+        # Client URLs are compared only if both sides have them. A snapshot of etcd 3.5.1 contains no client URLs.
+        member_ids_without_client_urls = {member.id for member in (*a.members, *b.members) if not member.client_urls}
+        a, b = (_comparable(side, member_ids_without_client_urls) for side in (a, b))
+    parts_a, parts_b = _group_metadata(a), _group_metadata(b)
+    if is_behind_proxy:
+        del parts_a["members"]
+    differences = [
+        ClusterStateDifference(part=part, name=name, a=parts_a[part].get(name), b=parts_b[part].get(name))
+        for part in parts_a
+        for name in sorted({*parts_a[part], *parts_b[part]})
+        if parts_a[part].get(name) != parts_b[part].get(name)
+    ]
+    return list(parts_a), differences
+
+
+def _comparable(metadata: ClusterMetadata, member_ids_without_client_urls: set[str]) -> ClusterMetadata:
+    """Clear the fields that snapshots and live clusters do not both report, so that they cause no difference.
+
+    The client URLs of the members in `member_ids_without_client_urls` are removed too.
+    """
+    return replace(
+        metadata,
+        members=tuple(
+            replace(member, client_urls=()) if member.id in member_ids_without_client_urls else member
+            for member in metadata.members
+        ),
+        users=tuple(replace(user, no_password=False) for user in metadata.users),
+        # The role `root` has all permissions. Servers before etcd 3.6 report only its stored permissions, so a
+        # comparison with a snapshot would show a difference.
+        roles=tuple(role for role in metadata.roles if role.name != "root"),
+        auth_enabled=None,
+    )

@@ -1,0 +1,80 @@
+"""Checks the health of a live cluster, and lists its members."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base import compat
+from dcos_etcd._base.output.commands import format_steps
+from dcos_etcd._base.output.options import either
+from dcos_etcd._calls.arguments import (
+    COMMAND_TIMEOUT,
+    DEFAULT_ENDPOINTS,
+    DIAL_TIMEOUT,
+    ClusterAccess,
+    to_list,
+)
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task
+from dcos_etcd._machine.unfinished import add_recovery_finding
+from dcos_etcd.models import Diagnosis, MemberList
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dcos_etcd._calls.arguments import Duration
+    from dcos_etcd.models import Tls
+
+
+@make_blocking
+def diagnose(
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    *,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    expected_members: str | Iterable[str] = (),
+) -> StartableTask[Diagnosis]:
+    """Check the health of a cluster. All members are queried at the same time.
+
+    One endpoint is enough: the others are found through its member list. `expected_members` lists the names, IP
+    addresses or peer URLs of the members that the cluster should have. `dcos_etcd.api` describes the other arguments.
+
+    An unreachable member does not raise an exception. It is one of the findings in the result. So is a recovery that is
+    unfinished on this machine.
+    """
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    core_task = _core.diagnose_cluster(
+        access=access,
+        expected_members=to_list(expected_members),
+        expect_flag=either("--expect", "`expected_members`"),
+        refuse_unknown_members=not isinstance(expected_members, compat.LenientMembers),
+    )
+    return StartableTask(core_task, lambda result: add_recovery_finding(build_diagnosis(result)))
+
+
+def build_diagnosis(result: dict[str, Any]) -> Diagnosis:
+    """Convert the result of the core. Its advice becomes text, with the flags of the user."""
+    findings = [one | {"advice": format_steps(one["advice"])} for one in result["findings"]]
+    for finding in findings:
+        finding.pop("repair", None)  # only for the advice on DC/OS
+    return build_model(Diagnosis, result | {"findings": findings})
+
+
+@make_blocking
+def member_list(
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    *,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+) -> StartableTask[MemberList]:
+    """List the members of a cluster, like `etcdctl member list`. The first endpoint that returns them is used.
+
+    `dcos_etcd.api` describes the arguments.
+    """
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    return model_task(MemberList, _core.request_member_list(access=access))

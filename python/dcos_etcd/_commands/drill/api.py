@@ -1,0 +1,111 @@
+"""Tests whether a backup, or the recorded data of any moment, can be restored."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
+from dcos_etcd._calls.tasks import Task, make_blocking, model_task
+from dcos_etcd._commands.drill.choice import NOT_STORED, choose
+from dcos_etcd._commands.drill.runner import AwaitingDrill, Drill, run_blocking
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import DrillResult
+
+if TYPE_CHECKING:
+    from typing import Any
+
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Time
+
+_MAX_MEMBERS = 99
+
+
+@make_blocking
+def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    members: int = 3,
+    at: Time = None,
+    revision: Revision = None,
+    identity: IdentityFiles = None,
+    skip_hash_check: bool = False,
+    progress: ProgressArgument = None,
+) -> Task[DrillResult]:
+    """Test whether the newest complete backup can be restored, and store the result in the repository.
+
+    The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
+    The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
+    searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed.
+
+    No result is stored for the backups of another tool, because nothing is written into its directory.
+
+    With `at` or `revision`, the recorded data is tested instead, as it was at this moment.
+
+    Data that can't be restored does not raise an exception. The result contains the reason. An exception means that the
+    test itself was not possible. Then no result is stored.
+
+    Args:
+        members: The number of servers.
+        at: Test the data as it was at this time. `"random"` chooses a random revision that was recorded after a backup.
+            If there is none, the newest backup is tested. `"now"` chooses the newest recorded data.
+        revision: Test the data as it was at this revision. `"latest"` is the same as `at="now"`.
+        identity: The file with the private key, if the backup is encrypted.
+        skip_hash_check: Accept a snapshot without a SHA-256, such as a data directory or an archive of one.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        EtcdError: There is no etcd program, the servers were not ready in time, etcd does not even start without data,
+            or the machine lacks memory or a working disk.
+        OSError: The repository can't be read.
+        NoDiskSpaceError: The directory for temporary files has too little free space.
+    """
+    return _DrillTask(Drill(path, members, at, revision, identity, progress, skip_hash_check))
+
+
+class _DrillTask(Task[DrillResult]):
+    """A drill is a coroutine, so that a cancellation ends each of its many waits at once."""
+
+    def __init__(self, drill: Drill) -> None:
+        self._drill = drill
+
+    def run(self) -> DrillResult:
+        return run_blocking(run_drill(self._drill))
+
+    async def run_async(self) -> DrillResult:
+        return await run_drill(AwaitingDrill(**vars(self._drill)))
+
+
+async def run_drill(drill: Drill) -> DrillResult:
+    """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
+    from dcos_etcd._commands.drill.verdict import judge  # noqa: PLC0415 - the import of the servers is slow
+
+    drill.members = check_integer("members", drill.members, minimum=1)
+    if drill.members > _MAX_MEMBERS:
+        raise InvalidArgumentError(f"members: {drill.members} servers are too many for one machine; use 1, 3 or 5")
+    repository, source = await choose(drill)
+    drill.identity = read_identities(drill.identity)
+    if drill.skip_hash_check:
+        drill.warnings.append("the test did not require a SHA-256, so the data may differ from what etcd had")
+    started = time.monotonic()
+    revision, failure = await judge(drill, source)
+    seconds = round(time.monotonic() - started, 3)
+    result: dict[str, Any] = {
+        "backup": source.backup,
+        "revision": revision,
+        "seconds": seconds,
+        "members": drill.members,
+    }
+    if repository is not None:
+        core_task = _core.add_drill_result(core_path(repository), failure=failure, warnings=drill.warnings, **result)
+        try:
+            return await drill.run_task(model_task(DrillResult, core_task))
+        except OSError as error:
+            if repository == drill.path:
+                raise
+            # The user may only have the right to read the single archive whose path was given.
+            drill.warnings.append(NOT_STORED.format(error))
+    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
+    return DrillResult(finished_at=finished_at, failure=failure, warnings=tuple(drill.warnings), **result)

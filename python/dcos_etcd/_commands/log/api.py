@@ -1,0 +1,125 @@
+"""Lists the changes in a repository or a backup."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.commands import identity_flags
+from dcos_etcd._base.output.options import option
+from dcos_etcd._base.paths import expand_path
+from dcos_etcd._calls.arguments import check_integer, core_path, encode_prefixes, list_identities, read_identities
+from dcos_etcd._calls.moments import check_revisions, choose_time
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._commands.log.groups import Request, build_groups, to_time
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import ChangeCounts, ChangeLog, LoggedChange
+from dcos_etcd.models.change_log import list_deletions
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revisions, Time
+
+
+DEFAULT_LIMIT = 50
+
+
+@make_blocking
+def log(
+    path: StrPath,
+    *,
+    since: Time = None,
+    until: Time = None,
+    revisions: Revisions | None = None,
+    prefix: Key | Iterable[Key] | None = None,
+    deleted: bool = False,
+    limit: int | None = DEFAULT_LIMIT,
+    on_change: Callable[[LoggedChange], object] | None = None,
+    encryption_config: StrPath | None = None,
+    identity: IdentityFiles = None,
+    progress: ProgressArgument = None,
+) -> StartableTask[ChangeLog]:
+    """List what has changed, in groups such as `8 keys deleted below /team/`. A deletion comes with its undo command.
+
+    Only the change files of the span are read, and the memory does not grow with the number of changes. Kubernetes
+    objects are named by their kind. No value is returned.
+
+    Args:
+        path: A repository with recorded changes. Any other snapshot, and the newest backup of a repository without
+            them, has the changes since its last compaction, but no times.
+        since: The first second, such as `"30m"` for half an hour ago. It has the forms of `at` in `open`.
+        until: The last second.
+        revisions: The first and the last revision, as a pair or as text such as `"38-45"`. `"38-"` has no end.
+        prefix: List only keys that begin with this prefix, or with one of a list.
+        deleted: List only deletions.
+        limit: The number of groups above which similar ones are summed up. The largest and the newest deletions stay.
+            With `None`, nothing is summed up, and the memory is not limited.
+        on_change: A function that is called with each single change, in order.
+        encryption_config: The `EncryptionConfiguration` of Kubernetes. The commands in the result use it too.
+        identity: The file with the private key, if the files are encrypted.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        InvalidArgumentError: `since` or `until` is given, but no changes were recorded.
+
+    Warns:
+        SnapshotWarning: Changes of the span are missing, because they were not recorded, were compacted, or their file
+            is damaged. `ChangeLog.gaps` and `ChangeLog.damaged` contain the same texts.
+    """
+    earliest, latest = choose_time("since", since), choose_time("until", until)
+    start, end = int(time.time()) if earliest.at == _core.LATEST else earliest.at, latest.at
+    if start is not None and end is not None and start > end:
+        raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; exchange them")
+    first, last = (None, None) if revisions is None else check_revisions("revisions", revisions)
+    prefixes = encode_prefixes(b"" if prefix is None else prefix)
+    key_files = list_identities(identity)
+    config = None if encryption_config is None else expand_path(encryption_config)
+    core_task = _core.list_changes(
+        core_path(path),
+        window=(start, end, first, last),
+        prefixes=prefixes,
+        only_deleted=deleted,
+        limit=0 if limit is None else check_integer("limit", limit, minimum=1),
+        with_changes=on_change is not None,
+        decoder=_core.KubernetesDecoder(config),
+        identities=read_identities(key_files),
+    )
+
+    def build_log(found: dict[str, Any]) -> ChangeLog:
+        request = Request(found["path"], prefixes, identity_flags(key_files), config, found["has_locked"])
+        return _build_log(found, request, (*earliest.warnings, *latest.warnings))
+
+    handlers = {"found": None if on_change is None else partial(_pass_changes, on_change)}
+    return StartableTask(core_task, build_log, progress, handlers)
+
+
+def _pass_changes(on_change: Callable[[LoggedChange], object], batch: list[Any]) -> None:
+    for millis, is_late, revision, key, version, size in batch:
+        action = "deleted" if version == 0 else "created" if version == 1 else "changed"
+        on_change(LoggedChange(to_time(millis), is_late, revision, action, key, size))  # type: ignore[arg-type]
+
+
+def _build_log(found: dict[str, Any], request: Request, notes: tuple[str, ...]) -> ChangeLog:
+    warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
+    issue_warnings(warnings)
+    groups, step = build_groups(found["groups"], request), found["step"]
+    deletions = list_deletions(groups)
+    return ChangeLog(
+        path=found["path"],
+        has_times=found["has_times"],
+        groups=groups,
+        undo=deletions[-1].undo if deletions else None,
+        step=step,
+        counts=tuple(
+            ChangeCounts(start=number * step, created=created, changed=changed, deleted=deleted)
+            for number, (created, changed, deleted) in found["steps"].items()
+        ),
+        compact_revision=found["compact_revision"],
+        gaps=tuple(found["gaps"]),
+        damaged=tuple(found["damaged"]),
+        warnings=(*notes, *warnings),
+    )

@@ -1,0 +1,319 @@
+"""Plans and writes a put-back."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.commands import identity_flags, path_word, quote
+from dcos_etcd._base.output.formats import escape_bytes, format_size
+from dcos_etcd._base.output.options import either, option, switch
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._calls.arguments import (
+    COMMAND_TIMEOUT,
+    DEFAULT_ENDPOINTS,
+    DIAL_TIMEOUT,
+    ClusterAccess,
+    core_path,
+    encode_keys,
+    encode_prefixes,
+    list_identities,
+)
+from dcos_etcd._calls.moments import check_revisions
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision, core_snapshot
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
+from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.put_back import unanswered_warning
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Moment, Revision, Revisions, Time
+    from dcos_etcd.exceptions import PutBackRefusal
+    from dcos_etcd.models import Tls
+
+
+_COMPLETION_NOTE = "all changes were written to the cluster"
+
+
+@make_blocking
+def put_back(
+    snapshot: StrPath | SnapshotAtRevision,
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    *,
+    prefix: Key | Iterable[Key],
+    revision: Revision = None,
+    at: Time = None,
+    deleted: Revisions | None = None,
+    delete_extra: bool = False,
+    force: bool = False,
+    encryption_config: StrPath | None = None,
+    skip_hash_check: bool = False,
+    identity: IdentityFiles = None,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    progress: ProgressArgument = None,
+) -> StartableTask[PutBackReport]:
+    """Write keys of a snapshot to a live cluster. This does the same as `plan_put_back` and then `apply`.
+
+    Args:
+        snapshot: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
+        endpoints: The members of the cluster. If one stops answering, the next one is used.
+        prefix: Write only keys that begin with this prefix, or with one of a list. An empty prefix writes all keys.
+        revision: Use the keys as they were at this revision. `None` uses the newest revision of the snapshot, or that
+            of the view. For a repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
+        at: If `snapshot` is the path of a repository, use the keys as they were at this time. See `open`.
+        deleted: Undo a deletion that `log` has found: one revision, a pair, or text such as `"38-45"`. Only the keys
+            that these revisions have deleted are created, with the values from before the first one. Keys that exist
+            again or had a lease are left out.
+        delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
+        force: Also make changes that would harm a Kubernetes cluster. Each refusal becomes a warning.
+        encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
+            can read the values, and lets encrypted objects be checked.
+        skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
+            checked.
+        identity: The file with the private key, if the snapshot is encrypted.
+        tls: The certificates.
+        user: Name and password. The user must be able to read and write all keys with this prefix. If a changed key has
+            a lease, the user must also be able to write all other keys of that lease.
+        dial_timeout: The time limit for a connection.
+        command_timeout: The time limit for a request.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        PutBackRefusedError: The changes would harm a Kubernetes cluster. Nothing was written.
+        PutBackStoppedError: Not all changes were made. Run it again to make the others.
+    """
+    deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
+    source, moment = core_snapshot(snapshot, at, revision, identity)
+    core_task = _core.plan_put_back(
+        source,
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
+        prefixes=prefixes,
+        revision=moment.revision,
+        deleted_from=deleted_from,
+        delete_extra=delete_extra,
+        force=force,
+        encryption_config=None if encryption_config is None else core_path(encryption_config),
+        shown_path=_format_source(snapshot, identity),
+        skip_hash_check=skip_hash_check,
+        apply_plan=True,
+    )
+
+    def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
+        report: Any = applied_plan.last_report()
+        return _build_plan(moment, applied_plan)._build_report(report)
+
+    return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
+
+
+@make_blocking
+def plan_put_back(
+    snapshot: StrPath | SnapshotAtRevision,
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    *,
+    prefix: Key | Iterable[Key],
+    revision: Revision = None,
+    at: Time = None,
+    deleted: Revisions | None = None,
+    delete_extra: bool = False,
+    force: bool = False,
+    encryption_config: StrPath | None = None,
+    skip_hash_check: bool = False,
+    identity: IdentityFiles = None,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    progress: ProgressArgument = None,
+) -> StartableTask[PutBackPlan]:
+    """Plan what `put_back` would write, with the same arguments. Nothing is written.
+
+    The plan contains the keys and the revisions at which the cluster last changed them, but no values. If
+    `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.
+    """
+    deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
+    source, moment = core_snapshot(snapshot, at, revision, identity)
+    core_task = _core.plan_put_back(
+        source,
+        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
+        prefixes=prefixes,
+        revision=moment.revision,
+        deleted_from=deleted_from,
+        delete_extra=delete_extra,
+        force=force,
+        encryption_config=None if encryption_config is None else core_path(encryption_config),
+        shown_path=_format_source(snapshot, identity),
+        skip_hash_check=skip_hash_check,
+        apply_plan=False,
+    )
+    return StartableTask(core_task, partial(_build_plan, moment), progress)
+
+
+def _format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFiles | _core.Identities) -> str:
+    """Write the path and its keys for the shell commands in messages. A view of a snapshot has no path."""
+    path = snapshot.path if isinstance(snapshot, Snapshot) else snapshot
+    word = "PATH" if isinstance(path, SnapshotAtRevision) else path_word(core_path(path))
+    key_files = [] if isinstance(identity, _core.Identities) else list_identities(identity)
+    return " ".join(map(quote, [word, *identity_flags(key_files)]))
+
+
+def _choose_prefixes(prefix: Key | Iterable[Key], *, delete_extra: bool) -> list[bytes]:
+    """Return the prefixes. One inside another may be meant to replace it, so nothing is deleted on a guess."""
+    given = encode_keys("prefix", prefix)
+    prefixes = encode_prefixes(given)
+    if delete_extra and (inner := min(set(given) - set(prefixes), default=None)):
+        outer = next(one for one in prefixes if inner.startswith(one))
+        raise InvalidArgumentError(
+            f'the prefix "{escape_bytes(inner)}" is inside the prefix "{escape_bytes(outer)}". Prefixes add up, so '
+            f"{switch('delete_extra')} would delete keys in all of the wider one; give only the prefix that you mean"
+        )
+    return prefixes
+
+
+def _choose_revisions(
+    deleted: Revisions | None, revision: Revision, *, delete_extra: bool
+) -> tuple[int | None, Revision]:
+    """Return the first revision of a deletion, and the revision that is opened."""
+    if deleted is None:
+        return None, revision
+    if revision is not None or delete_extra:
+        raise InvalidArgumentError(
+            f"{option('deleted')} cannot be used with {option('delete_extra' if delete_extra else 'revision')}"
+        )
+    first, last = check_revisions("deleted", deleted)
+    if last is None or first == 1:
+        raise InvalidArgumentError(
+            f"{option('deleted')} needs the revisions of a deletion, as 'log' prints them, such as "
+            f"{either('38-45', '(38, 45)')}"
+        )
+    return first, last
+
+
+def _build_plan(moment: Moment, core_plan: _core.PutBackPlan) -> PutBackPlan:
+    plan = PutBackPlan(core_plan, moment.warnings)
+    issue_warnings(plan._properties["warnings"])
+    return plan
+
+
+class PutBackPlan(ReportDisplay):
+    """The planned changes of a live cluster. Iterating over it returns a `PlannedKeyChange` for each changed key.
+
+    `apply` reads the snapshot again, even if it was closed in the meantime.
+    """
+
+    __slots__ = ("_core", "_properties", "_refusals", "_warnings", "cluster_revision", "counts", "endpoint", "revision")
+
+    def __init__(self, core: _core.PutBackPlan, warnings: Iterable[str] = ()) -> None:
+        """Use `plan_put_back` instead."""
+        self._core = core
+        self._properties = core.properties()
+        self._warnings: tuple[str, ...] = (*warnings, *self._properties["warnings"], *self._properties.pop("risks"))
+        self._refusals: tuple[PutBackRefusal, ...] = self._properties.pop("refusals")
+        self.endpoint: Final[str] = self._properties["endpoint"]
+        """The endpoint from which the keys of the cluster were read."""
+        self.revision: Final[int] = self._properties["revision"]
+        """The revision of the snapshot."""
+        self.cluster_revision: Final[int] = self._properties["cluster_revision"]
+        """The revision of the cluster when its keys were read."""
+        self.counts: Final = build_model(PutBackPlanCounts, self._properties["planned"])
+        """The number of keys, by planned action."""
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {len(self)} changes for {self.endpoint}>"
+
+    def __len__(self) -> int:
+        counts = self.counts
+        return counts.create + counts.update + counts.delete
+
+    def __iter__(self) -> Iterator[PlannedKeyChange]:
+        first = 0
+        while batch := self._core.changes_from(first):
+            first += len(batch)
+            yield from (build_model(PlannedKeyChange, change) for change in batch)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The warnings about this plan. The report of `apply` can have more warnings."""
+        leased = self.counts.leased
+        if not leased:
+            return self._warnings
+        warning = f"{leased} keys had a lease in the snapshot; they are created without a lease and will not expire"
+        return (*self._warnings, warning)
+
+    @property
+    def refusals(self) -> tuple[PutBackRefusal, ...]:
+        """The reasons why `apply` will write nothing. Only Kubernetes objects are refused, and none with `force`."""
+        return self._refusals
+
+    @property
+    def report(self) -> PutBackReport | None:
+        """The changes that the last `apply` has made so far, or `None` if `apply` was never called.
+
+        It contains the changes that etcd has confirmed. If `apply` was interrupted, the last transaction can still be
+        executed.
+        """
+        report = self._core.last_report()
+        return None if report is None else self._build_report(report)
+
+    def _build_report(self, core_report: dict[str, Any]) -> PutBackReport:
+        warnings = list(self.warnings)
+        if lost_lease := core_report["lost_lease"]:
+            warnings.append(f"the leases of {lost_lease} keys no longer exist; these keys have no lease now")
+        unanswered = build_model(tuple[UnansweredWrites, ...], core_report["unanswered"])
+        warnings += map(unanswered_warning, unanswered)
+        return build_model(PutBackReport, {**self._properties, **core_report, "warnings": warnings})
+
+    def _printable(self, *, with_refusals: bool = True) -> PrintableReport:
+        counts = self.counts
+        pairs = [
+            ("cluster", f"{self.endpoint} at revision {self.cluster_revision}"),
+            ("snapshot", f"revision {self.revision}"),
+            ("to create", counts.create),
+            ("to update", counts.update),
+            ("to delete", counts.delete),
+            ("to write", f"{counts.bytes} bytes ({format_size(counts.bytes)})"),
+            ("unchanged", counts.unchanged),
+            ("not in the snapshot, kept", counts.extra),
+        ]
+        refused = [FieldList((), f"refused: {one.message}", "critical") for one in self.refusals if with_refusals]
+        return PrintableReport("Put-back plan", (FieldList(pairs), *refused), self.warnings)
+
+    @make_blocking
+    def apply(self, *, progress: ProgressArgument = None) -> StartableTask[PutBackReport]:
+        """Write the planned changes, in transactions of at most 128 keys and about 1 MiB.
+
+        A key is only written if it was not changed since the plan was made. If another client has changed it, the key
+        is skipped and reported as a conflict, unless it already has the correct value. If a run is interrupted, run it
+        again: keys that are already correct are skipped.
+
+        An existing key keeps its lease, if the lease still exists. A new key gets no lease. Recent etcd versions reject
+        a write to a key with a lease if the user can't write all keys of that lease. Such a key is not changed. After
+        all other keys are written, an error names it.
+
+        If a transaction gets no answer, it is sent again up to three times, also to other endpoints. Its conditions
+        prevent that it is executed twice. A member that was paused can execute it much later. This has no effect on
+        keys that it updates or deletes, but a key that it creates can come back if it was deleted in the meantime.
+        `PutBackReport.unanswered` and a warning list such transactions.
+
+        Args:
+            progress: See `dcos_etcd.api`.
+
+        Raises:
+            PutBackRefusedError: The plan has `refusals`, or would have some now. Nothing was written.
+            PutBackStoppedError: Not all changes were made. The exception contains their number, and its cause the
+                reason.
+            NoEndpointAvailableError: No endpoint could be used. Nothing was written.
+            AccessDeniedError: etcd rejected the certificate or the user. Nothing was written.
+            InvalidArgumentError: The endpoints now belong to another cluster.
+        """
+        return StartableTask(self._core.apply(), self._build_report, progress, completion_note=_COMPLETION_NOTE)

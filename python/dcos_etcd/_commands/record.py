@@ -1,0 +1,131 @@
+"""Records all changes of a cluster in a repository."""
+
+from __future__ import annotations
+
+import inspect
+from datetime import timedelta
+from functools import wraps
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import (
+    COMMAND_TIMEOUT,
+    DEFAULT_ENDPOINTS,
+    DIAL_TIMEOUT,
+    STALL_TIMEOUT,
+    ClusterAccess,
+    core_path,
+    to_list,
+    to_rate,
+    to_seconds,
+)
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from contextlib import AbstractContextManager
+    from typing import Concatenate, ParamSpec
+
+    from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
+    from dcos_etcd.models import Tls
+
+    P = ParamSpec("P")
+
+
+CHANGES_SAVED_NOTE = "all changes that were received are saved"
+
+
+@make_blocking
+def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+    stall_timeout: Duration = STALL_TIMEOUT,
+    max_rate: Rate = None,
+    recipients: str | Iterable[str] = (),
+    allow_other_cluster: bool = False,
+    max_delay: Duration = 1.5,
+    backup_every: Duration = timedelta(hours=6),
+    on_start: Callable[[], object] | None = None,
+    on_notice: Callable[[str], object] | None = None,
+    progress: ProgressArgument = None,
+) -> StartableTask[None]:
+    """Record all changes of a cluster, and back it up regularly, until an exception ends the call.
+
+    With the recorded changes, `restore` and `open` can go back to any revision.
+
+    The call ends for example after Ctrl-C, or if another signal handler or `progress` raises an exception. The changes
+    that the cluster already has are saved first. This takes a few seconds, or up to a minute if the repository fails.
+    Then the exception is raised, with a note (`__notes__`) that says so.
+
+    If a server or the repository fails, the call continues when it works again. Only errors at the start are raised,
+    and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
+
+    Arguments that are not listed here are the same as in `dcos_etcd.backup`.
+
+    Args:
+        endpoints: The members. If one fails, the next one is used.
+        recipients: As in `dcos_etcd.backup`. The changes are encrypted too.
+        max_delay: The time for which changes are collected until they are written to the repository.
+        backup_every: The time between two backups, such as `"6h"`.
+        on_start: A function that is called once, without arguments. All changes after this call are recorded.
+        on_notice: A function that is called with each message for a log, for example after a server has failed.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        UnsavedChangesError: The call was stopped, but it is not certain that all changes are saved and have a backup.
+            For example, the cluster may run but does not answer, or the repository can't be written. The exception
+            that has stopped the call is the `__cause__`.
+    """
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    core_task = _core.record_changes(
+        core_path(path),
+        access=access,
+        stall_timeout=to_seconds("stall_timeout", stall_timeout),
+        max_rate=to_rate(max_rate),
+        recipients=to_list(recipients),
+        allow_other_cluster=allow_other_cluster,
+        max_delay=to_seconds("max_delay", max_delay),
+        backup_interval=to_seconds("backup_every", backup_every),
+    )
+    handlers = {"started": on_start, "notice": on_notice}
+    return StartableTask(
+        core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
+    )
+
+
+def as_context(
+    record: Callable[Concatenate[str, P], None],
+) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
+    """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""
+
+    @wraps(record)
+    def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
+        from dcos_etcd._calls.background import in_background  # noqa: PLC0415 - the command line starts faster
+
+        return in_background(task_factory(record)(path, *args, **kwargs))
+
+    # Copy the signature of `record`, so that the documentation shows its arguments.
+    signature = inspect.signature(record).replace(return_annotation="AbstractContextManager[None]")
+    record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
+    return record_in_background
+
+
+BACKGROUND_DOC = """Record all changes of a cluster during a `with` block, for example in a test.
+
+The arguments are those of `record`. The block begins as soon as changes are recorded. At its end, the last
+changes are saved, and the recording stops. Then `open` and `restore` can go back to any revision that the cluster had
+in the block. Inside the block, they can do this for changes that are already saved; see `max_delay`.
+
+`on_start`, `on_notice` and `progress` are called on another thread. If one of them raises an exception, the recording
+stops, and the end of the block raises the exception. It raises `UnsavedChangesError` if the last changes can't be
+saved. If the cluster was stopped or killed in the block, the changes that were received until then are saved, and
+the log has a warning: a write just before its end can be missing.
+
+Ten minutes after the block, `check` reports that changes are no longer recorded. To prevent this, delete the file
+`changes/recording-status.json` in the repository.
+"""

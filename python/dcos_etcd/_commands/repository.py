@@ -1,0 +1,219 @@
+"""Lists, checks and prunes a repository, and offers the other commands as its methods."""
+
+from __future__ import annotations
+
+from functools import wraps
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from dcos_etcd import _core
+from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._calls.arguments import (
+    check_integer,
+    core_path,
+    read_identities,
+    to_seconds,
+)
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task
+from dcos_etcd._commands import read
+from dcos_etcd._commands.backup import backup
+from dcos_etcd._commands.drill.api import drill_backup_and_store_result
+from dcos_etcd._commands.log.api import log
+from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
+from dcos_etcd._commands.restore import restore
+from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Concatenate, ParamSpec
+
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
+
+    P = ParamSpec("P")
+
+
+R = TypeVar("R")
+
+
+class RepositoryPath:
+    """The path or URL of a repository. The base class of `dcos_etcd.Repository` and `dcos_etcd.aio.Repository`."""
+
+    __slots__ = ("path",)
+
+    def __init__(self, path: StrPath) -> None:
+        """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. Nothing is read or created."""
+        self.path: Final = clean_repository_path(path)
+        """The path or URL, with a slash at the end. All functions that back up or read snapshots accept it."""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.path!r})"
+
+
+def as_method(
+    function: Callable[Concatenate[str, P], R], documentation: str | None = None
+) -> Callable[Concatenate[RepositoryPath, P], R]:
+    """Turn a function whose first argument is a path into a method that passes the path of its repository.
+
+    The method has the documentation of the function, unless `documentation` replaces it.
+    """
+
+    @wraps(function)
+    def method(repository: RepositoryPath, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
+        return function(repository.path, *args, **kwargs)
+
+    method.__doc__ = documentation or function.__doc__
+    return method
+
+
+@make_blocking
+def list_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath, *, identity: IdentityFiles = None, read_all: bool = False
+) -> StartableTask[BackupList]:
+    """List all complete backups, and the revisions and times that can be restored from the recorded changes.
+
+    A directory without backups of ours lists those of other tools, and the newest one is verified up to 64 MiB.
+
+    Interrupted backups and unknown files are ignored. The newest change files are read to find damage: up to 1,000
+    files and 64 MiB. `BackupList.unchecked_files` counts the others.
+
+    Args:
+        identity: The file with the private key. Without it, encrypted change files are not read.
+        read_all: Read all change files, and all backups of other tools.
+    """
+    identities = read_identities(identity)
+    return model_task(BackupList, _core.list_repository(core_path(path), identities=identities, read_all=read_all))
+
+
+@make_blocking
+def check_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    identity: IdentityFiles = None,
+    read_all: bool = False,
+    accept_reset: str | None = None,
+) -> StartableTask[RepositoryCheck]:
+    """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
+
+    The data in our own backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
+
+    Args:
+        max_age: The maximum age of the newest saved data, such as `"2h"`. This data is the newest good
+            backup, with the changes that were recorded after it without a gap. `None` means no limit.
+        max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
+        identity: As in `list`.
+        read_all: As in `list`.
+        accept_reset: The name that the alarm `cluster-reset` gives. This reset is stored as intended, so that its
+            alarm ends, and `prune` can delete the backups before it.
+    """
+    data_age, drill_age = (
+        None if age is None else int(to_seconds(name, age))
+        for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
+    )
+    core_task = _core.check_repository(
+        core_path(path),
+        identities=read_identities(identity),
+        read_all=read_all,
+        max_age=data_age,
+        max_drill_age=drill_age,
+        accepted_reset=accept_reset,
+    )
+    return model_task(RepositoryCheck, core_task)
+
+
+@make_blocking
+def prune_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    keep_last: int = 0,
+    keep_hourly: int = 0,
+    keep_daily: int = 0,
+    keep_weekly: int = 0,
+    keep_monthly: int = 0,
+    keep_within: Duration = 0,
+    dry_run: bool = False,
+    identity: IdentityFiles = None,
+) -> StartableTask[PruneReport]:
+    """Delete the backups that no rule keeps, and old manifests without an archive.
+
+    The newest good backup is always kept. No rule keeps a backup whose last test restore has failed, whose time is in
+    the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
+    exception: another program may still copy an incomplete archive, so it is not deleted if a rule would keep the
+    complete archive. If the repository can't be listed completely, nothing is deleted.
+
+    If the cluster has lost its data, the last backup before that is kept until `check` has accepted the reset.
+
+    The files of other tools are never deleted, and no rule counts them.
+
+    Before older backups are deleted, the newest good one is read. If it is damaged, the one before it is kept.
+
+    Args:
+        keep_last: Keep so many of the newest backups.
+        keep_hourly: Keep the newest backup of each hour, for so many hours. Hours without a backup are not counted.
+        keep_daily: Keep the newest backup of each day, for so many days. Days without a backup are not counted. All
+            times are in UTC.
+        keep_weekly: Keep the newest backup of each week, for so many weeks. Weeks begin on Monday. Weeks without a
+            backup are not counted.
+        keep_monthly: Keep the newest backup of each month, for so many months. Months without a backup are not counted.
+        keep_within: Keep all backups that are at most so much older than the newest one, such as `"2d"`.
+        dry_run: Delete nothing. The report shows which backups would be deleted.
+        identity: The file with the private key. Without it, an encrypted backup is checked only by its size, and small
+            encrypted change files stay until their backup is deleted.
+
+    Raises:
+        InvalidArgumentError: No rule is set.
+    """
+    counts = {
+        "last": keep_last,
+        "hourly": keep_hourly,
+        "daily": keep_daily,
+        "weekly": keep_weekly,
+        "monthly": keep_monthly,
+    }
+    rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
+    rules["within_seconds"] = int(to_seconds("keep_within", keep_within or 0, allow_zero=True))
+    identities = read_identities(identity)
+    core_task = _core.prune_backups(core_path(path), rules, identities=identities, dry_run=dry_run)
+    return model_task(PruneReport, core_task)
+
+
+BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
+LOG_DOCUMENTATION = "List what has changed. The arguments are those of `dcos_etcd.log` after the path."
+RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
+
+With the changes that `record` has saved, `at` and `revision` restore the data of any time or revision. If you
+pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
+
+Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
+the oldest backup that has this revision.
+
+A restored cluster uses old revisions again. `revision` selects the newest history that has the revision. If another
+history has it too, the report has a warning with the value of `at` that selects the other one.
+"""
+
+
+class Repository(RepositoryPath):
+    """A directory or a bucket with all backups of a cluster.
+
+    `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `record_in_background`.
+    """
+
+    __slots__ = ()
+
+    backup: Final = as_method(backup, BACKUP_DOCUMENTATION)
+    record: Final = as_method(record_changes_and_back_up_regularly)
+    list: Final = as_method(list_backups)
+    prune: Final = as_method(prune_backups)
+    check: Final = as_method(check_backups)
+    log: Final = as_method(log, LOG_DOCUMENTATION)
+    drill: Final = as_method(drill_backup_and_store_result)
+    restore: Final = as_method(restore, RESTORE_DOCUMENTATION)
+    open: Final = as_method(
+        read.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
+    )
+    record_in_background: Final = as_method(as_context(record_changes_and_back_up_regularly), BACKGROUND_DOC)
+
+    # Released names, which programs may still use.
+    archive: Final = record
+    archive_in_background: Final = record_in_background

@@ -1,0 +1,175 @@
+"""Creates the data directory of one member from a snapshot."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Literal, SupportsIndex
+
+from dcos_etcd import _core
+from dcos_etcd._base import compat
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.arguments import (
+    check_integer,
+    check_pair,
+    read_identities,
+    to_list,
+)
+from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._calls.tasks import StartableTask, make_blocking
+from dcos_etcd._machine.unfinished import recovery_warnings
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import RestoreReport
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
+    from dcos_etcd._calls.moments import Revision, Time
+    from dcos_etcd.models import DataDirMoveHooks
+
+    InitialCluster = str | Mapping[str, str | Iterable[str]]
+
+
+@make_blocking
+def restore(
+    path: StrPath,
+    *,
+    at: Time = None,
+    data_dir: StrPath,
+    name: str = "default",
+    initial_cluster: InitialCluster = "default=http://localhost:2380",
+    initial_advertise_peer_urls: str | Iterable[str] | None = None,
+    initial_cluster_token: str | None = None,
+    wal_dir: StrPath | None = None,
+    existing: Literal["refuse", "keep", "discard"] = "refuse",
+    copy_entries: Iterable[str] = (),
+    owner: tuple[int, int] | None = None,
+    move_hooks: DataDirMoveHooks | None = None,
+    bump_revision: int | None = None,
+    mark_compacted: bool = False,
+    revision: Revision = None,
+    prefixes: Key | Iterable[Key] = (),
+    exclude_prefixes: Key | Iterable[Key] = (),
+    compact: bool = False,
+    disable_auth: bool = False,
+    drop_leases: bool = False,
+    skip_hash_check: bool = False,
+    identity: IdentityFiles = None,
+    dry_run: bool = False,
+    progress: ProgressArgument = None,
+) -> StartableTask[RestoreReport]:
+    """Create the data directory of one member of a new cluster from a snapshot.
+
+    The snapshot is verified. The new directory is written next to its destination, checked, synced to disk and then
+    moved into place. If a restore fails or is interrupted, you can run it again. If a signal raises an exception after
+    the directory is in place, the exception has a note (`__notes__`) that says so.
+
+    Args:
+        path: A snapshot in any format that `verify` accepts.
+        at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
+            (`Repository.record`), use the newest backup that started at this time or earlier. `"now"` chooses the
+            newest recorded data. Without a zone, a `datetime` is local and text is in UTC, and a warning says so.
+        data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
+        name: The name of this member.
+        initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.
+        initial_advertise_peer_urls: The peer URLs of this member. `None` takes them from `initial_cluster`.
+        initial_cluster_token: The token of the new cluster. etcd calculates all ids from the token and the peer URLs.
+            `None` derives the token from the restored data, so all members that are restored with the same data get the
+            same new cluster id. A given token lets members with different data form one cluster, and causes a warning.
+        wal_dir: The directory for the write-ahead log, which must be empty or not exist. `None` uses `member/wal` in
+            the data directory.
+        existing: What to do if the data directory is not empty. `refuse` raises an error. `keep` swaps the old and the
+            new directory, if possible in one step, and keeps the old one as `NAME.old-20261123T015900Z`. If the
+            snapshot is in the old directory, it moves too, and a warning contains its new path. `discard` also deletes
+            the old directory. It raises an error if the old directory contains the snapshot or is not a data directory
+            of etcd. On a mount point, only `member` is swapped, and the old one is kept there in `data.old-DATE`.
+        copy_entries: Names of files and directories next to `member` to copy from the old data directory, if they
+            exist.
+        owner: The user id and group id that will own the new files.
+        move_hooks: An object whose methods are called directly before and after the new directory is moved into place.
+        bump_revision: Increase the revision by this number, so that clients notice that their cached data is outdated.
+        mark_compacted: Mark all revisions of the snapshot as compacted. Requires `bump_revision`.
+        revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
+            have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
+        prefixes: Restore only keys that begin with one of these prefixes, with their history. If the snapshot has live
+            keys, but none of them matches, an error is raised.
+        exclude_prefixes: Do not restore keys that begin with one of these prefixes.
+        compact: Write the database without free pages. With `mark_compacted`, also drop the old versions of keys.
+        disable_auth: Disable authentication. Users and roles are kept.
+        drop_leases: Remove all leases. The keys are kept, but do not expire any more.
+        skip_hash_check: Accept a snapshot without a SHA-256.
+        identity: As in `verify`.
+        dry_run: Write nothing. The report lists the steps of the restore.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        RestoreDestinationNotEmptyError: `data_dir` or `wal_dir` is not empty.
+        DataDirInUseError: An etcd is using the data directory that was to be replaced.
+        NoDiskSpaceError: The file system has too little free space.
+        InitialClusterError: The members or URLs of the new cluster are inconsistent.
+        MissingHashError: The snapshot has no SHA-256.
+        RestoredDataError: The check of the new directory found defects. The new directory was deleted.
+        InvalidArgumentError: An argument is invalid, or no key matches `prefixes`.
+        OSError: The snapshot could not be read, or the directory could not be written.
+    """
+    cluster = _format_initial_cluster(initial_cluster)
+    advertised = None
+    if initial_advertise_peer_urls is not None:
+        advertised = ",".join(to_list(initial_advertise_peer_urls))
+    moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
+    options: dict[str, object] = {
+        "at": moment.at,
+        "is_age": moment.is_relative,
+        "data_dir": data_dir,
+        "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,
+        "existing": existing,
+        "copy_entries": to_list(copy_entries),
+        "owner": check_pair("owner", owner, SupportsIndex, "(user_id, group_id)"),
+        "name": name,
+        "initial_cluster": cluster,
+        "initial_advertise_peer_urls": advertised,
+        "initial_cluster_token": "etcd-cluster" if initial_cluster_token is None else initial_cluster_token,
+        "derive_token": initial_cluster_token is None or isinstance(initial_cluster_token, compat.TokenPrefix),
+        "bump_revision": None if bump_revision is None else check_integer("bump_revision", bump_revision, bits=64),
+        "mark_compacted": mark_compacted,
+        "revision": moment.revision,
+        **Rewrite.check(prefixes, exclude_prefixes, compact, disable_auth, drop_leases)._asdict(),
+        "skip_hash_check": skip_hash_check,
+        "identities": read_identities(identity),
+        "dry_run": dry_run,
+    }
+    hooks = (
+        {} if move_hooks is None else {"before_move": move_hooks.on_before_move, "after_move": move_hooks.on_after_move}
+    )
+    core_task = _core.restore_snapshot(moment.source(path), options, has_hooks=bool(hooks))
+    note = None if dry_run else f"the restore is complete: the new data directory is {data_dir}"
+    unfinished = recovery_warnings()
+
+    def build_report(core_report: object) -> RestoreReport:
+        report = build_model(RestoreReport, core_report)
+        return replace(report, warnings=(*unfinished, *moment.warnings, *report.warnings))
+
+    return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
+
+
+def _format_initial_cluster(initial_cluster: InitialCluster) -> str:
+    """Convert the members of the new cluster to the format of etcd's flag `--initial-cluster`.
+
+    Names and URLs with separators are rejected, because etcd would read them as several members.
+    """
+    if isinstance(initial_cluster, str):
+        return initial_cluster
+    parts: list[str] = []
+    for name, urls in initial_cluster.items():
+        listed = to_list(urls)
+        if not listed:
+            raise InvalidArgumentError(f'initial_cluster: member "{name}" has no peer URL')
+        if "," in name or "=" in name:
+            raise InvalidArgumentError(f'initial_cluster: the name "{name}" contains a comma or an equals sign')
+        for url in listed:
+            if "," in url:
+                raise InvalidArgumentError(f'initial_cluster: the peer URL "{url}" contains a comma')
+            parts.append(f"{name}={url}")
+    return ",".join(parts)

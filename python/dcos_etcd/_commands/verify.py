@@ -1,0 +1,68 @@
+"""Checks a snapshot for damage, and computes its status."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import (
+    core_path,
+    read_identities,
+)
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, model_task
+from dcos_etcd.models import SnapshotStatus, VerifyReport
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
+
+
+@make_blocking
+def verify(
+    path: StrPath,
+    *,
+    skip_hash_check: bool = False,
+    identity: IdentityFiles = None,
+    progress: ProgressArgument = None,
+) -> StartableTask[VerifyReport]:
+    """Check a snapshot for damage. The file is not changed.
+
+    Args:
+        path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
+            zstd.
+        skip_hash_check: Accept a snapshot without a SHA-256, such as a `db` file that was copied from a data directory.
+        identity: The file with the private key, if the snapshot is encrypted, or a list of such files. `age-keygen`
+            creates them.
+        progress: See `dcos_etcd.api`.
+
+    Raises:
+        CorruptSnapshotError: The snapshot is damaged. The attribute `defects` lists all defects.
+        MissingHashError: The snapshot has no SHA-256.
+    """
+    core_task = _core.verify_snapshot(
+        core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
+    )
+    return model_task(VerifyReport, core_task, progress)
+
+
+@make_blocking
+def status(
+    path: StrPath, *, identity: IdentityFiles = None, progress: ProgressArgument = None
+) -> StartableTask[SnapshotStatus]:
+    """Compute the values that `etcdutl snapshot status` prints. The file is not changed.
+
+    Args:
+        path: A snapshot in any format that `verify` accepts. It does not need a SHA-256.
+        identity: As in `verify`.
+        progress: See `dcos_etcd.api`.
+
+    Warns:
+        SnapshotWarning: The file is not a snapshot, but the database of a member.
+    """
+
+    def build_status(core_result: dict[str, Any]) -> SnapshotStatus:
+        issue_warnings(core_result["warnings"])
+        return build_model(SnapshotStatus, core_result)
+
+    core_task = _core.snapshot_status(core_path(path), identities=read_identities(identity))
+    return StartableTask(core_task, build_status, progress)

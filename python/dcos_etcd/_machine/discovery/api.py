@@ -1,0 +1,92 @@
+"""Chooses the member of this machine among the places where etcd can be set up."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.paths import expand_path
+from dcos_etcd._machine.dcos.local_master import is_master
+from dcos_etcd._machine.discovery import managers, pods, process, systemd
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd.models import MemberSetup
+
+
+def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSetup:
+    """Return the settings with which the etcd of this machine starts, whether it runs or not.
+
+    The function knows DC/OS masters, static pods as those of kubeadm, and systemd units with `etcd` in their names.
+    It recognizes k3s and other distributions that manage etcd themselves. It reads files, and runs none of etcd's.
+
+    Args:
+        root: A prefix for all paths, for a mounted file system. Units are then read from their files, without systemd.
+        unit: The systemd unit that starts etcd, if there are several or if it has another name.
+
+    Raises:
+        DiscoveryError: No member was found, or a file with its settings is invalid or can't be read.
+        InvalidArgumentError: `unit` is not the name of a unit.
+    """
+    machine = Machine(Path(expand_path(root)).absolute())
+    name = None if unit is None else _full_name(unit)
+    if name in (None, systemd.DCOS_UNIT) and is_master(machine.root):
+        return systemd.read_dcos(machine)
+    if name:
+        return systemd.read_named(machine, name)
+    members = _list_members(machine)
+    if not members and (moved := pods.find_misplaced(machine)):
+        raise DiscoveryError(
+            f"the manifest of etcd was moved to {moved.manifest}; move it to {pods.PARKED}/etcd.yaml, where etcd stays "
+            f"stopped until 'recover' starts it, or back to {pods.MANIFESTS}",
+            is_absent=True,
+        )
+    if not members:
+        where = "on this machine" if machine.is_local else f"in {machine.root}"
+        raise DiscoveryError(
+            f"no etcd was found {where}: it is no DC/OS master, and has neither a manifest of etcd in {pods.MANIFESTS} "
+            "nor a unit like etcd.service; if a unit with another name starts etcd, give it with --unit",
+            is_absent=True,
+        )
+    chosen, *others = members
+    if not others:
+        return chosen
+    sources = tuple(other.source for other in others)
+    return replace(chosen, obstacles=(*chosen.obstacles, _name_several(members)), others=sources)
+
+
+def _full_name(unit: str) -> str:
+    if not re.fullmatch(r"\w[\w:.@\\-]{0,240}", unit, re.ASCII):
+        raise InvalidArgumentError(f"--unit: {unit!r} is not the name of a systemd unit, such as etcd.service")
+    return f"{unit.removesuffix('.service')}.service"
+
+
+def _list_members(machine: Machine) -> list[MemberSetup]:
+    """Return all members of a machine, the most likely one first."""
+    managed = managers.find_managed(machine)
+    # The manifests of OpenShift and kops describe the managed member again.
+    found = [] if any(one.kind in ("openshift", "kops") for one in managed) else pods.find_pods(machine)
+    with_data = [one for one in managed if machine.owner(one.data_dir / "member")]
+    # A package that was installed for its etcdctl leaves an unused unit on a Kubernetes node.
+    found += systemd.find_units(machine, only_running=bool(found or with_data or pods.find_misplaced(machine)))
+    # A distribution without data uses another database, such as the etcd of a unit.
+    members = with_data + found or managed
+    if len({one.kind for one in members}) > 1:
+        members.sort(key=lambda one: process.find_holder(one.data_dir) is None)
+    return members
+
+
+def _name_several(members: list[MemberSetup]) -> str:
+    names = " and ".join(one.unit or str(one.manifest or one.source) for one in members)
+    if all(one.unit for one in members):
+        return f"several units start an etcd: {names}; choose one with --unit"
+    if all(one.manifest for one in members):
+        return (
+            f"several manifests start an etcd: {names}; the kubelet reads each file there, even a copy, so move all "
+            "but one to another directory"
+        )
+    return f"this machine has several etcds: {names}; choose a unit with --unit, or stop the one that is not meant"

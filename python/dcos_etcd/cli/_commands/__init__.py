@@ -1,0 +1,1 @@
+"""The commands. Each module has the name that the user types."""

@@ -1,0 +1,153 @@
+"""The command `dcos-etcdctl backup`: saves a snapshot of a cluster to a file."""
+
+import argparse
+import os
+import shutil
+import sys
+import tempfile
+from contextlib import redirect_stdout
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from dcos_etcd import _core, api
+from dcos_etcd._base.output.commands import PROGRAM
+from dcos_etcd._base.output.formats import dump_json
+from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository
+from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._output import UsageError, failure_note, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._ping import add_ping_flag, with_ping
+from dcos_etcd.cli._report import print_report
+from dcos_etcd.models import BackupReport
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "path",
+        metavar="PATH",
+        help="file to create, which must not exist: *.tar.zst, *.tar.gz or *.tar for an archive, *.db for a snapshot "
+        "like that of etcdctl, any other name for a tar.gz; or a directory or URL that ends with /, where a name is "
+        "chosen; or - for a tar.gz on standard output",
+    )
+    add_backup_flags(parser)
+    add_ping_flag(parser)
+    shared.add_output_flags(parser, "table", "json")
+    shared.add_cluster_flags(parser)
+    add_master_flags(parser, "cluster flags", with_masters_flag=False)
+
+
+def add_backup_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags for the download, the encryption and the repository of a backup."""
+    shared.add_duration_flag(
+        parser, "--stall-timeout", "fail if the server sends no data for this long (default 30s)", default=STALL_TIMEOUT
+    )
+    parser.add_argument(
+        "--max-rate",
+        metavar="RATE",
+        type=shared.parse_rate,
+        help="read at most RATE bytes per second from the server, such as 20MiB or 500k",
+    )
+    parser.add_argument(
+        "--recipient",
+        dest="recipients",
+        metavar="KEY",
+        action="append",
+        default=[],
+        help="encrypt the backup for this public key of age (age1...) or SSH; can be repeated",
+    )
+    parser.add_argument(
+        "--recipients-file",
+        metavar="FILE",
+        action="append",
+        default=[],
+        help="encrypt the backup for the public keys in FILE; can be repeated",
+    )
+    parser.add_argument(
+        "--allow-other-cluster",
+        action="store_true",
+        help="accept a repository with backups of another cluster; needed once after a restore on new machines",
+    )
+
+
+def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
+    """Convert the flags of `add_backup_flags` to keyword arguments."""
+    recipients = list(flags.recipients)
+    for keys, warnings in map(_core.read_recipients, flags.recipients_file):
+        recipients += keys
+        print_warnings(warnings)
+    return {
+        "stall_timeout": flags.stall_timeout,
+        "max_rate": flags.max_rate,
+        "recipients": recipients,
+        "allow_other_cluster": flags.allow_other_cluster,
+    }
+
+
+@with_ping
+def _run(flags: argparse.Namespace) -> None:
+    options = backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
+    if flags.path != "-":
+        _print_report(_back_up(flags.path, options, flags), flags)
+        return
+    if sys.stdout is None or sys.stdout.isatty():
+        state = "closed" if sys.stdout is None else "a terminal"
+        raise UsageError(f"argument PATH: standard output is {state}", "redirect the archive to a file or a program")
+    # Only a complete archive is copied to standard output. So the next program in a pipe never gets a part of a failed
+    # backup.
+    with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
+        path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
+        with redirect_stdout(sys.stderr):
+            _print_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
+        with Path(path).open("rb") as archive:
+            shutil.copyfileobj(archive, sys.stdout.buffer)
+            sys.stdout.flush()
+
+
+def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
+    connection = read_connection(flags, os.environ)
+    master = read_master_flags(flags, given_connection_flags(connection))
+    if master is None:
+        return api.backup(path, **options, **complete_connection(connection))
+    from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
+    if (local_path := as_local_path(path)) and not is_repository(path):
+        _check_path(local_path)
+    timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
+    return dcos.backup(path, **options, **timeouts, **master)
+
+
+def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:
+    with failure_note(f"the archive {report.path} is complete"):
+        print_warnings(report.warnings)
+        if flags.is_etcdctl_command and _core.kind_of_extension(report.path.suffix[1:]) not in (None, "db"):
+            print_stderr(
+                "warning",
+                f"{report.path} is a plain database, because 'snapshot save' writes the same file as etcdctl; use "
+                f"'{PROGRAM} backup' for an archive",
+            )
+        if flags.write_out == "json":
+            print(dump_json(report))
+        elif not flags.is_etcdctl_command:
+            print_report(report._printable())
+        elif not flags.quiet:
+            print(f"Snapshot saved at {report.path}")
+
+
+def _check_path(archive_path: Path) -> None:
+    """Raise `UsageError` if the file already exists, or if its parent directory is missing.
+
+    The exit status is 2 for both errors, as in the old DC/OS tool.
+    """
+    if os.path.lexists(archive_path):
+        raise UsageError(
+            f"argument PATH: {archive_path} already exists", "existing files are never overwritten; choose another name"
+        )
+    if not archive_path.absolute().parent.is_dir():
+        raise UsageError(f"argument PATH: the parent directory of {archive_path} does not exist")
+
+
+SPEC = Spec(_add_args, _run, ignores_endpoints=None)

@@ -1,0 +1,88 @@
+"""The command `dcos-etcdctl diagnostic`: checks the health of a cluster."""
+
+import argparse
+import os
+from typing import Any
+
+from dcos_etcd import api
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.commands import using
+from dcos_etcd._base.output.formats import dump_json, to_json_value
+from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._output import DONE, FAILED, print_quiet_failure
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._report import print_report, write_html
+from dcos_etcd.models import Diagnosis, EndpointFacts
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--expect",
+        metavar="MEMBER,...",
+        action="append",
+        default=[],
+        help="members that the cluster should have, as names, ids, IPs or peer URLs; can be repeated",
+    )
+    # `--cluster` is ignored: a diagnosis always asks all members, like `etcdctl endpoint health --cluster`.
+    parser.add_argument("--cluster", action="store_true", help=argparse.SUPPRESS)
+    shared.add_html_flag(parser)
+    shared.add_output_flags(parser, "table", "json")
+    shared.add_cluster_flags(parser)
+    add_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
+
+
+def _run(flags: argparse.Namespace) -> int:
+    connection = read_connection(flags, os.environ)
+    given_flags = given_connection_flags(connection) + (["--expect"] if flags.expect else [])
+    master = read_master_flags(flags, given_flags)
+    if master is None:
+        completed = complete_connection(connection, must_find=False)
+        with using(read_user_flags(flags, None if completed == connection else completed)):
+            diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
+        report, dcos_fields = diagnosis._printable(), {}
+    else:
+        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
+        timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
+        found = dcos.diagnostic(**timeouts, **master)
+        diagnosis, report = found.diagnosis, found._printable()
+        dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
+    if flags.write_out == "json":
+        print(dump_json(add_old_keys("diagnostic", diagnosis_json(diagnosis) | to_json_value(dcos_fields))))
+    else:
+        print_report(report)
+    if not diagnosis.healthy:
+        cause = diagnosis.findings[0]
+        print_quiet_failure(f"{cause.message} [{cause.id}]")
+    if flags.html is not None:
+        write_html(flags.html, report)
+    return DONE if diagnosis.healthy else FAILED
+
+
+def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
+    """Build the JSON document of a diagnosis. It begins with the same fields as `etcdctl member list -w json`."""
+    return {
+        "header": diagnosis.header._to_etcd_json() if diagnosis.header else None,
+        "members": [member._to_etcd_json() for member in diagnosis.members],
+        "endpoints": [_endpoint_json(endpoint) for endpoint in diagnosis.endpoints],
+        "findings": diagnosis.findings,
+        "healthy": diagnosis.healthy,
+        "keys_compared": diagnosis.keys_compared,
+    }
+
+
+def _endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
+    """Build the JSON object of an endpoint, with the member id as a number and all ids as hexadecimal text.
+
+    Some JSON readers store numbers as doubles, which can't represent every id. The hexadecimal text is always exact.
+    """
+    document: dict[str, Any] = to_json_value(endpoint)
+    for name in ("member_id", "cluster_id", "leader"):
+        document[f"{name}_hex"] = document.pop(name)
+    return document | {"member_id": endpoint.member_id and int(endpoint.member_id, 16)}
+
+
+SPEC = Spec(_add_args, _run, has_repository=False, ignores_endpoints=None)

@@ -1,0 +1,55 @@
+"""The command `dcos-etcdctl drill`: tests whether a backup can be restored."""
+
+import argparse
+
+from dcos_etcd._commands.drill.api import drill_backup_and_store_result
+from dcos_etcd.cli._output import print_quiet_failure
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._ping import add_ping_flag, with_ping
+from dcos_etcd.cli._report import print_result
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="repository, whose newest backup is tested, or a snapshot")
+    parser.add_argument(
+        "--members",
+        metavar="N",
+        type=shared.parse_uint,
+        default=3,
+        help="number of etcd servers (default 3)",
+    )
+    parser.add_argument(
+        "--at",
+        metavar="TIME",
+        type=shared.parse_time,
+        help="test the recorded data as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
+        "for two hours ago; 'now' chooses the newest and 'random' a random recorded revision",
+    )
+    shared.add_revision_flag(parser, "test the data as it was")
+    shared.add_identity_flag(parser)
+    shared.add_hash_flag(parser)
+    add_ping_flag(parser)
+    shared.add_output_flags(parser, "table", "json")
+
+
+@with_ping
+def _run(flags: argparse.Namespace) -> str | None:
+    result = drill_backup_and_store_result(
+        flags.path,
+        members=flags.members,
+        at=flags.at,
+        revision=flags.revision,
+        identity=flags.identity,
+        skip_hash_check=flags.skip_hash_check,
+        progress=flags.progress,
+    )
+    print_result(result, flags.write_out)
+    if not result.failure:
+        return None
+    failure = f"{result.tested_data} can't be restored: {result.failure}"
+    print_quiet_failure(failure)
+    return failure
+
+
+SPEC = Spec(_add_args, _run)

@@ -1,0 +1,183 @@
+"""The command `dcos-etcdctl get`: prints the value or the history of a key in a snapshot."""
+
+import argparse
+import os
+import sys
+from datetime import datetime
+
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_text, format_time
+from dcos_etcd._base.output.printable import FieldList
+from dcos_etcd._base.output.text import format_blocks
+from dcos_etcd._commands import read
+from dcos_etcd.cli._entries import ENTRY_ROW, entry_json, warn_no_keys
+from dcos_etcd.cli._opening import open_snapshot
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._printed_keys import choose_key, choose_prefixes
+from dcos_etcd.cli._values import ValuePrinter, add_value_flags
+from dcos_etcd.models import Entry
+
+# The maximum number of characters of a value that `get` prints to a terminal. Values in Kubernetes can have a megabyte.
+_MAX_VALUE_ON_TERMINAL = 1000
+# The maximum number of characters of a value in the table of key versions. With longer values, a row would have more
+# than 80 characters.
+_VALUE_WIDTH = 47
+_TIME_WIDTH = 20
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="snapshot to read")
+    parser.add_argument("key", metavar="KEY", help="the key, also as 'keys' prints it")
+    shared.add_moment_flags(parser)
+    shared.add_identity_flag(parser)
+    parser.add_argument(
+        "--history",
+        action="store_true",
+        help="print all versions of the key, also deletions, and the changes that were recorded after the backup",
+    )
+    parser.add_argument("--print-value-only", action="store_true", help="print only the bytes of the value")
+    parser.add_argument("--prefix", action="store_true", help="print all keys that start with KEY, and their values")
+    parser.add_argument("--keys-only", action="store_true", help="print only the keys")
+    add_value_flags(parser)
+    shared.add_output_flags(parser, "table", "json")
+
+
+def _run(flags: argparse.Namespace) -> int:
+    if flags.print_value_only and (flags.history or flags.write_out == "json"):
+        raise UsageError("--print-value-only cannot be used with --history or --write-out json")
+    if flags.keys_only and (flags.history or flags.print_value_only):
+        if not flags.prefix:
+            print_stderr("warning", "--keys-only is ignored with --history and --print-value-only")
+            flags.keys_only = False
+        elif flags.print_value_only:
+            raise UsageError("--prefix with --keys-only and --print-value-only would print nothing")
+    objects = ValuePrinter(flags)
+    if flags.prefix:
+        return _print_prefix(flags, objects)
+    with open_snapshot(flags) as snapshot:
+        # `os.fsencode` returns the original bytes of the argument KEY, which can be invalid UTF-8.
+        key = choose_key(os.fsencode(flags.key), snapshot.history if flags.history else snapshot.__contains__)
+        entries = snapshot.history(key) if flags.history else [snapshot[key]]
+        if flags.history:
+            _warn_compacted(snapshot, entries)
+        if not entries:
+            message = f'key "{escape_bytes(key)}" has no versions up to revision {snapshot.revision}'
+            print_stderr("error", message)
+            print_stderr("hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot")
+            return FAILED
+        times = _read_times(snapshot, entries) if flags.history else {}
+    _print_versions(entries, times, flags, objects)
+    return DONE
+
+
+def _read_times(snapshot: read.Snapshot, entries: list[Entry]) -> dict[int, datetime]:
+    if snapshot._origin is None:
+        return {}
+    times, warnings = snapshot._origin.find_times(snapshot._core, (one.mod_revision for one in entries), snapshot._at)
+    print_warnings(warnings)
+    return times
+
+
+def _print_versions(
+    entries: list[Entry], times: dict[int, datetime], flags: argparse.Namespace, objects: ValuePrinter
+) -> None:
+    if flags.write_out == "json":
+        for entry in entries:
+            value = {"deleted": True} if entry.deleted else {} if flags.keys_only else objects.json_fields(entry)
+            time = {"time": times[entry.mod_revision]} if entry.mod_revision in times else {}
+            print(dump_json(entry_json(entry, **time, **value)))
+    elif flags.keys_only:
+        print(escape_bytes(entries[0].key))
+    elif flags.history:
+        width = _TIME_WIDTH if times else 0
+        print(f"{'TIME':{width}.{width}}" + ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "VALUE"))
+        for entry, lines in zip(entries, objects.format_history(entries), strict=True):
+            shown = format_time(times[entry.mod_revision]) if entry.mod_revision in times else "-"
+            print(f"{shown:{width}.{width}}" + _format_row(entry, lines).replace("\n", "\n" + " " * width))
+    elif flags.print_value_only:
+        # `sys.stdout` is `None` if the shell has closed standard output (`>&-`). The command `get` prints nothing in
+        # that case, like `print`.
+        if sys.stdout is not None:
+            sys.stdout.flush()
+            sys.stdout.buffer.write(entries[0].value + b"\n" * sys.stdout.isatty())
+    else:
+        print(_format_entry(entries[0], *objects.describe(entries[0])))
+
+
+def _warn_compacted(snapshot: read.Snapshot, versions: list[Entry]) -> None:
+    """Warn if a compaction may have removed the key, or the first versions of its history."""
+    compacted = snapshot.compact_revision
+    if compacted > 1 and (not versions or versions[0].version != 1):
+        print_stderr(
+            "warning",
+            f"the snapshot was compacted at revision {compacted}, so older versions are missing; an older backup can "
+            f"have them (in a repository: --revision {compacted - 1})",
+        )
+
+
+def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
+    """Print each key and its value on its own line, like `etcdctl get --prefix`."""
+    if flags.history:
+        raise UsageError("--prefix cannot be used with --history")
+    with open_snapshot(flags) as snapshot:
+        [prefix], is_empty = choose_prefixes([os.fsencode(flags.key)], snapshot), True
+        for entry in snapshot.range(prefix=prefix):
+            is_empty = False
+            if flags.write_out == "json":
+                fields = {} if flags.keys_only else objects.json_fields(entry)
+                print(dump_json(entry_json(entry, **fields)))
+                continue
+            if not flags.print_value_only:
+                print(escape_bytes(entry.key))
+            if not flags.keys_only:
+                text = None if flags.print_value_only else objects.describe(entry)[1]
+                print(text or _format_value(entry.value))
+        if is_empty:
+            warn_no_keys(snapshot, [prefix])
+    return DONE
+
+
+def _format_value(value: bytes) -> str:
+    """Format a value as text. On a terminal, a long value is shortened."""
+    try:
+        text = escape_text(value.decode())
+    except UnicodeDecodeError:
+        text = escape_bytes(value)
+    if len(text) <= _MAX_VALUE_ON_TERMINAL or sys.stdout is None or not sys.stdout.isatty():
+        return text
+    return f"{text[:_MAX_VALUE_ON_TERMINAL]}...\n(shortened; --print-value-only prints all {len(value)} bytes)"
+
+
+def _format_row(entry: Entry, lines: list[str] | None) -> str:
+    """Format a version of a key as a table row. A long value is shortened, so that the row has 80 columns.
+
+    `lines` replace the value.
+    """
+    if lines:
+        first = ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), lines[0])
+        return "\n".join([first, *(ENTRY_ROW.format("", "", "", line) for line in lines[1:])])
+    if entry.deleted:
+        return ENTRY_ROW.format(entry.mod_revision, "deleted", "", "").rstrip()
+    value = escape_bytes(entry.value)
+    shortened = value if len(value) <= _VALUE_WIDTH else f"{value[: _VALUE_WIDTH - 3]}..."
+    return ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), shortened)
+
+
+def _format_entry(entry: Entry, object_name: str | None, text: str | None) -> str:
+    """Format an entry as a list of fields, followed by `text` or the value."""
+    fields = FieldList(
+        [
+            ("key", escape_bytes(entry.key)),
+            ("create revision", entry.create_revision),
+            ("mod revision", entry.mod_revision),
+            ("version", entry.version),
+            ("lease", f"{entry.lease:x}" if entry.lease else "none"),
+            ("size", f"{len(entry.value)} bytes"),
+            *([("kubernetes object", object_name)] if object_name else []),
+        ]
+    )
+    return f"{format_blocks([fields])}\n\n{text or _format_value(entry.value)}"
+
+
+SPEC = Spec(_add_args, _run)

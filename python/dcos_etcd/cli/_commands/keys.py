@@ -1,0 +1,56 @@
+"""The command `dcos-etcdctl keys`: lists the keys in a snapshot."""
+
+import argparse
+import os
+from itertools import chain, islice
+
+from dcos_etcd._base.output.formats import dump_json, escape_bytes
+from dcos_etcd._calls.arguments import check_integer, encode_prefixes
+from dcos_etcd.cli._entries import ENTRY_ROW, entry_json, warn_no_keys
+from dcos_etcd.cli._opening import open_snapshot
+from dcos_etcd.cli._output import DONE
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._printed_keys import choose_prefixes
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="snapshot to read")
+    parser.add_argument("start", metavar="P", nargs="?", type=os.fsencode, help="the same as --prefix P")
+    shared.add_prefix_flag(parser, "list only keys that start with P")
+    parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
+    shared.add_moment_flags(parser)
+    shared.add_identity_flag(parser)
+    parser.add_argument(
+        "--limit", metavar="N", type=shared.parse_integer, default=0, help="list at most N keys (default 0: all)"
+    )
+    shared.add_output_flags(parser, "table", "simple", "json")
+
+
+def _run(flags: argparse.Namespace) -> int:
+    if flags.keys_only and flags.write_out == "table":
+        flags.write_out = "simple"
+    typed = [*(flags.prefix or []), *([flags.start] if flags.start else [])]
+    limit = check_integer("--limit", flags.limit) or None
+    with open_snapshot(flags) as snapshot:
+        prefixes = encode_prefixes(choose_prefixes(typed, snapshot) or b"")
+        ranges = (snapshot.range(prefix=one, limit=limit, keys_only=flags.write_out == "simple") for one in prefixes)
+        entries = islice(chain.from_iterable(ranges), limit)
+        first = next(entries, None)
+        if first is None:
+            warn_no_keys(snapshot, prefixes)
+            return DONE
+        if flags.write_out == "table":
+            print(ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "KEY"))
+        for entry in chain([first], entries):
+            if flags.write_out == "json":
+                print(dump_json(entry_json(entry, size=len(entry.value))))
+            elif flags.write_out == "simple":
+                print(escape_bytes(entry.key))
+            else:
+                key = escape_bytes(entry.key)
+                print(ENTRY_ROW.format(entry.mod_revision, entry.version, len(entry.value), key))
+    return DONE
+
+
+SPEC = Spec(_add_args, _run)

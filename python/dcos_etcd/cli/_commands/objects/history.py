@@ -1,0 +1,77 @@
+"""`dcos-etcdctl objects --history`, which prints the changes of objects field by field."""
+
+import argparse
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import dump_json, escape_text, to_json_value
+from dcos_etcd._base.output.text import format_blocks
+from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
+from dcos_etcd.cli._objects import add_secrets_flag, open_cluster
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.kubernetes._history import read_history, to_time
+
+
+def add_history_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("history flags")
+    group.add_argument(
+        "--history",
+        action="store_true",
+        help="print each change field by field, with its time and manager; reads all recorded changes up to --at",
+    )
+    group.add_argument(
+        "--since", metavar="TIME", type=shared.parse_time, help="leave out the changes before TIME, such as 2h"
+    )
+    group.add_argument(
+        "--all-fields", action="store_true", help="also compare status, managedFields and the last-applied annotation"
+    )
+    add_secrets_flag(group)
+
+
+def check_history_flags(flags: argparse.Namespace) -> None:
+    if not flags.history:
+        if flags.since is not None or flags.all_fields:
+            raise UsageError(f"{'--all-fields' if flags.all_fields else '--since'} needs --history")
+        return
+    for name in ("selector", "field_selector", "manifests"):
+        if getattr(flags, name, None):
+            raise UsageError(f"--history cannot be used with --{name.replace('_', '-')}")
+    if flags.write_out == "name":
+        raise UsageError("--history cannot be used with --write-out name", "use table, yaml or json")
+    if not flags.words or len(split_words(flags.words)) > 1:
+        raise _needs_one_kind()
+
+
+def print_history(flags: argparse.Namespace) -> int:
+    since = to_time("--since", flags.since)
+    with open_cluster(flags) as store:
+        targets = find_targets(store, flags.words, flags.namespace)
+        if len(targets) != 1:
+            raise _needs_one_kind()
+        history = read_history(
+            store,
+            *targets[0],
+            flags.namespace,
+            since=since,
+            all_fields=flags.all_fields or flags.show_managed_fields,
+            show_secrets=flags.show_secrets,
+            progress=flags.progress,
+        )
+    print_warnings(history.warnings)
+    if flags.write_out == "json":
+        print(dump_json(history))
+    elif flags.write_out == "yaml":
+        print(escape_text(_core.format_kubernetes(to_json_value(history), "yaml", in_list=False)), end="")
+    else:
+        # A wrapped row would be hard to read, and kubectl does not wrap either.
+        print(format_blocks(history._printable("--all-fields").blocks))
+    if not history.errors:
+        return DONE
+    print_stderr("error", "the history is incomplete, because versions can't be decrypted or are damaged")
+    for hint in dict.fromkeys(filter(None, (error._shell_hint for error in history.errors))):
+        print_stderr("hint", hint)
+    return FAILED
+
+
+def _needs_one_kind() -> UsageError:
+    return UsageError("--history needs one KIND, and at most one NAME", "for example: deployment web -n shop --history")

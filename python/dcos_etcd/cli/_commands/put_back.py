@@ -1,0 +1,152 @@
+"""The command `dcos-etcdctl put-back`: writes keys of a snapshot back to a running cluster."""
+
+import argparse
+import os
+from collections.abc import Iterable
+
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, to_json_value
+from dcos_etcd._commands.put_back import PutBackPlan, plan_put_back
+from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._printed_keys import resolve_prefixes
+from dcos_etcd.cli._question import can_ask, confirm
+from dcos_etcd.cli._report import hide_warnings, print_report
+from dcos_etcd.exceptions import EtcdError, PutBackRefusal, PutBackRefusedError
+from dcos_etcd.models import PutBackReport
+from dcos_etcd.models.put_back import conflict_warning, unanswered_warning
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="snapshot to read")
+    shared.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys", required=True)
+    shared.add_moment_flags(parser)
+    parser.add_argument(
+        "--deleted",
+        metavar="FIRST-LAST",
+        type=shared.parse_revisions,
+        help="create only the keys that these revisions have deleted, and change no existing key; 'log' finds them",
+    )
+    parser.add_argument(
+        "--delete-extra", action="store_true", help="delete keys with these prefixes that are not in the snapshot"
+    )
+    parser.add_argument("--dry-run", action="store_true", help="print the changes and write nothing")
+    parser.add_argument("--force", action="store_true", help="also make changes that would harm a Kubernetes cluster")
+    parser.add_argument(
+        "--encryption-config",
+        metavar="FILE",
+        help="EncryptionConfiguration that the Kubernetes API servers use now; proves that they can read the values",
+    )
+    parser.add_argument("--skip-hash-check", action="store_true", help="do not check the SHA-256 of a db file")
+    shared.add_identity_flag(parser)
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    shared.add_output_flags(parser, "table", "json")
+    shared.add_cluster_flags(parser)
+
+
+def _run(flags: argparse.Namespace) -> int:
+    connection = read_connection(flags, os.environ)
+    if not (flags.dry_run or flags.yes or can_ask(flags)):
+        raise UsageError(
+            "put-back cannot ask for confirmation without a terminal or with -w json",
+            "use --yes to write, or --dry-run to see the changes",
+        )
+    connection = complete_connection(connection)
+    as_json = flags.write_out == "json"
+    identity = resolve_prefixes(flags, "prefix")
+    with hide_warnings():
+        plan = plan_put_back(
+            flags.path,
+            prefix=flags.prefix,
+            revision=flags.revision,
+            at=flags.at,
+            deleted=flags.deleted,
+            delete_extra=flags.delete_extra,
+            force=flags.force,
+            encryption_config=flags.encryption_config,
+            skip_hash_check=flags.skip_hash_check,
+            identity=identity,
+            progress=flags.progress,
+            **connection,
+        )
+    if as_json or not flags.yes:
+        _print_plan(plan, as_json=as_json)
+    if as_json:
+        revisions = {"endpoint": plan.endpoint, "revision": plan.revision, "cluster_revision": plan.cluster_revision}
+        findings = {"warnings": plan.warnings, "refusals": [*map(_refusal_json, plan.refusals)]}
+        print(dump_json({"plan": revisions | to_json_value(plan.counts) | findings}))
+    else:
+        print_report(plan._printable(with_refusals=False))
+    print_warnings(plan.warnings)
+    if plan.refusals:
+        return _refuse(plan.refusals)
+    if flags.dry_run or (not plan and not as_json) or not (flags.yes or _confirm(len(plan))):
+        return DONE
+    try:
+        report = _apply(plan, progress=flags.progress)
+    except PutBackRefusedError as error:
+        return _refuse(error.refusals)
+    if as_json:
+        print(dump_json(add_old_keys("put-back", {"summary": to_json_value(report)})))
+    elif not flags.quiet:
+        print()
+        print_report(report._printable())
+    _print_warnings(report)
+    return FAILED if report.conflicts else DONE
+
+
+def _refusal_json(refusal: PutBackRefusal) -> dict[str, object]:
+    keys = [key.decode(errors="backslashreplace") for key in refusal.keys]
+    return {"code": refusal.code, "message": refusal.message, "keys": keys, "count": refusal.count}
+
+
+def _refuse(refusals: Iterable[PutBackRefusal]) -> int:
+    print(end="", flush=True)
+    for refusal in refusals:
+        print_stderr("error", f"refused {refusal.message}")
+    print_stderr("hint", "nothing was written; --force makes the changes in spite of these errors")
+    return FAILED
+
+
+def _apply(plan: PutBackPlan, *, progress: bool) -> PutBackReport:
+    """Write the planned changes. After an error or Ctrl-C, print the conflicts so far, and raise the error again."""
+    try:
+        return plan.apply(progress=progress)
+    except BaseException as error:
+        # Print the conflicting keys now: the next run makes a new plan, and overwrites them without a conflict.
+        report = plan.report
+        if report is not None:
+            _print_warnings(report)
+            if not isinstance(error, EtcdError):
+                confirmed = f"{report.completed_changes} of {len(plan)} changes confirmed"
+                print_stderr("warning", f"{confirmed}; changes of the last transaction may also have been written")
+        raise
+
+
+def _print_warnings(report: PutBackReport) -> None:
+    print_warnings(map(conflict_warning, report.conflicts))
+    print_warnings(map(unanswered_warning, report.unanswered))
+
+
+def _print_plan(plan: PutBackPlan, *, as_json: bool) -> None:
+    row = "{:8} {:>10}  {}"
+    if plan and not as_json:
+        print(row.format("ACTION", "SIZE", "KEY"))
+    for change in plan:
+        size = "-" if change.action == "delete" else change.size
+        print(dump_json(change) if as_json else row.format(change.action, size, escape_bytes(change.key)))
+    if plan and not as_json:
+        print()
+
+
+def _confirm(change_count: int) -> bool:
+    if confirm(f"Make {change_count} changes?"):
+        return True
+    print("nothing was written")
+    return False
+
+
+SPEC = Spec(_add_args, _run, ignores_endpoints=None)

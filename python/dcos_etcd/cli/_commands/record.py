@@ -1,0 +1,85 @@
+"""The command `dcos-etcdctl record`: records all changes of a cluster in a repository."""
+
+import argparse
+import os
+import threading
+from contextlib import suppress
+
+from dcos_etcd import _core
+from dcos_etcd._base.notes import add_note, get_notes
+from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    path_word,
+)
+from dcos_etcd._calls import log
+from dcos_etcd._commands.record import CHANGES_SAVED_NOTE
+from dcos_etcd._commands.repository import Repository
+from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options
+from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._output import DONE, UsageError
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.spec import Spec
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="REPO", help="directory or URL for the changes and the backups")
+    shared.add_duration_flag(
+        parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
+    )
+    shared.add_duration_flag(
+        parser, "--backup-every", "time between two backups (default 6h)", default=6 * 3600.0, alias="--snapshot-every"
+    )
+    add_backup_flags(parser)
+    parser.add_argument(
+        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
+    )
+    shared.add_cluster_flags(parser)
+
+
+def _tune_malloc() -> None:
+    """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
+
+    Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
+    """
+    mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
+    with suppress(ImportError, AttributeError):
+        import ctypes  # noqa: PLC0415 - some builds of Python lack it
+
+        ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)
+
+
+def _run(flags: argparse.Namespace) -> int:
+    _, dot, extension = flags.path.rpartition(".")
+    if dot and (extension == _core.ENCRYPTED_EXTENSION or _core.kind_of_extension(extension)):
+        raise UsageError(
+            f"argument REPO: {flags.path} is the name of a file, but 'record' needs a directory",
+            f"run '{Command(PROGRAM, 'backup', path_word(flags.path))}' for a single backup",
+        )
+    connection = complete_connection(read_connection(flags, os.environ))
+    _tune_malloc()
+    started = threading.Event()
+    try:
+        Repository(flags.path).record(
+            **connection,
+            **backup_options(flags),
+            max_delay=flags.max_delay,
+            backup_every=flags.backup_every,
+            on_start=started.set,
+        )
+    except (KeyboardInterrupt, SystemExit) as stop:
+        # A signal is the normal end of this command. The note is missing if the signal came before the recorder began.
+        if CHANGES_SAVED_NOTE not in get_notes(stop):
+            add_note(stop, "the last changes may not be saved: start 'record' again, or take a backup")
+            raise
+        log.info("record", f"stopped: {CHANGES_SAVED_NOTE}")
+    except Exception:
+        # The error has the same form as in all commands, so this line gives its time.
+        if started.is_set():
+            log.info("record", "ending with an error")
+        raise
+    return DONE
+
+
+SPEC = Spec(_add_args, _run, ignores_endpoints=None, is_service=True)

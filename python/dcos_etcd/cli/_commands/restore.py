@@ -1,0 +1,197 @@
+"""The command `dcos-etcdctl restore`: creates the data directory of a member from a snapshot."""
+
+import argparse
+import grp
+import os
+import pwd
+from contextlib import nullcontext
+from pathlib import Path
+from typing import cast
+
+from dcos_etcd import api
+from dcos_etcd._base.output.commands import (
+    flag,
+    path_word,
+    quote,
+)
+from dcos_etcd._base.output.formats import dump_json, encode_base64, escape_line, to_json_value
+from dcos_etcd._calls.arguments import as_local_path, core_path
+from dcos_etcd._calls.moments import locate
+from dcos_etcd._calls.tasks import run_task
+from dcos_etcd._machine.unfinished import recovery_warnings
+from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
+from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._printed_keys import resolve_prefixes
+from dcos_etcd.cli._report import print_report
+from dcos_etcd.models import RestoreReport
+
+# Flags that select the restored member or its directories. If none of these flags is given on a DC/OS master, the
+# restore uses the member and the directories of the master.
+_MEMBER_FLAGS = ("data_dir", "wal_dir", "name", "initial_cluster", "initial_advertise_peer_urls")
+
+
+# Flags that select or change the restored data. They have the same names as the arguments of `dcos_etcd.restore`.
+_DATA_FLAGS = (
+    "at", "initial_cluster_token", "bump_revision", "mark_compacted", "revision", *CHANGE_FLAGS, "skip_hash_check",
+    "identity", "dry_run",
+)  # fmt: skip
+
+# Flags that the other members need with the same value.
+_REPEATED_FLAGS = (
+    "drop_leases", "disable_auth", "compact", "bump_revision", "mark_compacted", "initial_cluster_token",
+    "skip_hash_check", "identity",
+)  # fmt: skip
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("path", metavar="PATH", help="snapshot to read, or a repository to restore its newest backup")
+    shared.add_at_flag(parser, "restore the data of a repository as it was")
+    add(
+        "--data-dir",
+        metavar="DIR",
+        help="data directory to create; must be empty or missing without --replace (default NAME.etcd)",
+    )
+    add("--wal-dir", metavar="DIR", help="directory for the write-ahead log (default member/wal in the data directory)")
+    add("--name", metavar="NAME", help="name of this member (default 'default')")
+    add(
+        "--initial-cluster",
+        metavar="NAME=URL,...",
+        help="all members of the new cluster (default default=http://localhost:2380)",
+    )
+    add(
+        "--initial-advertise-peer-urls",
+        metavar="URL,...",
+        help="peer URLs of this member (default: its URLs in --initial-cluster)",
+    )
+    add(
+        "--initial-cluster-token",
+        metavar="TOKEN",
+        help="token of the new cluster (default: derived from the data, so that members with other data can't join)",
+    )
+    add(
+        "--bump-revision",
+        metavar="N",
+        type=shared.parse_uint,
+        help="increase the revision by N, so that watching clients notice the restore; needs --mark-compacted",
+    )
+    add("--mark-compacted", action="store_true", help="mark old revisions as compacted; needs --bump-revision")
+    shared.add_revision_flag(parser, "restore the keys as they were")
+    add_change_flags(parser, "write a database without free pages; with --mark-compacted, also without old versions")
+    shared.add_hash_flag(parser)
+    shared.add_identity_flag(parser)
+    add(
+        "--replace",
+        action="store_true",
+        help="replace an existing data directory; the old one is kept as DIR.old-DATE, or in DIR on a mount point",
+    )
+    add("--discard-old", action="store_true", help="like --replace, but delete the old data directory at the end")
+    add(
+        "--owner",
+        metavar="USER[:GROUP]",
+        type=parse_owner,
+        help="owner of the restored files, as names or ids",
+    )
+    add("--dry-run", action="store_true", help="print the plan and write nothing")
+    shared.add_output_flags(parser, "table", "json")
+    add_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
+
+
+def parse_owner(user_and_group: str) -> tuple[int, int]:
+    """Convert `USER[:GROUP]` to a user id and a group id. The default group is the primary group of the user."""
+    user, _, group = user_and_group.partition(":")
+    if any(part.isdecimal() and float(part) >= (1 << 32) - 1 for part in (user, group)):
+        raise argparse.ArgumentTypeError(f"{user_and_group}: the id is too large; write ids such as 1000:1000")
+    try:
+        uid = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
+        if group:
+            return uid, int(group) if group.isdecimal() else grp.getgrnam(group).gr_gid
+        return uid, pwd.getpwuid(uid).pw_gid
+    except KeyError:
+        raise argparse.ArgumentTypeError(
+            f"{user_and_group}: this machine has no such user or group; use another one, or ids such as 1000:1000"
+        ) from None
+
+
+def _run(flags: argparse.Namespace) -> int:
+    member = {name: getattr(flags, name) for name in _MEMBER_FLAGS if getattr(flags, name) is not None}
+    identity = resolve_prefixes(flags, *PREFIX_FLAGS)
+    data = {name: getattr(flags, name) for name in _DATA_FLAGS} | {"identity": identity}
+    master = read_master_flags(flags, [f"--{name.replace('_', '-')}" for name in member])
+    early_warnings = recovery_warnings()
+    print_warnings(early_warnings)
+    if master is None:
+        if flags.name not in (None, "default") and not flags.initial_cluster:
+            raise UsageError(
+                "--name needs --initial-cluster",
+                f"give the names and peer URLs of all members: --initial-cluster {flags.name}=http://10.0.0.1:2380,...",
+            )
+        if not member.get("data_dir"):
+            member["data_dir"] = f"{member.get('name', 'default')}.etcd"
+        member["existing"] = "discard" if flags.discard_old else "keep" if flags.replace else "refuse"
+        report = api.restore(flags.path, owner=flags.owner, progress=flags.progress, **member, **data)
+    else:
+        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
+
+        if flags.owner is not None:
+            raise UsageError(
+                "--owner needs --data-dir on a DC/OS master", "without --data-dir the files belong to dcos_etcd"
+            )
+        if as_local_path(flags.path) and not Path(run_task(locate(core_path(flags.path)))).exists():
+            raise UsageError(f"argument PATH: {flags.path} does not exist")
+        report = dcos.restore(flags.path, discard_old=flags.discard_old, progress=flags.progress, **master, **data)
+    note = f"the restore is complete: the new data directory is {report.data_dir}"
+    with nullcontext() if flags.dry_run else failure_note(note):
+        print_warnings(one for one in report.warnings if one not in early_warnings)
+        if flags.write_out == "json":
+            print(dump_json(report))
+        else:
+            print_report(report._printable())
+            if not flags.dry_run and not IS_QUIET.get():
+                # This line is not wrapped, because the user would copy the line breaks with the flags.
+                print(f"\n{escape_line(_next_step(report, flags))}")
+    return DONE
+
+
+def _next_step(report: RestoreReport, flags: argparse.Namespace) -> str:
+    """Say that the restore succeeded, and what the user does next."""
+    others = sorted(member.name for member in report.members if member.name != report.name)
+    source = " ".join(map(quote, _data_arguments(report, flags)))
+    # The same path on another member is that member's own data.
+    if not report.has_recorded_changes and os.path.isdir(report.path):  # noqa: PTH112 - it can be a URL
+        source = f"a copy of this machine's {source}"
+    next_step = f"restore {', '.join(others)} from {source}, then start etcd on all members"
+    return f"restored {report.name} to {report.data_dir}; next: {next_step if others else 'start etcd'}"
+
+
+def _data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[str]:
+    """Return the path and the flags with which another member gets the same data, even if the repository grows."""
+    revision = report.rewritten.revision if report.rewritten else report.revision
+    at = report.history_at if flags.at in (None, "now") else flags.at
+    values: dict[str, object] = {
+        # After a restore of the cluster, a repository can have one revision twice. The time selects the history.
+        "--at": to_json_value(at) if report.has_recorded_changes else None,
+        "--revision": revision if report.has_recorded_changes or revision != report.revision else None,
+        "--prefix": flags.prefixes,
+        "--exclude-prefix": flags.exclude_prefixes,
+        "--masters": getattr(flags, "masters", None),
+    }
+    values |= {f"--{name.replace('_', '-')}": getattr(flags, name) for name in _REPEATED_FLAGS}
+    path = str(flags.path if report.has_recorded_changes else report.path)
+    arguments = [path_word(path)]
+    for name, value in values.items():
+        for one in cast("list[object]", value) if isinstance(value, list) else [value]:
+            if one is not None and one is not False:
+                arguments += flag(name, _format_prefix(one) if isinstance(one, bytes) else one)
+    return arguments
+
+
+def _format_prefix(prefix: bytes) -> str:
+    """Return a prefix as an argument, which can't contain a NUL byte."""
+    return encode_base64(prefix) if b"\0" in prefix else os.fsdecode(prefix)
+
+
+SPEC = Spec(_add_args, _run, ignored_flags=("--timeout", "--initial-memory-map-size"))

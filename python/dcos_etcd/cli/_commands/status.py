@@ -1,0 +1,33 @@
+"""The command `dcos-etcdctl status`: prints the values of `etcdutl snapshot status`."""
+
+import argparse
+
+from dcos_etcd import api
+from dcos_etcd.cli._output import (
+    DONE,
+    print_warnings,
+)
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._report import hide_warnings, print_result
+from dcos_etcd.models.snapshot import status_cells
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="snapshot to read")
+    shared.add_identity_flag(parser)
+    shared.add_output_flags(parser, "table", "simple", "json")
+
+
+def _run(flags: argparse.Namespace) -> int:
+    with hide_warnings():
+        status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
+    print_warnings(status.warnings)
+    if flags.write_out == "simple":
+        print(", ".join(status_cells(status)))
+    else:
+        print_result(status, flags.write_out)
+    return DONE
+
+
+SPEC = Spec(_add_args, _run, ignored_flags=("--timeout",))

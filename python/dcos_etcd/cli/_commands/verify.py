@@ -1,0 +1,81 @@
+"""The command `dcos-etcdctl verify`: checks snapshots for damage."""
+
+import argparse
+
+from dcos_etcd import api
+from dcos_etcd._base.compat import add_old_keys
+from dcos_etcd._base.output.formats import dump_json, escape_text, format_count, to_json_value
+from dcos_etcd._calls.arguments import read_identities
+from dcos_etcd.cli._output import (
+    DONE,
+    FAILED,
+    print_stderr,
+    report_error,
+)
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._report import print_result
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
+
+_CAUSES = ("free-list", "transfer", "zip")
+"""Codes of the defects that explain all others, and say how to go on."""
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("paths", metavar="PATH", nargs="+", help="snapshots to read")
+    shared.add_hash_flag(parser)
+    parser.add_argument(
+        "--mark-bad", action="store_true", help="mark a damaged backup in its repository, so that 'check' reports it"
+    )
+    shared.add_identity_flag(parser)
+    shared.add_output_flags(parser, "table", "json")
+
+
+def _run(flags: argparse.Namespace) -> int:
+    flags.identity = read_identities(flags.identity)
+    return max([_verify(path, flags) for path in flags.paths])
+
+
+def _verify(path: str, flags: argparse.Namespace) -> int:
+    """Verify a snapshot, print the result or the error, and return the exit status."""
+    try:
+        report = api.verify(
+            path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress
+        )
+    except CorruptSnapshotError as error:
+        # The defects are printed to stdout, because they are the result of the command `verify`.
+        if flags.write_out == "json":
+            print(dump_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects})))
+        else:
+            for defect in error.defects:
+                print(escape_text(f"{defect.code}: {defect}"))
+        causes = (defect.message for defect in error.defects if defect.code in _CAUSES)
+        summary = next(causes, f"{format_count(len(error.defects), 'defect')} found")
+        is_over_limit = all(defect.code == "over-limit" for defect in error.defects)
+        has_advice = error._reason is not None
+        print_stderr("error", error.message if is_over_limit or has_advice else f"{error.path} is damaged: {summary}")
+        _maybe_mark_bad(error, flags)
+        return FAILED
+    except (EtcdError, OSError) as error:
+        status = report_error(error)
+        if isinstance(error, SnapshotError):
+            _maybe_mark_bad(error, flags)
+        return status
+    print_result(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
+    return DONE
+
+
+def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
+    if not flags.mark_bad:
+        return
+    from dcos_etcd._commands.drill.damage import mark_damaged, shows_damage  # noqa: PLC0415 - `verify` starts faster
+
+    if not shows_damage(error):
+        return
+    try:
+        mark_damaged(error.path, error.message)
+    except (EtcdError, OSError) as reason:
+        print_stderr("warning", f"{error.path} was not marked as bad: {reason}")
+
+
+SPEC = Spec(_add_args, _run)

@@ -1,0 +1,33 @@
+"""What a command declares about itself. The parser knows nothing else about it."""
+
+import argparse
+from collections.abc import Callable
+from typing import NamedTuple
+
+from dcos_etcd.cli._output import FAILED
+
+
+class Spec(NamedTuple):
+    """The value of `SPEC` in the module of each command.
+
+    Attributes:
+        add_args: Adds the arguments and the flags. A flag with the metavar `FILE` or `DIR` is a local path.
+        run: Runs the command, and returns the exit status.
+        has_repository: True if the first argument can be a repository, so that a variable is its default.
+        without_backup: The flags with which the command reads no backup, so that no variable is used.
+        rest: The list of arguments that may continue after a flag.
+        ignored_flags: Flags of etcdutl that have no effect here.
+        ignores_endpoints: Why `--endpoints` has no effect, or `None` if it has one.
+        failure_status: The lowest exit status after an error.
+        is_service: True if the command prints its log without `--verbose`.
+    """
+
+    add_args: Callable[[argparse.ArgumentParser], None]
+    run: Callable[[argparse.Namespace], int]
+    has_repository: bool = True
+    without_backup: tuple[str, ...] = ()
+    rest: str | None = None
+    ignored_flags: tuple[str, ...] = ()
+    ignores_endpoints: str | None = "does not use your cluster"
+    failure_status: int = FAILED
+    is_service: bool = False

@@ -1,0 +1,115 @@
+"""Prints the Kubernetes objects among the values of `get` and `diff --values`."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import escape_bytes, escape_line
+from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
+from dcos_etcd.cli._output import print_stderr
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterable, Iterator
+
+    from dcos_etcd.kubernetes._values import Value, Values
+    from dcos_etcd.models import Entry
+
+_HIDDEN_WARNING = "the values of Secrets are hidden; --show-secrets shows them"
+_RAW_WARNING = 'the values of Secrets are hidden only in "object"; the stored bytes next to it reveal them'
+
+
+def add_value_flags(parser: argparse.ArgumentParser) -> None:
+    add_encryption_flag(parser)
+    add_secrets_flag(parser)
+
+
+class ValuePrinter:
+    """Formats the values of Kubernetes. For other values, the methods return `None` or nothing.
+
+    Each cause for which values can't be decoded gets one warning.
+    """
+
+    def __init__(self, flags: argparse.Namespace) -> None:
+        self._flags = flags
+        self._warned: set[str] = set()
+        if flags.encryption_config is not None:
+            _ = self._values  # a broken file is reported before any output
+
+    @cached_property
+    def _values(self) -> Values:
+        from dcos_etcd.kubernetes._values import Values  # noqa: PLC0415 - other data does not need it
+
+        return Values(self._flags.encryption_config, show_secrets=self._flags.show_secrets)
+
+    def json_fields(self, entry: Entry) -> dict[str, Any]:
+        """Return the keys for the JSON of any entry: `value` with the bytes, and `object` if they can be decoded."""
+        is_encrypted = _core.kubernetes_form(entry.value) == "encrypted"
+        value = self._decode(entry, _HIDDEN_WARNING if is_encrypted else _RAW_WARNING)
+        decoded = {"object": self._values.show(value.content)} if value and value.content else {}
+        return {"value": entry.value, **decoded}
+
+    def describe(self, entry: Entry) -> tuple[str | None, str | None]:
+        """Return the name and the YAML of an object. The second is `None` if the bytes should be printed."""
+        value = self._decode(entry)
+        if value is None:
+            return None, None
+        if value.content is None:
+            return None, self._values.format_line(value) if self._values.is_hidden(value) else None
+        return value.title, self._values.format_yaml(value.content)
+
+    def format_history(self, entries: Iterable[Entry]) -> Iterator[list[str] | None]:
+        """Yield the lines for each version of a key: the name of a new object, or the fields that have changed."""
+        old = None
+        for entry in entries:
+            new = self._decode(entry)
+            if new is None or (new.content is None and not self._values.is_hidden(new)):
+                yield None
+            else:
+                is_same_object = old is not None and old.entry.create_revision == entry.create_revision
+                yield (is_same_object and self._format_changes(old, new)) or [self._values.format_line(new)]
+            old = new
+
+    def format_difference(self, a: Entry | None, b: Entry | None) -> list[str] | None:
+        """Return the lines for a key that differs: the changed fields, or else the whole objects."""
+        old, new = (entry and self._decode(entry) for entry in (a, b))
+        if old is None and new is None:
+            return None
+        if new and (changes := self._format_changes(old, new)):
+            return [new.title, *(f"  {line}" for line in changes)]
+        lines = []
+        for sign, entry, value in (("-", a, old), ("+", b, new)):
+            if value and value.content:
+                lines += [f"{sign} {line}" for line in self._values.format_yaml(value.content).split("\n")]
+            elif entry:
+                lines.append(f"{sign} {self._values.format_line(value) if value else escape_bytes(entry.value)}")
+        return lines
+
+    def _format_changes(self, old: Value | None, new: Value) -> list[str] | None:
+        if old is None or old.content is None or new.content is None:
+            return None
+        lines = [escape_line(str(change)) for change in self._values.compare(old.content, new.content)]
+        return lines or ["(no change in the decoded fields)" if old.unknown or new.unknown else "(the same object)"]
+
+    def _decode(self, entry: Entry, secret_warning: str = _HIDDEN_WARNING) -> Value | None:
+        form = _core.kubernetes_form(entry.value)
+        if form is None or (form == "json" and _core.parse_kubernetes_key(entry.key) is None):
+            return None
+        value = self._values.decode(entry)
+        if value is None:
+            return None
+        if error := value.error:
+            hint = f"; {error._shell_hint}" if error._shell_hint else ""
+            self._warn(f"{error.message}{hint}; values with this problem are not decoded", cause=error.reason)
+        for what in value.unknown:
+            self._warn(f"this version of dcos-etcd can't decode {what}, so it is left out")
+        if self._values.show(value.content) != value.content if value.content else self._values.is_hidden(value):
+            self._warn(secret_warning)
+        return value
+
+    def _warn(self, message: str, cause: str | None = None) -> None:
+        if (cause or message) not in self._warned:
+            self._warned.add(cause or message)
+            print_stderr("warning", message)

@@ -1,0 +1,41 @@
+//! The Python function that backs up a running cluster.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pyo3::prelude::*;
+
+use super::access::{PyAccess, to_duration};
+use super::work::{PyStartableTask, TaskReporter};
+use crate::base::error::Result;
+use crate::base::option::STALL_TIMEOUT;
+use crate::commands::backup::BackupOptions;
+use crate::snapshot::file::SnapshotFileFormat;
+use crate::storage::Location;
+
+/// Time that the task waits for a cancelled backup or recorder. It is unlimited, because both have their own time
+/// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
+pub(super) const CLEANUP_TIME: Duration = Duration::MAX;
+
+/// Creates a task that saves a snapshot of a running cluster to a file.
+#[pyfunction]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
+pub(super) fn back_up_cluster(
+    path: PathBuf,
+    access: PyAccess,
+    stall_timeout: f64,
+    max_rate: Option<u64>,
+    kind: Option<&str>,
+    recipients: Vec<String>,
+    allow_other_cluster: bool,
+) -> Result<PyStartableTask> {
+    let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
+    let access = access.into_access()?;
+    let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
+    let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
+    let work = |reporter: Arc<TaskReporter>| async move {
+        crate::commands::backup::backup(&Location::parse(&path)?, &options, reporter).await
+    };
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
+}

@@ -1,0 +1,137 @@
+//! The Python functions that list changes, and find the times of revisions.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use pythonize::pythonize;
+
+use super::access::PyIdentities;
+use super::kubernetes::PyDecoder;
+use super::location::PySource;
+use super::read::PySnapshotReader;
+use super::results::dict;
+use super::work::PyStartableTask;
+use crate::commands::log::{Change, Group, Log, LogOptions, Stamp, Window, log, recorded_times};
+use crate::kubernetes::ObjectNamer;
+use crate::repository::Repository;
+use crate::storage::Location;
+
+/// Number of changes in one event.
+const BATCH_LEN: usize = 4096;
+
+/// The first and the last second, and the first and the last revision.
+type PyWindow = (Option<u64>, Option<u64>, Option<i64>, Option<i64>);
+
+/// Creates a task that lists changes. With `with_changes`, it sends each of them in events called `found`.
+#[pyfunction]
+#[pyo3(signature = (path, *, window, prefixes, only_deleted, limit, with_changes, decoder, identities))]
+#[expect(clippy::too_many_arguments, reason = "each by its name")]
+pub(super) fn list_changes(
+    path: PySource,
+    window: PyWindow,
+    prefixes: Vec<Vec<u8>>,
+    only_deleted: bool,
+    limit: usize,
+    with_changes: bool,
+    decoder: &PyDecoder,
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let (all, (since, until, first, last)) = (Window::ALL, window);
+    let window = Window {
+        since: since.unwrap_or(all.since),
+        until: until.unwrap_or(all.until),
+        first: first.unwrap_or(all.first),
+        last: last.unwrap_or(all.last),
+    };
+    let options = LogOptions { window, prefixes, only_deleted, limit, identities: identities.0 };
+    let mut namer = ObjectNamer::new(Arc::clone(&decoder.0));
+    PyStartableTask::blocking(move |reporter| {
+        let mut batch = Vec::new();
+        let mut on_change = |change: &Change<'_>| {
+            if with_changes {
+                let Change { stamp: Stamp { revision, time, is_late, .. }, kv, is_deletion, .. } = *change;
+                let version = if is_deletion { 0 } else { kv.version };
+                batch.push((time, is_late, revision, kv.key.to_vec(), version, kv.value.len()));
+            }
+            if batch.len() < BATCH_LEN { Ok(()) } else { reporter.emit("found", (std::mem::take(&mut batch),)) }
+        };
+        let log = log(&path.locate(&options.identities, reporter)?, &options, &mut namer, &mut on_change, reporter)?;
+        reporter.emit("found", (batch,))?;
+        Ok(NamedLog { log, namer })
+    })
+}
+
+/// Creates a task that returns the times of revisions in milliseconds, and warnings. `snapshot` was opened from `path`.
+#[pyfunction]
+#[pyo3(signature = (snapshot, revisions, *, path, at, identities))]
+pub(super) fn find_times(
+    py: Python<'_>,
+    snapshot: &PySnapshotReader,
+    revisions: Vec<i64>,
+    path: PathBuf,
+    at: Option<u64>,
+    identities: PyIdentities,
+) -> PyResult<PyStartableTask> {
+    let (reader, revisions) = (snapshot.reader(py)?, BTreeSet::from_iter(revisions));
+    Ok(PyStartableTask::blocking(move |reporter| match Repository::detect(&Location::parse(&path)?) {
+        Some(repository) => recorded_times(&reader, &revisions, &repository, at, &identities.0, reporter),
+        None => Ok(Default::default()),
+    }))
+}
+
+struct NamedLog {
+    log: Log,
+    namer: ObjectNamer,
+}
+
+impl<'py> IntoPyObject<'py> for NamedLog {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let Self { log, namer } = self;
+        let groups = log.groups.iter().map(|group| convert_group(py, group, &namer)).collect::<PyResult<Vec<_>>>()?;
+        Ok(dict!(
+            py,
+            path: log.path.into_os_string(),
+            has_times: log.is_recorded,
+            compact_revision: log.compact_revision,
+            groups: groups,
+            step: 1_u64 << log.activity.scale,
+            steps: log.activity.steps,
+            gaps: log.gaps,
+            damaged: log.damaged,
+            warnings: log.warnings,
+            has_locked: namer.has_locked,
+        ))
+    }
+}
+
+fn convert_group<'py>(py: Python<'py>, group: &Group, namer: &ObjectNamer) -> PyResult<Bound<'py, PyDict>> {
+    Ok(dict!(
+        py,
+        kind: group.kind.name(),
+        history: group.first.history,
+        first_revision: group.first.revision,
+        last_revision: group.last.revision,
+        began: group.began,
+        started_at: group.first.time,
+        ended_at: group.last.time,
+        is_late: group.first.is_late,
+        prefix: &group.prefix[..],
+        is_one_key: group.is_one_key,
+        keys: &group.keys,
+        created: group.created,
+        changed: group.changed,
+        deleted: group.deleted,
+        leased: group.leased,
+        runs: group.runs,
+        at: group.address.as_ref().and_then(|address| *address.as_ref().ok()?),
+        obstacle: group.address.as_ref().and_then(|address| address.as_ref().err()),
+        subject: pythonize(py, &namer.describe(group))?,
+    ))
+}

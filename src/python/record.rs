@@ -1,0 +1,48 @@
+//! The Python function that records all changes of a running cluster.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use pyo3::prelude::*;
+
+use super::access::{PyAccess, to_duration};
+use super::backup::CLEANUP_TIME;
+use super::work::{PyStartableTask, TaskReporter};
+use crate::base::error::Result;
+use crate::base::option::{BACKUP_EVERY, MAX_DELAY, STALL_TIMEOUT};
+use crate::commands::backup::BackupOptions;
+use crate::commands::record::{NoticeFunction, RecordingOptions, StartFunction};
+use crate::storage::Location;
+
+/// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
+#[pyfunction]
+#[expect(clippy::too_many_arguments, reason = "each by its name")]
+#[pyo3(signature = (
+    path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval
+))]
+pub(super) fn record_changes(
+    path: PathBuf,
+    access: PyAccess,
+    stall_timeout: f64,
+    max_rate: Option<u64>,
+    recipients: Vec<String>,
+    allow_other_cluster: bool,
+    max_delay: f64,
+    backup_interval: f64,
+) -> Result<PyStartableTask> {
+    let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
+    let access = access.into_access()?;
+    let options = RecordingOptions {
+        backup: BackupOptions { access, stall_timeout, max_rate, format: None, recipients, allow_other_cluster },
+        max_delay: to_duration(MAX_DELAY, max_delay)?,
+        backup_interval: to_duration(BACKUP_EVERY, backup_interval)?,
+    };
+    let work = |reporter: Arc<TaskReporter>| async move {
+        let (notice_reporter, start_reporter) = (Arc::clone(&reporter), Arc::clone(&reporter));
+        let notify: NoticeFunction =
+            Arc::new(move |_, message: String| notice_reporter.emit_nowait("notice", (message,)));
+        let on_start: StartFunction = Box::new(move || start_reporter.emit_nowait("started", ()));
+        crate::commands::record::record_changes(&Location::parse(&path)?, &options, reporter, notify, on_start).await
+    };
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
+}

@@ -1,0 +1,265 @@
+//! The only way from a location, `--at` and `--revision` to the data that a command reads or restores.
+
+use std::path::PathBuf;
+
+use super::search::{Search, Selection};
+use super::survey::{Budget, Survey};
+use super::timeline::{LATEST, Origin, Plan, Timeline};
+use super::{Repository, Source};
+use crate::base::clock::{format_rfc3339, now_seconds};
+use crate::base::error::{Error, Result};
+use crate::base::option::AT;
+use crate::base::progress::Progress;
+use crate::snapshot::read::SnapshotReader;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// Begins the advice about a fixed moment.
+const REPEAT: &str = "for the other members, keep all other flags and choose the data with";
+
+/// The data that a command wants.
+#[derive(Clone, Copy)]
+pub struct Request<'a> {
+    /// A snapshot file or a repository.
+    pub location: &'a Location,
+    /// The moment.
+    pub selection: Selection,
+    /// Private keys for encrypted files.
+    pub identities: &'a Identities,
+    /// What the data is for.
+    pub policy: Policy<'a>,
+}
+
+/// The use of the data, which decides about bad backups and about the default moment.
+#[derive(Clone, Copy)]
+pub enum Policy<'a> {
+    /// The data is only read, so a bad backup does no harm.
+    Read,
+    /// One member is restored. A bad backup is refused, unless it was chosen for a revision. No older one is chosen
+    /// instead, because the members of a cluster could then get different backups.
+    Member {
+        /// True if the highest revision of the repository is needed.
+        raises_revision: bool,
+        /// `Some` if other members must get the same data.
+        peers: Option<Peers<'a>>,
+    },
+    /// The data is chosen once for all members. The default is the newest data, and bad backups are skipped for it.
+    Cluster,
+}
+
+/// What a member needs to get the same data as the others.
+#[derive(Clone, Copy)]
+pub struct Peers<'a> {
+    /// True if the time was given as an age, which means another time on each run.
+    pub is_age: bool,
+    /// The peer URLs of this member.
+    pub own_urls: &'a [String],
+    /// Returns the id that the cluster gets from the database with this SHA-256, if the id depends on the data.
+    pub cluster_id: &'a dyn Fn(&str) -> Option<String>,
+}
+
+/// The highest revision in a data directory or a repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeenRevision {
+    /// The highest revision. For a data directory it is an upper limit, because a write in the WAL may change no key.
+    pub revision: i64,
+    /// Path or URL of the directory or the repository.
+    pub path: PathBuf,
+}
+
+/// The result of [`choose`].
+pub struct Chosen<T> {
+    /// What the command has made of the data.
+    pub value: T,
+    /// Warnings about the choice.
+    pub warnings: Vec<String>,
+    /// The one of the `warnings` of [`Policy::Cluster`] which says that the cluster had lost its data before.
+    pub reset_warning: Option<String>,
+    /// For a member with peers, the time that selects its history. For a cluster, the time of its data.
+    pub time: Option<u64>,
+}
+
+/// Chooses the data, and passes it to `consume`, with the highest revision of the repository if the policy needs that.
+/// `consume` returns the last revision of the data, and its result.
+///
+/// If it finds a damaged file, it is called again with the same data from other files.
+pub fn choose<'a, T>(
+    mut request: Request<'a>,
+    progress: &'a dyn Progress,
+    mut consume: impl FnMut(Source, Option<&SeenRevision>) -> Result<(i64, T)>,
+) -> Result<Chosen<T>> {
+    let mut search = begin(&mut request, progress)?;
+    let (highest, unlisted) = match request.policy {
+        Policy::Read | Policy::Member { raises_revision: false, .. } => (None, None),
+        _ => highest_revision(&mut search, request, progress)?,
+    };
+    let is_member = matches!(request.policy, Policy::Member { .. });
+    loop {
+        search.plan()?;
+        let (mut warnings, time) = match search.planned() {
+            Some((survey, plan)) => review(survey, plan, request)?,
+            None => (Vec::new(), None),
+        };
+        // A slow store must not delay the report of a restore that is finished.
+        let looked = is_member.then(|| search.look_for_other_data());
+        match search.open().and_then(|source| consume(source, highest.as_ref())) {
+            Ok((revision, value)) => {
+                let looked = looked.unwrap_or_else(|| search.look_for_other_data());
+                let verb = if is_member { "restore every member with" } else { "pass" };
+                warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
+                let planned = search.planned().filter(|_| matches!(request.policy, Policy::Cluster));
+                let reset_warning = planned.and_then(|(survey, plan)| survey.timeline().warn_about_reset(plan, verb));
+                return Ok(Chosen { value, warnings, reset_warning, time });
+            }
+            Err(error) => search.reject(error)?,
+        }
+    }
+}
+
+/// Opens the wanted data for reading. Also returns the revision at which it must be read, or `None` for its newest one.
+/// With `keep_history`, versions are kept that the cluster has compacted after the backup.
+pub fn open_reader(
+    location: &Location,
+    selection: Selection,
+    keep_history: bool,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<(SnapshotReader, Option<i64>)> {
+    let chosen = choose(Request { location, selection, identities, policy: Policy::Read }, progress, |source, _| {
+        let revision = source.revision_in_file();
+        let reader = source.into_reader(keep_history, progress)?;
+        Ok((reader.current_revision(), (reader, revision)))
+    })?;
+    let (reader, revision) = chosen.value;
+    reader.resolve_revision(revision)?;
+    Ok((reader.with_warnings(chosen.warnings), revision))
+}
+
+/// Lists the repository, and puts the default moment into the request.
+fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Search<'a>> {
+    let Request { location, mut selection, identities, policy } = *request;
+    let is_default = selection.at.is_none() && selection.revision.is_none();
+    if is_default && matches!(policy, Policy::Cluster) && Repository::detect(location).is_some() {
+        selection.at = Some(LATEST);
+    }
+    let mut search = Search::new(location, selection, identities, progress)?;
+    request.selection = search.selection();
+    match (search.survey().map(Survey::timeline_mut), policy) {
+        (Some(timeline), Policy::Read) if location.as_local().is_none() => timeline.set_advice_budget(Budget::SMALL),
+        (Some(timeline), Policy::Cluster) if selection.is_latest() => timeline.skip_bad_backups(),
+        _ => {}
+    }
+    Ok(search)
+}
+
+/// Returns the highest revision in the repository of the source, which `--bump-revision` must exceed, or a warning.
+fn highest_revision(
+    search: &mut Search<'_>,
+    Request { location, identities, .. }: Request<'_>,
+    progress: &dyn Progress,
+) -> Result<(Option<SeenRevision>, Option<String>)> {
+    let find = |survey: &mut Survey<'_>| {
+        survey.add_changes()?;
+        let path = survey.repository().location().to_path();
+        Ok(survey.ask(Timeline::highest_revision)?.map(|revision| SeenRevision { revision, path }))
+    };
+    let found = match search.survey() {
+        Some(survey) => find(survey),
+        None => Repository::containing(location).map_or(Ok(None), |(repository, _)| {
+            find(&mut Survey::of_backups(&repository, identities, now_seconds(), progress)?)
+        }),
+    };
+    match found {
+        Ok(found) => Ok((found, None)),
+        Err(Error::Interrupted) => Err(Error::Interrupted),
+        Err(error) => {
+            let warning = format!(
+                "the new revision was not compared with the revisions in the repository, which can't be listed: {error}"
+            );
+            Ok((None, Some(warning)))
+        }
+    }
+}
+
+/// Checks a plan by the policy. Returns warnings, and [`Chosen::time`].
+fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Result<(Vec<String>, Option<u64>)> {
+    let selection = request.selection;
+    match request.policy {
+        Policy::Read => Ok((Vec::new(), None)),
+        Policy::Member { peers: None, .. } => Ok((Vec::from_iter(review_backup(survey, plan, selection)?), None)),
+        Policy::Member { peers: Some(peers), .. } => {
+            if selection.at.is_none() && selection.revision.is_none() {
+                join_waiting_cluster(survey, plan, peers);
+            }
+            let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
+            if selection.is_latest() || (peers.is_age && selection.revision.is_none()) {
+                let fixed = match selection.time() {
+                    Some(at) => format!("{REPEAT} {}", AT.text(&format_rfc3339(at))),
+                    None => survey.ask(|timeline| timeline.advise_fixed(plan, REPEAT))?,
+                };
+                warnings.push(format!(
+                    "this command can choose other data when it runs again, and members with different data form no \
+                     cluster: {fixed}"
+                ));
+            }
+            Ok((warnings, survey.ask(|timeline| timeline.history_time(plan))?))
+        }
+        Policy::Cluster => {
+            let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
+            if selection.is_latest() {
+                warnings.extend(survey.ask(|timeline| timeline.warn_about_restore(plan))?);
+            }
+            Ok((warnings, Some(survey.ask(|timeline| timeline.fixed_time(plan))?)))
+        }
+    }
+}
+
+/// Refuses a bad backup, or returns a warning if it was chosen for a revision.
+fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> Result<Option<String>> {
+    let stored = survey.timeline().stored(plan.backup).clone();
+    // A failed read must not prevent a restore, but another file may still show that the backup is bad.
+    let failure = survey.ask(|timeline| timeline.objection(plan.backup)).err();
+    let failure = failure.as_ref().or(survey.timeline().read_error(plan.backup)).map(Error::to_string);
+    Ok(match (survey.timeline().objection(plan.backup), failure) {
+        (Some(objection), _) if plan.revision.is_none() => {
+            let advice = advise_instead_of(survey, plan.backup, selection.time());
+            return Err(Error::invalid_argument(format!(
+                "the newest backup is not used, because {objection}. To use it anyway, pass its path {} instead of the \
+                 repository. {advice}",
+                stored.location.quoted()
+            )));
+        }
+        (Some(objection), _) => Some(format!(
+            "the data comes from the backup {}, although {objection}; see 'dcos-etcdctl list'",
+            stored.name
+        )),
+        (None, Some(error)) => {
+            Some(format!("can't check whether the backup {} is marked as bad: {error}", stored.name))
+        }
+        (None, None) => None,
+    })
+}
+
+/// Changes the plan of the newest backup, if that backup is of a cluster that the same command has created on the other
+/// members, and that still waits for this one. This member can join it only with the backup that they have restored.
+fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, peers: Peers<'_>) {
+    // A manifest that can't be read gives a warning later.
+    let Ok(Some(origin)) = survey.ask(|timeline| timeline.waiting_origin(peers.own_urls)) else { return };
+    let Origin { backup, sha256, cluster_id } = origin;
+    if (peers.cluster_id)(&sha256).as_ref() == Some(&cluster_id) {
+        plan.warnings.push(format!(
+            "the other members were restored from {}, and their cluster {cluster_id} waits for this one. So the same \
+             backup is used, and not the newest. For a new cluster from the newest, restore every member from {}",
+            survey.timeline().stored(backup).name,
+            survey.timeline().stored(plan.backup).location.quoted()
+        ));
+        plan.backup = backup;
+    }
+}
+
+fn advise_instead_of(survey: &mut Survey<'_>, bad: usize, at: Option<u64>) -> String {
+    // Without the change files, an older backup can still be named.
+    let _ = survey.add_changes();
+    let advice = survey.ask(|timeline| timeline.advise_instead_of(bad, at));
+    advice.unwrap_or_else(|error| format!("The search for an older good backup has failed: {error}"))
+}
