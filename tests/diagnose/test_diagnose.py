@@ -109,7 +109,7 @@ def test_compares_the_members_with_the_expected_ones(etcd_state: Cluster) -> Non
     assert finding_ids(diagnose_cluster(etcd_state, expected_members="127.0.0.1,10.9.9.9")) == [
         ("critical", "expected-member-missing")
     ]
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="^`expected_members` .* matches no member") as caught:
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"^`expected_members` .* matches no member") as caught:
         diagnose_cluster(etcd_state, expected_members=["10.9.9.9"])
     result = call_main("diagnostic", *cluster_flags(etcd_state.access), "--expect", "10.9.9.9")
 

@@ -58,10 +58,12 @@ def restore_cluster(system: FaultySystem) -> str:
 
     # The newest backup and the latest revision are now those of the new cluster, so the first report names the data.
     if selection.revision == "latest":
-        selection = Selection(audit.repository, revision=answer.revision)
+        [warning] = [one for one in report["warnings"] if "for the other members" in one]
+        [selection] = selection.find_advice(warning)
     elif not is_fixed:
         selection = Selection(Path(report["path"]))
-    assert restore_member(late, selection, flags)["cluster_id"] == report["cluster_id"], f"{late.name} can't join"
+    late_report = restore_member(late, selection, flags)
+    assert late_report["cluster_id"] == report["cluster_id"], f"{selection} {flags}:\n{report}\n{late_report}"
     system.repair()
     wait_until_writes_are_applied(cluster)
     assert len(hash_members(cluster, history.revision)) == 1
