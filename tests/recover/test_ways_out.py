@@ -62,7 +62,9 @@ def test_resume_ends_the_part_of_a_member_that_has_lost_its_new_data(own_site: S
     kill_at(site, Point("exchange"), BACKUP)
     lose_data(member)
 
-    check_error(site.recover("--resume", "--yes", site.hosts), "m3 has lost its new data", "members are recovered")
+    done = site.recover("--resume", "--yes", site.hosts)
+
+    check_error(done, "m3 has lost its new data", "members are recovered", "the cluster has lost ")
 
     assert read_advice(member) == []
     rejoin(site, member)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._commands.recover import loss
 from dcos_etcd._commands.recover.hosts import describe_failures
+from dcos_etcd._commands.recover.loss import Loss
 from dcos_etcd._commands.recover.planning import ask_peer, survey_hosts
 from dcos_etcd._commands.recover.proof import wait_for_quorum
 from dcos_etcd._commands.recover.run import exchange_step, stop_steps
@@ -59,8 +60,10 @@ def go_back(run: Run, failure: str | None) -> RecoveryReport:
 
 
 def add_warnings(cause: str, report: RecoveryReport) -> str:
-    """Return the text of the error that ends an undo for which the operator has not asked."""
-    return "; ".join((cause, *report.warnings))
+    """Return the text of the error that takes the place of a report. It names the loss, as the report would."""
+    lost = Loss(report.lost_revisions, report.replaced).describe()
+    is_named = not lost or any(lost in warning for warning in report.warnings)
+    return "; ".join((cause, *(() if is_named else [f"the cluster has lost {lost}"]), *report.warnings))
 
 
 def warn_about_undo(surveys: Mapping[str, Survey]) -> list[str]:
