@@ -34,7 +34,7 @@ ROUNDS ?= 150
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
+.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-salvage bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -224,6 +224,9 @@ bench-changes: $(MODULE) etcd-binaries ## Measure `record` and restores of recor
 
 bench-log: $(MODULE) etcd-binaries ## Measure `log` with a million recorded revisions
 	$(BENCH) benches/find_change.py $(ARGS)
+
+bench-salvage: $(MODULE) etcd-binaries ## Compare `--salvage` by a scan with a normal restore
+	$(BENCH) benches/salvage.py $(ARGS)
 
 bench-recovery: $(MODULE) etcd-binaries machines ## Measure the time without service during `recover`. Needs root
 	$(BENCH) benches/recovery.py $(ARGS)

@@ -130,6 +130,7 @@ def create_snapshot_files(cluster: Cluster, scratch: Path, name: str) -> Iterato
     plain = unpack_database(scratch / f"{name}.tar.gz")
     yield "snapshot", f"{name}.db", plain
     yield "bbolt", f"{name}.db", plain[:-32]
+    yield "salvage", f"{name}.db", plain[:-32]
     yield "archive", f"{name}.db", plain
     yield "archive", f"{name}-foreign.tar", create_tar(plain)
     yield "archive", f"{name}-foreign.tar.gz", gzip.compress(create_tar(plain))

@@ -20,7 +20,7 @@ HERE = Path(__file__).parent
 CORPUS = HERE / "corpus"
 FINDINGS = HERE / "findings"
 
-TARGETS = ("bbolt", "snapshot", "archive", "changes", "wal", "snap", "kubernetes")
+TARGETS = ("bbolt", "snapshot", "archive", "changes", "wal", "salvage", "snap", "kubernetes")
 
 LIMITS = ("-max_len=65536", "-rss_limit_mb=2048", "-timeout=30")
 """Limits: input size in bytes, memory of the process in MiB, and seconds per input. The targets also have their own

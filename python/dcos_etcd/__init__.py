@@ -13,6 +13,7 @@
 - `log` lists the changes of a span of time, and shows how to undo a deletion.
 - `Repository` keeps all backups of a cluster in one directory or bucket.
 - `plan_recovery` restores all members of a cluster over SSH. `resume_recovery` and `undo_recovery` continue it.
+- `plan_replacement` exchanges one member while the others serve.
 - `discover_member` reads the settings of the etcd on this machine.
 
 The functions return frozen dataclasses and raise subclasses of `EtcdError`. The module `dcos_etcd.aio` has the same
@@ -59,6 +60,7 @@ _MODULE_OF_NAME = {
     "compare": "comparing",
     "discover_member": "discovery",
     **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
+    **dict.fromkeys(("ReplacementPlan", "plan_replacement"), "recovering"),
     "Repository": "repository",
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }

@@ -24,6 +24,7 @@ __all__ = [
     "StartableTask",
     "__version__",
     "add_drill_result",
+    "add_learner",
     "back_up_cluster",
     "certificate_has_name",
     "check_json_size",
@@ -71,12 +72,15 @@ __all__ = [
     "place_member",
     "plan_drill",
     "plan_put_back",
+    "promote_member",
     "prune_backups",
     "read_certificates",
+    "read_expiries",
     "read_identities",
     "read_recipients",
     "read_small_file",
     "record_changes",
+    "remove_member",
     "replace_file",
     "report_result",
     "request_hash_kv",
@@ -89,6 +93,7 @@ __all__ = [
     "set_log_level",
     "shell_word",
     "snapshot_status",
+    "stage_join",
     "verify_snapshot",
 ]
 
@@ -287,10 +292,21 @@ def report_result(url: str, *, failure: str | None) -> StartableTask: ...
 def request_hash_kv(*, access: ClusterAccess, revision: int) -> StartableTask: ...
 def request_member_list(*, access: ClusterAccess) -> StartableTask: ...
 def request_peer(url: str, *, access: ClusterAccess) -> StartableTask: ...
+def remove_member(member_id: int, *, access: ClusterAccess) -> StartableTask: ...
+def add_learner(peer_urls: list[str], *, access: ClusterAccess) -> StartableTask: ...
+def promote_member(member_id: int, *, access: ClusterAccess) -> StartableTask: ...
+def stage_join(data_dir: str, *, cluster_id: int, member_id: int, owner: tuple[int, int]) -> None: ...
+def read_expiries(path: str) -> list[int]: ...
 def request_status(*, access: ClusterAccess) -> StartableTask: ...
 def open_earlier(snapshot: SnapshotReader, *, path: str, at: int | None, identities: Identities) -> StartableTask: ...
 def open_snapshot(
-    path: _Source, *, at_unix_seconds: int | None, revision: int | None, keep_history: bool, identities: Identities
+    path: _Source,
+    *,
+    at_unix_seconds: int | None,
+    revision: int | None,
+    keep_history: bool,
+    salvage: bool | str,
+    identities: Identities,
 ) -> StartableTask: ...
 def prune_backups(path: str, rules: dict[str, int], *, identities: Identities, dry_run: bool) -> StartableTask: ...
 def read_identities(paths: list[str]) -> Identities: ...

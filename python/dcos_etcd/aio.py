@@ -5,7 +5,7 @@
     >>> report = asyncio.run(aio.backup("etcd.tar.gz", endpoints="http://127.0.0.1:2379"))
 
 Each coroutine has the same arguments, results and exceptions as the function with the same name in `dcos_etcd`.
-`await apply(plan)` does the same as `plan.apply()`, for a `PutBackPlan` and for a `RecoveryPlan`.
+`await apply(plan)` does the same as `plan.apply()`, for each kind of plan.
 
 * The work starts when the coroutine is awaited. It runs on other threads, so the event loop continues to run. You can
   await several coroutines at the same time.
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import ProgressArgument
     from dcos_etcd._commands.recover.progress import ProgressArgument as RecoveryProgressArgument
-    from dcos_etcd.models import PutBackReport, RecoveryReport
+    from dcos_etcd.models import PutBackReport, RecoveryReport, ReplacementReport
 
     P = ParamSpec("P")
 
@@ -53,6 +53,7 @@ __all__ = [
     "member_list",
     "plan_put_back",
     "plan_recovery",
+    "plan_replacement",
     "plan_undo",
     "put_back",
     "restore",
@@ -96,12 +97,16 @@ compare: Final = _make_async(comparing.compare)
 put_back: Final = _make_async(putting_back.put_back)
 plan_put_back: Final = _make_async(putting_back.plan_put_back)
 plan_recovery: Final = _make_async(recovering.plan_recovery)
+plan_replacement: Final = _make_async(recovering.plan_replacement)
 plan_undo: Final = _make_async(recovering.plan_undo)
 resume_recovery: Final = _make_async(recovering.resume_recovery)
 undo_recovery: Final = _make_async(recovering.undo_recovery)
 
 _apply_put_back = _make_async(putting_back.PutBackPlan.apply)
-_apply_recovery = _make_async(recovering.RecoveryPlan.apply)
+_APPLY_ON_MEMBERS: dict[type, Callable[..., Coroutine[Any, Any, object]]] = {
+    recovering.RecoveryPlan: _make_async(recovering.RecoveryPlan.apply),
+    recovering.ReplacementPlan: _make_async(recovering.ReplacementPlan.apply),
+}
 
 
 class _Apply(Protocol):
@@ -111,13 +116,17 @@ class _Apply(Protocol):
     async def __call__(
         self, plan: recovering.RecoveryPlan, *, progress: RecoveryProgressArgument = None
     ) -> RecoveryReport: ...
+    @overload
+    async def __call__(
+        self, plan: recovering.ReplacementPlan, *, progress: RecoveryProgressArgument = None
+    ) -> ReplacementReport: ...
 
 
 @wraps(_apply_put_back)
 async def _apply(*args: Any, **kwargs: Any) -> object:  # noqa: ANN401 - see `_Apply`
     __tracebackhide__ = True
-    if isinstance(args[0] if args else kwargs.get("plan"), recovering.RecoveryPlan):
-        return await _apply_recovery(*(args or [kwargs.pop("plan")]), **kwargs)
+    if on_members := _APPLY_ON_MEMBERS.get(type(args[0] if args else kwargs.get("plan"))):
+        return await on_members(*(args or [kwargs.pop("plan")]), **kwargs)
     return await _apply_put_back(*args, **kwargs)
 
 

@@ -1,4 +1,4 @@
-"""Restores a whole cluster from one machine, over SSH, and takes such a recovery back.
+"""Restores a whole cluster from one machine, over SSH, takes such a recovery back, and replaces one member.
 
     >>> import dcos_etcd
     >>> plan = dcos_etcd.plan_recovery("s3://backups/etcd/", hosts=["m1", "m2", "m3"])  # doctest: +SKIP
@@ -32,5 +32,14 @@ from dcos_etcd._commands.recover.api import (
     resume_recovery,
     undo_recovery,
 )
+from dcos_etcd._commands.replace.api import ReplacementPlan, plan_replacement
 
-__all__ = ["RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"]
+__all__ = [
+    "RecoveryPlan",
+    "ReplacementPlan",
+    "plan_recovery",
+    "plan_replacement",
+    "plan_undo",
+    "resume_recovery",
+    "undo_recovery",
+]

@@ -285,7 +285,8 @@ pub enum Error {
     },
 
     /// A recorder has stopped, and the repository may lack changes that the cluster had at this moment.
-    #[error("the recording has stopped, and changes may be missing: {reason}; {}", describe_saved(path, *saved_revision))]
+    #[error(
+        "the recording has stopped, and changes may be missing: {reason}; {}", describe_saved(path, *saved_revision))]
     UnsavedChanges {
         /// The repository.
         path: PathBuf,
@@ -357,6 +358,12 @@ impl Error {
             Self::Io { action, source, .. } => Self::Io { action, path: path.to_owned(), source },
             other => other,
         }
+    }
+
+    /// Appends a sentence with the way on. The kind of the error stays the same for Python.
+    pub fn with_advice(self, advice: &str) -> Self {
+        let reason = self.to_string();
+        Self::RevisionNotRestorable { message: format!("{reason}. {advice}"), reason, cause: Box::new(self) }
     }
 
     /// Returns whether the error proves that a file is damaged, or does not fit to another one.

@@ -134,6 +134,8 @@ options! {
     RECIPIENT = "--recipient", "recipients";
     REPLACE = "--replace", "existing=\"keep\"";
     REVISION = "--revision", "revision";
+    SALVAGE = "--salvage", "salvage=True";
+    SALVAGE_BASE = "--salvage-base", "salvage";
     SERVER_NAME = "--server-name", "Tls.server_name";
     SINCE = "--since", "since";
     SKIP_HASH_CHECK = "--skip-hash-check", "skip_hash_check=True";

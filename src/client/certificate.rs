@@ -27,6 +27,11 @@ pub fn is_signed_by(certificate: &Path, authority: Option<&Path>, as_client: boo
     check_chain(&read_chain(certificate), authority, as_client).is_ok()
 }
 
+/// Returns the Unix time at which each certificate of a file expires.
+pub fn read_expiries(path: &Path) -> Vec<i64> {
+    read_chain(path).iter().filter_map(|der| tls::expiry(der)).collect()
+}
+
 /// Returns the certificates of a file in DER. A key in the same file is left out.
 pub fn read_chain(path: &Path) -> Vec<CertificateDer<'static>> {
     // Opening a named pipe would block.

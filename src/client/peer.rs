@@ -11,6 +11,7 @@ use super::access::TlsOptions;
 use super::certificate::PEER_ADVICE;
 use super::tls::load_config;
 use crate::base::error::{Error, Result, root_cause};
+use crate::base::facts::Member;
 use crate::base::tls::explain_refusal;
 
 /// The largest list of members that is read, in bytes.
@@ -44,12 +45,28 @@ pub struct PeerProbe {
     pub cluster_id: Option<String>,
     /// Number of voting members in the member's list.
     pub voters: Option<usize>,
+    /// The member's list.
+    pub members: Vec<Member>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct ListedMember {
-    #[serde(default, rename = "isLearner")]
+    id: u64,
+    name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<String>>,
+    #[serde(rename = "clientURLs")]
+    client_urls: Option<Vec<String>>,
+    #[serde(rename = "isLearner")]
     is_learner: bool,
+}
+
+impl From<ListedMember> for Member {
+    fn from(ListedMember { id, name, peer_urls, client_urls, is_learner }: ListedMember) -> Self {
+        let (peer_urls, client_urls) = (peer_urls.unwrap_or_default(), client_urls.unwrap_or_default());
+        Self { id, name, peer_urls, client_urls, is_learner }
+    }
 }
 
 /// Requests the list of members from a peer URL, without a proxy.
@@ -88,6 +105,7 @@ async fn read_answer(mut response: Response) -> PeerProbe {
         body.extend(chunk);
     }
     let members = serde_json::from_slice::<Vec<ListedMember>>(&body).ok();
-    let voters = members.map(|members| members.iter().filter(|member| !member.is_learner).count());
-    PeerProbe { reach: Reach::Answered, error: None, cluster_id, voters }
+    let voters = members.as_ref().map(|members| members.iter().filter(|member| !member.is_learner).count());
+    let members = members.into_iter().flatten().map(Member::from).collect();
+    PeerProbe { reach: Reach::Answered, error: None, cluster_id, voters, members }
 }

@@ -3,7 +3,7 @@
 use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
-use crate::member::open_snapshot;
+use crate::member::{advise_salvage, open_snapshot, warn_about_start};
 use crate::repository::{Selection, newest_archive, open_reader};
 use crate::snapshot::verify::{self, StatusReport, VerifiedSnapshot, VerifyOptions, VerifyReport};
 use crate::storage::Location;
@@ -11,6 +11,14 @@ use crate::storage::encryption::Identities;
 
 /// Runs all checks of [`verify::verify`]. Gardener's `Incr` files after the backup are added to it, as in a restore.
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
+    let mut report = check(location, options, progress).map_err(|error| advise_salvage(error, location))?;
+    if let Some(path) = location.as_local() {
+        report.warnings.extend(warn_about_start(path, progress)?);
+    }
+    Ok(report)
+}
+
+fn check(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
     let archive = newest_archive(location, &options.identities, progress)?;
     let verified = open_snapshot(&archive.location, &options.identities, progress).and_then(|file| {
         timed!(

@@ -8,6 +8,7 @@ use super::copy::copy_quiet;
 use super::replay::{Refusal, Replay};
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
+use crate::base::option::SALVAGE;
 use crate::base::progress::Progress;
 use crate::snapshot::file::{MemberFiles, SnapshotFile};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
@@ -98,7 +99,7 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
             format!("{MAYBE} it has no member/wal. If etcd ran with --wal-dir, copy that directory to member/wal")
         }
         Refusal::Failed(Error::Corrupt { .. } | Error::StorageVersion { .. }) => {
-            format!("{MAYBE} they are only added to a database that passes 'dcos-etcdctl verify'")
+            format!("{MAYBE} they are only added to a database that passes 'dcos-etcdctl verify', or with {SALVAGE}")
         }
         Refusal::Failed(error) => return Err(error),
         loss @ Refusal::Loss(_) => {
@@ -109,7 +110,8 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
             };
             let message = format!(
                 "{}: {loss}. Keys may be missing or out of date, also if etcd starts with it. Use another member that \
-                 has its data, or a backup. To go on with the keys that are left, {rest}",
+                 has its data, or a backup. To save what is left, use {SALVAGE}. To go on with this database as it \
+                 is, {rest}",
                 path.display()
             );
             return Err(Error::MemberData { path, message });

@@ -17,6 +17,8 @@ use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
+use crate::base::version::EtcdVersion;
+use crate::snapshot::file::member_dir;
 use crate::snapshot::raft::wal::{self, WalSummary};
 use crate::snapshot::raft::{ConfChange, snap};
 use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_space};
@@ -91,6 +93,8 @@ pub struct MemberInspection {
     pub end_index: Option<u64>,
     /// Term at this index. Raft compares two logs by this term, and then by the index.
     pub end_term: Option<u64>,
+    /// The terms in the WAL, each after the raft index from which on it holds.
+    pub terms: Vec<(u64, u64)>,
     /// Number of live keys in the database. Deleted keys are not counted.
     pub total_key: Option<u64>,
     /// Size of the database file in bytes.
@@ -136,6 +140,17 @@ pub fn inspect_member_dir(
         known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
     });
     Ok(found)
+}
+
+/// Returns a warning if `path` is the data directory of a stopped member whose database and raft files don't fit.
+pub fn warn_about_start(path: &Path, progress: &dyn Progress) -> Result<Option<String>> {
+    let Some(member) = member_dir(path).filter(|dir| dir.ends_with("member") && dir.join("wal").is_dir()) else {
+        return Ok(None);
+    };
+    let found = inspect_member_dir(member.parent().unwrap_or(path), None, false, progress)?;
+    Ok(found.defects.first().filter(|_| found.in_use.is_none()).map(|defect| {
+        format!("etcd would not start on this directory, or would lose writes ({defect}). Restore from it instead")
+    }))
 }
 
 impl MemberInspection {
@@ -220,6 +235,11 @@ impl MemberInspection {
             self.defects.push(Defect::new("wal-behind-database", message));
         }
         let (raft_index, members) = self.read_snap(snap_dir, &wal)?;
+        self.check_start(snap_dir, &wal, raft_index);
+        self.terms = wal.valid_snapshots().map(|one| (one.index, one.term)).chain(wal.terms.iter().copied()).collect();
+        self.terms.retain(|(index, _)| *index > 0);
+        self.terms.sort_unstable();
+        self.terms.dedup_by_key(|(_, term)| *term);
         let mut members: MembersById = members.into_iter().map(|member| (member.id, member.into())).collect();
         // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
         // commit index is at least the last index that was applied to the database, because only committed entries are
@@ -230,6 +250,30 @@ impl MemberInspection {
         }
         self.log_members = members.into_values().collect();
         Ok(())
+    }
+
+    /// Compares the database and the WAL with the snapshot from which etcd starts. `snap_index` is that of its file.
+    fn check_start(&mut self, snap_dir: &Path, wal: &WalSummary, snap_index: u64) {
+        // etcd 3.7 takes the snapshot from the WAL.
+        let version = self.storage_version.as_deref().and_then(EtcdVersion::parse);
+        let newest = wal.valid_snapshots().map(|one| one.index).max().unwrap_or_default();
+        let start = if version.is_some_and(|version| version.minor >= 7) { newest } else { snap_index };
+        if start == 0 && wal.entries > 0 && wal.snapshots.iter().all(|one| one.index > 0) {
+            let message = format!(
+                "{}: no .snap file can be used, and the WAL begins only at index {}",
+                snap_dir.display(),
+                wal.first_index
+            );
+            self.defects.push(Defect::new("snap-missing", message));
+        }
+        let is_received = snap_dir.join(format!("{start:016x}.snap.db")).exists();
+        if let Some(applied) = self.applied_index.filter(|applied| *applied < start && !is_received) {
+            let message = format!(
+                "{}: the database ends at index {applied}, so it is older than the .snap file of index {start}",
+                snap_dir.join("db").display()
+            );
+            self.defects.push(Defect::new("database-behind-snap", message));
+        }
     }
 
     /// Returns the raft index and the members of the newest valid `.snap` file, or 0 and no members. A `.snap` file is

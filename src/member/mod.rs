@@ -5,6 +5,7 @@
 //! - [`place_member`] exchanges its data with data that was staged next to it.
 //! - [`replay`] applies the writes that are only in the WAL.
 //! - [`catch_up()`] does this for every command that is given a data directory, or an archive of one.
+//! - [`salvage()`] saves what is left of a damaged member.
 //! - [`verify_member_files`] checks that a directory contains exactly the files that a restore writes.
 //!
 //! etcd doesn't find all contradictions between its files when it starts. For example, it silently ignores new writes
@@ -27,6 +28,7 @@ mod exchange;
 mod in_use;
 mod inspect;
 pub mod replay;
+mod salvage;
 mod verify;
 
 #[cfg(test)]
@@ -37,5 +39,6 @@ pub(crate) use copy::{copy_quiet, read_blocks};
 pub use exchange::{discard_side, member_inode, place_member};
 pub(crate) use in_use::check_unused;
 pub use in_use::{MemberLockHolder, find_member_lock, find_users};
-pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir};
+pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir, warn_about_start};
+pub use salvage::{SalvageOptions, advise_salvage, salvage};
 pub use verify::verify_member_files;

@@ -37,6 +37,12 @@ pub(super) fn is_signed_by(py: Python<'_>, path: PathBuf, authority: Option<Path
     py.detach(|| certificate::is_signed_by(&path, authority.as_deref(), as_client))
 }
 
+/// Returns the Unix time at which each certificate of a file expires.
+#[pyfunction]
+pub(super) fn read_expiries(py: Python<'_>, path: PathBuf) -> Vec<i64> {
+    py.detach(|| certificate::read_expiries(&path))
+}
+
 /// Returns the certificates of a file in DER.
 #[pyfunction]
 pub(super) fn read_certificates(py: Python<'_>, path: PathBuf) -> Vec<Vec<u8>> {

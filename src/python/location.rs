@@ -11,6 +11,7 @@ use super::access::PyIdentities;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::member::SalvageOptions;
 use crate::repository::{Repository, resolve_name};
 use crate::storage::cloud::ObjectUrl;
 use crate::storage::encryption::Identities;
@@ -37,6 +38,22 @@ impl PySource {
                 found.ok_or_else(|| Error::invalid_argument(refusal.clone()))
             }
         }
+    }
+}
+
+/// The argument `salvage`.
+#[derive(FromPyObject)]
+pub(super) enum SalvageFromPython {
+    Switch(bool),
+    Backup(PathBuf),
+}
+
+impl SalvageFromPython {
+    pub(super) fn into_options(self) -> Result<Option<SalvageOptions>> {
+        Ok(match self {
+            Self::Switch(is_on) => is_on.then(SalvageOptions::default),
+            Self::Backup(path) => Some(SalvageOptions { backup: Some(resolve_name(Location::parse(&path)?)?) }),
+        })
     }
 }
 

@@ -28,6 +28,7 @@ mod put_back;
 mod read;
 mod record;
 mod recover;
+mod replace;
 mod repository;
 mod restore;
 mod results;
@@ -53,7 +54,7 @@ mod _core {
     #[pymodule_export]
     use super::discovery::{
         certificate_has_name, check_peer_certificate, decode_text, find_lock_pid, is_signed_by, parse_yaml,
-        read_certificates,
+        read_certificates, read_expiries,
     };
     #[pymodule_export]
     use super::drill::{add_drill_result, find_backup, plan_drill};
@@ -85,6 +86,8 @@ mod _core {
     use super::record::record_changes;
     #[pymodule_export]
     use super::recover::{export_member, export_snapshot};
+    #[pymodule_export]
+    use super::replace::{add_learner, promote_member, remove_member, stage_join};
     #[pymodule_export]
     use super::repository::{check_repository, list_repository, prune_backups};
     #[pymodule_export]

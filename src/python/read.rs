@@ -12,16 +12,15 @@ use pyo3::types::PyDict;
 use super::access::PyIdentities;
 use super::arrow::PySnapshotTable;
 use super::error::closed_error;
-use super::location::PySource;
+use super::location::{PySource, SalvageFromPython};
 use super::results::dict;
 use super::work::{PyStartableTask, PyValue};
 use crate::base::error::{Error, Result};
-use crate::base::option::Choice;
 use crate::base::progress::{NoProgress, Progress};
 use crate::base::version::EtcdVersion;
 use crate::client::ClusterMetadata;
-use crate::commands::open::{Input, Opened, read_metadata};
-use crate::repository::{self, Earlier};
+use crate::commands::open::{Input, read_metadata};
+use crate::repository::{self, Earlier, Policy, Request, Selection};
 use crate::snapshot::compose::KeyChange;
 use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use crate::snapshot::schema::KeyVersion;
@@ -140,20 +139,23 @@ impl PySnapshotReader {
 }
 
 #[pyfunction]
-#[pyo3(signature = (path, *, at_unix_seconds, revision, keep_history, identities))]
+#[pyo3(signature = (path, *, at_unix_seconds, revision, keep_history, salvage, identities))]
 pub(super) fn open_snapshot(
     path: PySource,
     at_unix_seconds: Option<u64>,
     revision: Option<i64>,
     keep_history: bool,
+    salvage: SalvageFromPython,
     identities: PyIdentities,
 ) -> PyStartableTask {
     PyStartableTask::blocking(move |reporter| {
-        let location = path.locate(&identities.0, reporter)?;
-        let input = Input::Stored { location, at: at_unix_seconds, keep_history, identities: identities.0 };
-        let Opened { reader, revision, .. } = input.open(revision, Choice::ONLY, reporter)?;
+        let (identities, salvage) = (&identities.0, salvage.into_options()?);
+        let location = &path.locate(identities, reporter)?;
+        let selection = Selection { at: at_unix_seconds, revision, ..Selection::default() };
+        let request = Request { location, selection, identities, policy: Policy::Read, salvage: salvage.as_ref() };
+        let (reader, revision) = repository::read(request, keep_history, reporter)?;
         let path = reader.path().to_owned();
-        Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(reader)) })
+        Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(Arc::new(reader))) })
     })
 }
 
@@ -198,6 +200,7 @@ impl PySnapshotReader {
             kind: &store.origin().kind,
             entry: store.origin().entry.as_deref(),
             warnings: store.warnings(),
+            salvage: pythonize::pythonize(py, &store.origin().salvage)?,
             origin_warnings: store.origin().wal_warning.iter().chain(&store.origin().warnings).collect::<Vec<_>>(),
             revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
             chosen_revision: self.chosen_revision,

@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use super::access::PyIdentities;
-use super::location::PySource;
+use super::location::{PySource, SalvageFromPython};
 use super::restore::ChangesFromPython;
 use super::results::{dict, fill_dict};
 use super::work::{PyStartableTask, TaskReporter};
@@ -55,7 +55,9 @@ pub(super) fn export_member(
 ) -> PyResult<PyStartableTask> {
     let rewrite = options.extract::<ChangesFromPython>()?.into();
     let user: Option<(String, String)> = options.get_item("user")?.extract()?;
-    let work =
-        move |reporter: &TaskReporter| restore::export_member(&data_dir, &target, &rewrite, user.as_ref(), reporter);
+    let salvage = options.get_item("salvage")?.extract::<SalvageFromPython>()?.into_options()?;
+    let work = move |reporter: &TaskReporter| {
+        restore::export_member(&data_dir, &target, &rewrite, user.as_ref(), salvage.as_ref(), reporter)
+    };
     Ok(PyStartableTask::blocking(work))
 }

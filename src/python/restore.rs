@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use pyo3::prelude::*;
 
 use super::access::PyIdentities;
-use super::location::PySource;
+use super::location::{PySource, SalvageFromPython};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::{Error, Result};
 use crate::commands::restore::{
@@ -33,6 +33,7 @@ struct PyRestoreOptions {
     bump_revision: Option<u64>,
     mark_compacted: bool,
     skip_hash_check: bool,
+    salvage: SalvageFromPython,
     identities: PyIdentities,
     dry_run: bool,
 }
@@ -82,6 +83,7 @@ impl PyRestoreOptions {
             mark_compacted: self.mark_compacted,
             repository_revision: None,
             skip_hash_check: self.skip_hash_check,
+            salvage: self.salvage.into_options()?,
             identities: self.identities.0,
             rewrite,
             dry_run: self.dry_run,

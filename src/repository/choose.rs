@@ -8,8 +8,9 @@ use super::timeline::{LATEST, Origin, Plan, Timeline};
 use super::{Repository, Source};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
-use crate::base::option::AT;
+use crate::base::option::{AT, SALVAGE};
 use crate::base::progress::Progress;
+use crate::member::{SalvageOptions, advise_salvage, salvage};
 use crate::snapshot::read::SnapshotReader;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -28,6 +29,8 @@ pub struct Request<'a> {
     pub identities: &'a Identities,
     /// What the data is for.
     pub policy: Policy<'a>,
+    /// `Some` if the location is a damaged member, of which the rest is to be saved.
+    pub salvage: Option<&'a SalvageOptions>,
 }
 
 /// The use of the data, which decides about bad backups and about the default moment.
@@ -84,6 +87,23 @@ pub struct Chosen<T> {
 ///
 /// If it finds a damaged file, it is called again with the same data from other files.
 pub fn choose<'a, T>(
+    request: Request<'a>,
+    progress: &'a dyn Progress,
+    mut consume: impl FnMut(Source, Option<&SeenRevision>) -> Result<(i64, T)>,
+) -> Result<Chosen<T>> {
+    let Request { location, selection, identities, .. } = request;
+    let Some(options) = request.salvage else {
+        return search(request, progress, consume).map_err(|error| advise_salvage(error, location));
+    };
+    if selection.time().is_some() {
+        return Err(Error::invalid_argument(format!("{AT} needs a repository, and {SALVAGE} a data directory")));
+    }
+    let file = salvage(location, options, identities, progress)?;
+    let (_, value) = consume(Source::File { file, revision: selection.revision }, None)?;
+    Ok(Chosen { value, warnings: Vec::new(), reset_warning: None, time: None })
+}
+
+fn search<'a, T>(
     mut request: Request<'a>,
     progress: &'a dyn Progress,
     mut consume: impl FnMut(Source, Option<&SeenRevision>) -> Result<(i64, T)>,
@@ -125,7 +145,16 @@ pub fn open_reader(
     identities: &Identities,
     progress: &dyn Progress,
 ) -> Result<(SnapshotReader, Option<i64>)> {
-    let chosen = choose(Request { location, selection, identities, policy: Policy::Read }, progress, |source, _| {
+    read(Request { location, selection, identities, policy: Policy::Read, salvage: None }, keep_history, progress)
+}
+
+/// Does the same as [`open_reader`] for a whole request.
+pub fn read(
+    request: Request<'_>,
+    keep_history: bool,
+    progress: &dyn Progress,
+) -> Result<(SnapshotReader, Option<i64>)> {
+    let chosen = choose(request, progress, |source, _| {
         let revision = source.revision_in_file();
         let reader = source.into_reader(keep_history, progress)?;
         Ok((reader.current_revision(), (reader, revision)))
@@ -137,7 +166,7 @@ pub fn open_reader(
 
 /// Lists the repository, and puts the default moment into the request.
 fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Search<'a>> {
-    let Request { location, mut selection, identities, policy } = *request;
+    let Request { location, mut selection, identities, policy, .. } = *request;
     let is_default = selection.at.is_none() && selection.revision.is_none();
     if is_default && matches!(policy, Policy::Cluster) && Repository::detect(location).is_some() {
         selection.at = Some(LATEST);

@@ -46,7 +46,7 @@ use serde::Serialize;
 use self::catalog::{Catalog, manifest_name, new_backup_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
-pub use self::choose::{Chosen, Peers, Policy, Request, SeenRevision, choose, open_reader};
+pub use self::choose::{Chosen, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
 pub use self::cluster_check::{Admission, ClusterIdentity};
 pub use self::drill::DrillResult;
 pub use self::history::{Earlier, open_earlier};

@@ -317,8 +317,7 @@ impl<'a> Search<'a> {
 fn with_advice(error: Error, advice: Option<String>) -> Error {
     match advice {
         Some(advice) if matches!(error, Error::Corrupt { .. } | Error::NotASnapshot { .. }) => {
-            let reason = error.to_string();
-            Error::RevisionNotRestorable { message: format!("{reason}. {advice}"), reason, cause: Box::new(error) }
+            error.with_advice(&advice)
         }
         _ => error,
     }

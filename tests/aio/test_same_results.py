@@ -31,7 +31,7 @@ def test_every_blocking_function_has_a_coroutine() -> None:
 
     functions = {*api.__all__, *change_log.__all__, *comparing.__all__, *putting_back.__all__, *recovering.__all__}
 
-    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {"PutBackPlan", "RecoveryPlan"}
+    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {"PutBackPlan", "RecoveryPlan", "ReplacementPlan"}
 
 
 def test_repositories_have_the_same_methods() -> None:

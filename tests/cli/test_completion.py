@@ -40,7 +40,7 @@ def get_bash_completions(script: Path, *words: str, cwd: Path | None = None) -> 
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
-        (["re"], {"record", "recover", "restore"}),
+        (["re"], {"record", "recover", "replace-member", "restore"}),
         (["di"], {"diagnostic", "diff"}),
         (["put"], {"put-back"}),
         (["stats", "--ht"], {"--html"}),

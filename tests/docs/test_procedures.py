@@ -21,8 +21,9 @@ RESTORE = group_code_blocks(GUIDE / "restore.md")
 SCHEDULE = group_code_blocks(GUIDE / "schedule.md")
 RECORD = group_code_blocks(GUIDE / "record.md")
 
-DIAGNOSTIC, STOP_EMPTY, START = EMERGENCY["etcd is down: what now?"]
-EXPORTS = "\n".join(re.findall(r"^export .*", EMERGENCY["One member is lost"][1].text, re.MULTILINE)) + "\n"
+[DIAGNOSTIC] = EMERGENCY["etcd is down: what now?"]
+BY_HAND = group_code_blocks(GUIDE / "replace-member.md")["Without SSH"]
+EXPORTS = "\n".join(re.findall(r"^export .*", BY_HAND[1].text, re.MULTILINE)) + "\n"
 KUBERNETES_EXPORTS = """
 export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/kubernetes/pki/etcd/ca.crt
 export ETCDCTL_CERT=/etc/kubernetes/pki/etcd/server.crt ETCDCTL_KEY=/etc/kubernetes/pki/etcd/server.key
@@ -99,17 +100,29 @@ def check_cluster(machines: ManagedMachines) -> None:
 
 
 @pytest.mark.parametrize("layout", ["debian", "kubespray", "hardway", "rhel"])
-def test_replace_a_lost_member(cluster: ManagedMachines) -> None:
+def test_replace_a_lost_member_without_ssh(cluster: ManagedMachines) -> None:
     *others, lost = cluster.machines
     lost.run(f"systemctl stop etcd; truncate -s 1000 {lost.data_dir}/member/snap/db")
     places = f"data={lost.data_dir} settings={cluster.layout.file.format(name=lost.name)}"
 
-    for block in EMERGENCY["One member is lost"]:
+    for block in BY_HAND:
         # The lost member may have been the leader. The new member exits if another member does not list it yet.
         read_key_on(others)
         text = re.sub(r"(?m)^data=.*", places, block.text)
         text = text.replace("https://10.0.0.3:2380", lost.settings["initial-advertise-peer-urls"])
         run_step(cluster, replace(block, text=text), EXPORTS)
+
+    check_cluster(cluster)
+
+
+@pytest.mark.parametrize("layout", ["hardway"])
+def test_replace_a_lost_member(cluster: ManagedMachines) -> None:
+    cluster.enable_ssh()
+    *others, lost = cluster.machines
+    lost.run(f"systemctl stop etcd; truncate -s 1000 {lost.data_dir}/member/snap/db")
+    read_key_on(others)
+
+    run_step(cluster, *EMERGENCY["One member is lost"])
 
     check_cluster(cluster)
 
@@ -121,7 +134,7 @@ def test_recover_after_two_members_have_formed_an_empty_cluster(cluster: Managed
     survivor.run("systemctl stop etcd")
     cluster.run("systemctl start etcd", lost)
 
-    for block in (STOP_EMPTY, START, *EMERGENCY["The quorum is lost"]):
+    for block in EMERGENCY["The quorum is lost"]:
         run_step(cluster, block, lost=lost)
 
     check_cluster(cluster)
@@ -196,7 +209,7 @@ def test_restore_from_the_disk_of_a_crashed_member(cluster: ManagedMachines) -> 
     _, copy = RESTORE["Save the data of a survivor"]
     assert "lacks committed writes" in survivor.run(f"exec 2>&1\n{copy.text}")
 
-    run_step(cluster, START, lost=lost)
+    survivor.run("systemctl start --no-block etcd")
     wait_until(lambda: b"/app/late" in database.read_bytes())
     assert "lacks committed writes" not in survivor.run(f"exec 2>&1\n{copy.text}")
     restore_all_machines(cluster, "/root/etcd.db", "--skip-hash-check")

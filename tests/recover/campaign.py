@@ -19,6 +19,7 @@ from http.client import HTTPException
 from typing import TYPE_CHECKING
 
 from recover.coordinators import Coordinator, Point
+from recover.replacing import replace
 from recover.sites import lose_data
 from support.docs.documents import group_code_blocks
 from support.etcd.gateway import GatewayError, encode_base64
@@ -38,7 +39,7 @@ BACKUP = f"{TEMPORARY}/round.tar.zst"
 TIMEOUT = "--timeout=15s"
 MAX_COMMANDS = 10
 
-REPLACE_STEPS = [block.text for block in group_code_blocks(ROOT / "docs/guide/emergency.md")["One member is lost"]]
+REPLACE_STEPS = [block.text for block in group_code_blocks(ROOT / "docs/guide/replace-member.md")["Without SSH"]]
 
 FIRST_FAULTS = ("kill the coordinator", "kill the coordinator", "kill an agent", "cut a connection", "power off")
 SECOND_FAULTS = ("start one", "start two", "start all", "reboot", "lose a volume", "move the data", "replace", "crash")
@@ -191,10 +192,23 @@ class Round:
         if len(serving) == len(members):
             return True
         if len(serving) == 2:
-            self._replace(next(one for one in members if one not in serving), serving)
+            self._run_replacement(next(one for one in members if one not in serving))
         else:
             self._follow([BACKUP, "--yes", self.site.hosts], may_skip=False)
         return False
+
+    def _run_replacement(self, member: ManagedMachine) -> None:
+        """Run `replace-member`, and in some rounds kill it first."""
+        self.log.append(f"$ replace-member {member.name}")
+        self.outcome["replace-member"] += 1
+        words = [member.name, self.site.hosts, TIMEOUT]
+        if "has writes that the others lack" in (plan := replace(self.site, *words)).stderr:
+            words.append("--drop-writes")
+        elif plan.returncode == 0 and self.dice.random() < 0.5:
+            point = Point(self.dice.choice(["begin", "join", "start"]), 1)
+            with Coordinator(self.site, point, *words, command="replace-member") as coordinator:
+                coordinator.kill()
+        self._read(replace(self.site, *words, "--yes"))
 
     def _replace(self, member: ManagedMachine, serving: list[ManagedMachine]) -> None:
         self.log.append(f"{member.name} is replaced")

@@ -46,14 +46,14 @@ class Point(NamedTuple):
 
 
 class Coordinator:
-    """A running `recover --yes`. As a context manager, it waits until the point is reached, and kills it at the end.
+    """A running command with `--yes`. As a context manager, it waits for the point, and kills it at the end.
 
     Attributes:
         steps: All messages so far.
         passed: The hosts that were allowed to carry out the call of the point.
     """
 
-    def __init__(self, site: Site, point: Point, *words: str, on: Host | None = None) -> None:
+    def __init__(self, site: Site, point: Point, *words: str, on: Host | None = None, command: str = "recover") -> None:
         host = on or site.workstation
         self.steps: list[Step] = []
         self.passed: list[str] = []
@@ -70,7 +70,7 @@ class Coordinator:
         ssh = shlex.join(["/usr/lib/stand-ins/python", "-I", "-S", f"{TEMPORARY}/relay.py", address])
         self._output, self._errors = (tempfile.TemporaryFile("w+") for _ in range(2))  # noqa: SIM115
         self._process = subprocess.Popen(
-            host.machine.enter(*build_command(host, "recover", *words, "--yes", "--ssh", ssh)),
+            host.machine.enter(*build_command(host, command, *words, "--yes", "--ssh", ssh)),
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=self._errors,

@@ -41,7 +41,7 @@ class Relay:
                 message = json.loads(line) if line.startswith(b"{") else {}
                 payload = source.read(message.get("bytes", 0))
                 if "call" in message:
-                    self.call = message["call"]
+                    self.call = message.get("step") or message["call"]
                     self.ask("before", target)
                 elif message.keys() & {"result", "error"}:
                     self.ask("after", target)

@@ -148,7 +148,12 @@ def list_situations(cluster, directory):
     yield "restored", "restore", archive, "--data-dir", directory / "m1", "--prefix=/"
     yield "directory exists", "restore", archive, "--data-dir", directory / "m1"
     yield "damaged", "restore", damaged, "--data-dir", directory / "m2"
-    yield from [("no data", "recover"), ("no agent", "recover", archive, "--hosts=m1", "--ssh=false")]
+    yield from [
+        ("no data", "recover"),
+        ("no agent", "recover", archive, "--hosts=m1", "--ssh=false"),
+        ("no name", "replace-member"),
+        ("no agent", "replace-member", "m1", "--hosts=m2", "--ssh=false"),
+    ]
     yield "equal", "diff", archive, archive
     yield from [("different", "diff", *sides, "--values") for sides in ((archive, empty), (empty, archive))]
     yield "no file", "diff", archive, directory / "missing.db"

@@ -32,6 +32,7 @@ from dcos_etcd.models import (
     PutBackReport,
     RecordedRevisionRange,
     RecoveryReport,
+    ReplacementReport,
     RepositoryAlarm,
     RepositoryCheck,
     RestoreReport,
@@ -209,6 +210,7 @@ REPORTS: dict[str, Any] = {
     "stats": STATS,
     "comparison": COMPARISON,
     "put back": PUT_BACK,
+    "replacement": build_model(ReplacementReport, sample_reports.REPLACEMENT),
     "recovery": build_model(RecoveryReport, sample_reports.RECOVERY),
     "backups": BackupList(
         snapshots=(STORED_BACKUP,),

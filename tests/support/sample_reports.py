@@ -202,3 +202,12 @@ RECOVERY: dict[str, Any] = {
 def copy_with_fields(report: dict[str, Any], **fields: object) -> dict[str, Any]:
     """Return a copy of a report with other values for some fields."""
     return {**copy.deepcopy(report), **fields}
+
+
+REPLACEMENT = {
+    "name": "m3",
+    "host": "10.0.0.3",
+    "member_id": "7",
+    "kept": "/var/lib/etcd/recovery-20261123T015900Z-7",
+    **{name: RECOVERY[name] for name in ("cluster_id", "revision", "hash", "members", "warnings")},
+}

@@ -150,6 +150,18 @@ impl<R: ReadAt> Database<R> {
     /// A failed read, or all defects: no valid meta, or a file shorter than `high water mark * page size`.
     pub fn open(source: R) -> Result<Self, ReadError> {
         let meta::Metas { meta, other } = meta::read_metas(&source)?;
+        Self::new(source, meta, other)
+    }
+
+    /// Opens the database that `meta` leads to, whatever the meta pages say.
+    ///
+    /// # Errors
+    /// A defect if the file is too short.
+    pub fn at(source: R, meta: Meta) -> Result<Self, ReadError> {
+        Self::new(source, meta.clone(), Ok(meta))
+    }
+
+    fn new(source: R, meta: Meta, other: Result<Meta, Defect>) -> Result<Self, ReadError> {
         let (length, page_size) = (source.len(), u64::from(meta.page_size));
         let needed = meta.high_water_mark.max(2).checked_mul(page_size);
         if needed.is_none_or(|needed| needed > length) {

@@ -83,6 +83,7 @@
 //! - [`Database`] opens a file and reads buckets and entries. Only the pages that are read are checked.
 //! - [`check_file`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
 //! - [`EntryFinder`] finds entries while a database file is received.
+//! - [`scan_pages`] finds the pages of a damaged file.
 //! - [`DatabasePatch`] changes a database by appending pages.
 //! - [`NewDatabaseWriter`] writes a database of any size in one pass.
 
@@ -102,6 +103,7 @@ mod page_set;
 mod patch;
 mod read_at;
 mod read_error;
+mod scan;
 mod streamed_entries;
 mod subtree_threads;
 mod tree_shape;
@@ -116,9 +118,10 @@ pub use check::{CheckAbortedError, CheckProgress, PageCounts, check_file};
 pub use database::{Bucket, BucketEntry, Database, EntryRef};
 pub use defect::Defect;
 pub use freelist::{drop_freelist, for_each_leaked_key};
-pub use meta::{Meta, PGID_NO_FREELIST, newest_meta};
+pub use meta::{Meta, PGID_NO_FREELIST, newest_meta, valid_metas};
 pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
 pub use read_error::ReadError;
+pub use scan::{Scanned, scan_pages};
 pub use streamed_entries::EntryFinder;
 pub use visitor::{BatchRejectedError, DatabaseVisitor, EntryAccumulator};

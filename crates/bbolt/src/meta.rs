@@ -135,6 +135,11 @@ pub fn newest_meta<R: ReadAt>(source: &R) -> Result<Meta, ReadError> {
     read_metas(source).map(|chosen| chosen.meta)
 }
 
+/// Returns the metas that can be read and are valid, the newest one first.
+pub fn valid_metas<R: ReadAt>(source: &R) -> Vec<Meta> {
+    read_metas(source).into_iter().flat_map(|Metas { meta, other }| std::iter::once(meta).chain(other)).collect()
+}
+
 /// Reads both meta pages and selects the valid one with the higher transaction id, like bbolt's `DB.meta`.
 ///
 /// Meta page 1 begins at the offset `page size`. If meta page 0 is damaged, the page size is unknown, and meta page 1

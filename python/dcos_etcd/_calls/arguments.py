@@ -221,3 +221,8 @@ def check_integer(argument_name: str, value: object, *, minimum: int = 0, bits: 
         shown = number if abs(number) < 1 << 256 else "the number"
         raise InvalidArgumentError(f"{argument_name}: {shown} is not between {minimum} and 2^{bits} - 1")
     return number
+
+
+def check_salvage(salvage: bool | StrPath) -> bool | str:  # noqa: FBT001 - the value of an argument
+    """Return the argument `salvage` for the core: a switch, or the path of a backup."""
+    return salvage if isinstance(salvage, bool) else core_path(salvage)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base import compat
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd.models import Tls
+    from dcos_etcd.models import Finding, Tls
 
 
 @make_blocking
@@ -59,8 +59,32 @@ def build_diagnosis(result: dict[str, Any]) -> Diagnosis:
     """Convert the result of the core. Its advice becomes text, with the flags of the user."""
     findings = [one | {"advice": format_steps(one["advice"])} for one in result["findings"]]
     for finding in findings:
-        finding.pop("repair", None)  # only for the advice on DC/OS
+        finding.pop("repair", None)  # only for `diagnose_with_repairs`
     return build_model(Diagnosis, result | {"findings": findings})
+
+
+class Repair(NamedTuple):
+    """The repair and the steps of a finding of the core. Members change only if the cluster keeps its quorum."""
+
+    action: Literal["add", "remove", "replace", "restore", "rescue"] | None = None
+    member_id: str | None = None
+    steps: tuple[Any, ...] = ()
+
+
+def diagnose_with_repairs(
+    access: ClusterAccess, expected: Iterable[str], expect_flag: str
+) -> tuple[Diagnosis, dict[Finding, Repair]]:
+    """Diagnose a cluster without a look at this machine, and also return the repair of each finding."""
+
+    def build(result: dict[str, Any]) -> tuple[Diagnosis, dict[Finding, Repair]]:
+        diagnosis = build_diagnosis(result)
+        repairs = (Repair(**one["repair"] or {}, steps=tuple(one["advice"])) for one in result["findings"])
+        return diagnosis, dict(zip(diagnosis.findings, repairs, strict=True))
+
+    core_task = _core.diagnose_cluster(
+        access=access, expected_members=list(expected), expect_flag=expect_flag, refuse_unknown_members=True
+    )
+    return StartableTask(core_task, build).run()
 
 
 @make_blocking

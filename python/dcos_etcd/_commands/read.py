@@ -15,6 +15,7 @@ from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
     check_integer,
     check_revision,
+    check_salvage,
     encode_key,
     encode_prefixes,
     has_key_type,
@@ -25,7 +26,7 @@ from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, run_quietly
 from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError
-from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, SnapshotStats, User
+from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, Salvage, SnapshotStats, User
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
 
@@ -61,6 +62,7 @@ def open(  # noqa: A001 - like `gzip.open`
     at: Time = None,
     revision: Revision = None,
     keep_history: bool = False,
+    salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[Snapshot]:
@@ -86,6 +88,7 @@ def open(  # noqa: A001 - like `gzip.open`
             `Repository.record` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
         keep_history: Keep the versions that the cluster has compacted after the backup to which recorded changes are
             added. `Snapshot.history` then contains all recorded changes, but `hash_kv` differs from the cluster's.
+        salvage: As in `restore`. `Snapshot.salvage` says whether the result is exact.
         identity: As in `verify`.
         progress: The progress of the decompression, see `dcos_etcd.api`.
 
@@ -109,6 +112,7 @@ def open(  # noqa: A001 - like `gzip.open`
         at_unix_seconds=moment.at,
         revision=moment.revision,
         keep_history=keep_history,
+        salvage=check_salvage(salvage),
         identities=identities,
     )
     return StartableTask(core_task, build_snapshot, progress)
@@ -396,7 +400,7 @@ class Snapshot(SnapshotAtRevision):
     After `close`, the snapshot and its views raise `SnapshotClosedError`. Iterators that were already started continue.
     """
 
-    __slots__ = ("compact_revision", "entry", "kind", "path", "size", "storage_version", "warnings")
+    __slots__ = ("compact_revision", "entry", "kind", "path", "salvage", "size", "storage_version", "warnings")
 
     def __init__(self, core: _core.SnapshotReader, path: str, warnings: Iterable[str] = ()) -> None:
         """Use `open` instead."""
@@ -411,6 +415,8 @@ class Snapshot(SnapshotAtRevision):
         """The name of the database in another tool's archive or in a data directory, or `None`."""
         self.warnings: Final[tuple[str, ...]] = (*warnings, *properties["warnings"])
         """The warnings that `open` issued, and how a time without a zone was read."""
+        self.salvage: Final[Salvage | None] = properties["salvage"] and build_model(Salvage, properties["salvage"])
+        """How the data of a damaged member was saved, or `None` without `salvage`."""
         self.compact_revision: Final[int] = properties["compact_revision"]
         """The oldest revision that can be read, or 0 if there was no compaction."""
         self.storage_version: Final[str | None] = properties["storage_version"]

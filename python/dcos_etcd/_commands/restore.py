@@ -11,6 +11,7 @@ from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
     check_integer,
     check_pair,
+    check_salvage,
     read_identities,
     to_list,
 )
@@ -56,6 +57,7 @@ def restore(
     disable_auth: bool = False,
     drop_leases: bool = False,
     skip_hash_check: bool = False,
+    salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
     dry_run: bool = False,
     progress: ProgressArgument = None,
@@ -100,6 +102,8 @@ def restore(
         disable_auth: Disable authentication. Users and roles are kept.
         drop_leases: Remove all leases. The keys are kept, but do not expire any more.
         skip_hash_check: Accept a snapshot without a SHA-256.
+        salvage: Save what is left of the damaged data directory `path`. The path of a backup also tries this backup
+            with the member's WAL. `RestoreReport.salvage` says whether the result is exact.
         identity: As in `verify`.
         dry_run: Write nothing. The report lists the steps of the restore.
         progress: See `dcos_etcd.api`.
@@ -137,6 +141,7 @@ def restore(
         "revision": moment.revision,
         **Rewrite.check(prefixes, exclude_prefixes, compact, disable_auth, drop_leases)._asdict(),
         "skip_hash_check": skip_hash_check,
+        "salvage": check_salvage(salvage),
         "identities": read_identities(identity),
         "dry_run": dry_run,
     }

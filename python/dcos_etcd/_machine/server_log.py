@@ -24,7 +24,8 @@ _TEXT_LINE = re.compile(r"\S+ \S+ ([CEW]) \| (.*)")
 """A line of etcd 3.4."""
 _FATAL_LINE = re.compile(r"panic: |flag provided but not defined|invalid value |.*: Failed at step ")
 _HARMLESS = re.compile(
-    r"deprecated|insecure|permission \"drw|simple token|single port|cancel|stopped|closed|EOF", re.IGNORECASE
+    r"deprecated|insecure|permission \"drw|simple token|single port|cancel|stopped|closed|EOF|first record",
+    re.IGNORECASE,
 )
 
 
@@ -35,7 +36,9 @@ def find_cause(setup: MemberSetup, since: float) -> str | None:
     else:
         lines = read_unit_log(setup.unit or "", since, _MAX_LINES)
         parsed = [_parse(line, _PRIORITY_RANKS.get(priority, 0)) for priority, line in lines]
-    ranked = [(rank, number, text) for number, (rank, text) in enumerate(parsed) if rank]
+    # What came before a start that succeeded is no cause.
+    start = max((number for number, (_, text) in enumerate(parsed) if "ready to serve client" in text), default=0)
+    ranked = [(rank, number, text) for number, (rank, text) in enumerate(parsed[start:]) if rank]
     return max(ranked)[2][:_MAX_LENGTH] if ranked else None
 
 
@@ -60,6 +63,8 @@ def _parse(line: str, rank: int) -> tuple[int, str]:
         fields = json.loads(line)
         text = ": ".join(str(fields[name]) for name in ("msg", "error") if fields.get(name))
         rank = _RANKS.get(str(fields.get("level")), 0)
+    if text.startswith(("failed to verify flags", "error verifying flags")):  # etcd ends after this warning
+        rank = 3
     if rank in (1, 2):
         rank = 0 if _HARMLESS.search(text) else 2 if re.search("x509|tls:", text) else rank
     return rank, text

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import os
 import shutil
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.commands import (
     Command,
 )
@@ -35,6 +37,9 @@ _FINISHED_JOB = {"oneshot", "no", "success"}
 """The properties of a service that is down because it has done its work."""
 
 _MAX_RESTARTS = 3
+
+_STOP_REPEAT = 2.0
+"""Seconds after which the manager is told again to stop etcd, since somebody may have started it."""
 
 
 class Service(Protocol):
@@ -70,12 +75,35 @@ class Service(Protocol):
     def start(self) -> None:
         """Start etcd."""
 
+    def start_command(self) -> Command:
+        """Return the command with which an operator starts etcd."""
+
+    def describe(self) -> str:
+        """Return the state of etcd, as the manager has it."""
+
     def start_dependents(self, names: Iterable[str]) -> None:
         """Start those of these dependents that can be started."""
 
 
 def find_service(setup: MemberSetup) -> Service:
     return _StaticPod(setup.manifest) if setup.manifest is not None else _Unit(setup.unit or "", setup.data_dir)
+
+
+def halt(service: Service, data_dir: Path, pause: Callable[[], None], timeout: float) -> None:
+    """Stop etcd, and wait until the manager confirms it and no process has the database open."""
+    deadline, next_request = time.monotonic() + timeout, 0.0
+    while True:
+        if time.monotonic() >= next_request:
+            service.stop()
+            next_request = time.monotonic() + _STOP_REPEAT
+        # A lock would not be enough: a second etcd waits for it, and then mixes the old database with the new WAL.
+        users = _core.find_users(str(data_dir))
+        if not users and not service.is_started():
+            return
+        if time.monotonic() > deadline:
+            holder = f"{', '.join(users)} still uses {data_dir}" if users else "it is still being started"
+            raise RecoveryError(f"etcd has not stopped within {timeout:g} s: {holder}")
+        pause()
 
 
 class _Unit:
@@ -141,6 +169,12 @@ class _Unit:
         with suppress(DiscoveryError):
             systemctl(Path("/"), "reset-failed", self._name)
         systemctl(Path("/"), "start", "--no-block", self._name)
+
+    def start_command(self) -> Command:
+        return Command("systemctl", "start", "--no-block", self._name)
+
+    def describe(self) -> str:
+        return f"the unit {self._name} is {unit_state(Path('/'), self._name) or 'unknown'}"
 
     def start_dependents(self, names: Iterable[str]) -> None:
         _request("start", names)
@@ -222,6 +256,15 @@ class _StaticPod:
     def start(self) -> None:
         _move([self._name], self._stopped, self._started)
         self.start_dependents(())
+
+    def start_command(self) -> Command:
+        # The kubelet starts a container that has crashed again by itself, after a pause.
+        if self.is_started():
+            return Command("systemctl", "restart", "kubelet")
+        return Command("mv", str(self._stopped / self._name), str(self._started))
+
+    def describe(self) -> str:
+        return f"its manifest is in {self._started if self.is_started() else self._stopped}"
 
     def start_dependents(self, names: Iterable[str]) -> None:
         for name in names:

@@ -1,15 +1,46 @@
-"""Reports an unfinished recovery on this machine. Other repairs would do harm before it is resumed or undone."""
+"""Reports an unfinished recovery or replacement on this machine. Other repairs would do harm before it has ended."""
 
 from dataclasses import replace
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._machine import replacement
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
 
 
 def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
-    """Put a finding about an unfinished recovery first, and withhold the advice of the critical findings."""
+    """Put a finding about an unfinished recovery or replacement first, and withhold the advice of critical findings."""
+    return _add_recovery(_add_replacement(diagnosis))
+
+
+def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
+    try:
+        journal = replacement.read_replacement()
+    except OSError:
+        return diagnosis
+    # Without a leader, a replacement can't go on.
+    cluster_ids = {one.cluster_id for one in diagnosis.endpoints if one.leader not in (None, "0")}
+    if journal is None or journal.is_finished or journal.cluster_id not in cluster_ids:
+        return diagnosis
+    finding = Finding(
+        id="replacement-unfinished",
+        severity="critical",
+        message=f"the replacement of {journal.name} is unfinished",
+        evidence=f"{replacement.PATH}: it is in the state {journal.state}",
+        advice="If 'dcos-etcdctl replace-member' still runs, wait for it. Otherwise repeat it, and add --yes after its "
+        f"plan:\n  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
+    )
+    return _put_first(finding, diagnosis, "replacement", healthy=False)
+
+
+def _put_first(finding: Finding, diagnosis: Diagnosis, work: str, *, healthy: bool) -> Diagnosis:
+    later = f"First end the {work}, and run this diagnosis again."
+    others = (replace(one, advice=later) if one.severity == "critical" else one for one in diagnosis.findings)
+    return replace(diagnosis, findings=(finding, *others), healthy=healthy)
+
+
+def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
     try:
         journal = read_journal()
     except (OSError, RecoveryError) as error:
@@ -35,9 +66,7 @@ def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
         f"{resume}\n  {_command('--undo', journal)}\n"
         f"Only if you have restored all members by hand since then, delete {PATH} on each.",
     )
-    later = "First end the recovery, and run this diagnosis again."
-    others = (replace(one, advice=later) if one.severity == "critical" else one for one in diagnosis.findings)
-    return replace(diagnosis, findings=(finding, *others), healthy=healthy)
+    return _put_first(finding, diagnosis, "recovery", healthy=healthy)
 
 
 def recovery_warnings() -> tuple[str, ...]:

@@ -46,7 +46,7 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
             return connection | _find_external()
         print_stderr("warning", message)
         return connection
-    if setup.tls is None and setup.client_url.replace("//localhost:", "//127.0.0.1:") == _DEFAULT:
+    if setup.tls is None and _to_address(setup.client_url) == _DEFAULT:
         # A package that was installed for its etcdctl leaves an unused unit.
         return connection | (_find_external() if setup.kind == "systemd" else {})
     _check_files(setup)
@@ -54,6 +54,24 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
     if setup.others:
         print_stderr("warning", f"there is also an etcd in {' and in '.join(setup.others)}; for it, give --endpoints")
     return connection | {"endpoints": [setup.client_url], "tls": setup.tls}
+
+
+def find_examined(given: dict[str, Any], completed: dict[str, Any]) -> MemberSetup | None:
+    """Return the member of this machine, if `complete_connection` has chosen it and its manager is known."""
+    if "endpoints" in given or given["tls"] is not None:
+        return None
+    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and mostly not needed
+
+    try:
+        setup = discover_member()
+    except DiscoveryError:
+        return None
+    is_chosen = _to_address(setup.client_url) == _to_address(completed.get("endpoints", DEFAULT_ENDPOINTS)[0])
+    return setup if is_chosen and (setup.unit or setup.manifest) else None
+
+
+def _to_address(url: str) -> str:
+    return url.replace("//localhost:", "//127.0.0.1:")
 
 
 def _find_external() -> dict[str, Any]:

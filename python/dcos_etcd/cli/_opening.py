@@ -4,6 +4,7 @@ import argparse
 
 from dcos_etcd._commands import read
 from dcos_etcd.cli._output import print_warnings
+from dcos_etcd.cli._parsing.shared import read_salvage
 from dcos_etcd.cli._report import hide_warnings
 
 
@@ -19,6 +20,7 @@ def open_snapshot(flags: argparse.Namespace) -> read.Snapshot:
             at=flags.at,
             revision="latest" if with_history and flags.revision is None else flags.revision,
             keep_history=with_history,
+            salvage=read_salvage(flags),
             identity=flags.identity,
             progress=flags.progress,
         )

@@ -12,6 +12,7 @@ from dcos_etcd._base.output.formats import encode_base64, escape_bytes, is_base6
 from dcos_etcd._calls.arguments import read_identities
 from dcos_etcd._commands import read
 from dcos_etcd.cli._output import print_stderr
+from dcos_etcd.cli._parsing.shared import read_salvage
 from dcos_etcd.cli._report import hide_warnings
 
 
@@ -47,7 +48,9 @@ def resolve_prefixes(flags: argparse.Namespace, *names: str, sources: Sequence[t
     identity: Any = read_identities(flags.identity)
     with hide_warnings(), ExitStack() as stack:
         snapshots = [
-            stack.enter_context(read.open(path, identity=identity, **_moment(flags, suffix)))
+            stack.enter_context(
+                read.open(path, identity=identity, salvage=read_salvage(flags), **_moment(flags, suffix))
+            )
             for path, suffix in ([(flags.path, "")] if sources is None else sources)
         ]
         for name in names:

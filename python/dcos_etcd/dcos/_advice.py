@@ -10,7 +10,6 @@ A data directory that is a mount point always exists. There DC/OS does the same 
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -24,6 +23,7 @@ from dcos_etcd._base.output.commands import (
     quote,
     using,
 )
+from dcos_etcd._commands.diagnose import Repair
 from dcos_etcd._machine.dcos.local_master import UNIT, LocalMaster
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
@@ -42,14 +42,6 @@ _START_STEPS = f"""\
 Start etcd on every master that does not answer. Start a master without data only while most masters run with theirs. \
 If etcd stops again, its log says why (journalctl -u {UNIT}):
   {_START_ALL_COMMAND}"""
-
-
-class Repair(NamedTuple):
-    """The repair and the steps of a finding of the core. Members change only if the cluster keeps its quorum."""
-
-    action: Literal["add", "remove", "replace", "restore", "rescue"] | None = None
-    member_id: str | None = None
-    steps: tuple[Any, ...] = ()
 
 
 def adapt_advice(master: LocalMaster, diagnosis: Diagnosis, finding: Finding, repair: Repair) -> Finding:

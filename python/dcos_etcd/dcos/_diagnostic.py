@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from dcos_etcd import _core
 from dcos_etcd._base.output.commands import (
+    PROGRAM,
+    Command,
+    Need,
     UserFlags,
     quote,
     using,
@@ -21,12 +24,13 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
-from dcos_etcd._calls.tasks import StartableTask, run_task
-from dcos_etcd._commands.diagnose import build_diagnosis
+from dcos_etcd._commands.diagnose import Repair, diagnose_with_repairs
+from dcos_etcd._commands.examine import causes, restart
 from dcos_etcd._machine.dcos import liveness, local_master, master_lists, peers
+from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.dcos import _advice
-from dcos_etcd.exceptions import DcosError, InvalidArgumentError
+from dcos_etcd.exceptions import DcosError, DiscoveryError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
 
 if TYPE_CHECKING:
@@ -37,12 +41,11 @@ if TYPE_CHECKING:
     from dcos_etcd._base.output.printable import PrintableReport
     from dcos_etcd._calls.arguments import Duration, StrPath
     from dcos_etcd._machine.dcos.local_master import LocalMaster
-    from dcos_etcd.models import DataDirInspection, EndpointFacts
+    from dcos_etcd.models import DataDirInspection, EndpointFacts, MemberSetup
 
-_SEVERITIES = ("critical", "warning", "info")
 _UNREACHABLE = ("member-unreachable", "endpoint-unreachable")
 
-_Repairs = dict[Finding, _advice.Repair]
+_Repairs = dict[Finding, Repair]
 
 
 class KnownCluster(NamedTuple):
@@ -163,6 +166,8 @@ def _examine(
             ),
         )
         findings += local_findings
+    elif (setup := _find_setup(master)) is not None:
+        findings += restart.check(setup, diagnosis)
     clusters = _find_clusters(master, diagnosis.endpoints, hosts, local, access.dial_timeout)
     findings += _find_outsiders(master, diagnosis, clusters)
     findings += [
@@ -173,7 +178,7 @@ def _examine(
         if finding.id not in ("cluster-id-mismatch", "even-voter-count")
     ]
     # A lost quorum is listed before all other findings, because it is the cause of most of them.
-    findings.sort(key=lambda finding: (_SEVERITIES.index(finding.severity), finding.id != "quorum-lost"))
+    findings.sort(key=lambda finding: (causes.SEVERITIES.index(finding.severity), finding.id != "quorum-lost"))
     healthy = diagnosis.healthy and not _has_critical(findings)
     return Diagnostic(
         address=master.address,
@@ -184,29 +189,15 @@ def _examine(
     )
 
 
-def _diagnose(access: ClusterAccess, masters: Iterable[str]) -> tuple[Diagnosis, _Repairs]:
-    """Diagnose the cluster like `dcos_etcd.diagnose`, and also return the repair of each finding."""
-
-    def build(result: dict[str, Any]) -> tuple[Diagnosis, _Repairs]:
-        diagnosis = build_diagnosis(result)
-        repairs = (_advice.Repair(**one["repair"] or {}, steps=tuple(one["advice"])) for one in result["findings"])
-        return diagnosis, dict(zip(diagnosis.findings, repairs, strict=True))
-
-    core_task = _core.diagnose_cluster(
-        access=access, expected_members=list(masters), expect_flag=option("masters"), refuse_unknown_members=True
-    )
-    return run_task(StartableTask(core_task, build))
-
-
 def _diagnose_masters(access: ClusterAccess, masters: tuple[str, ...]) -> tuple[Diagnosis, _Repairs, list[Finding]]:
     """Return the diagnosis of the cluster, and an extra finding if none of the expected masters is a member."""
     try:
-        return *_diagnose(access, masters), []
+        return *diagnose_with_repairs(access, masters, option("masters")), []
     except InvalidArgumentError as error:
         # This error probably means that none of the expected masters is a member of the cluster. So the diagnosis is
         # repeated without expected masters. If another argument is invalid, the second diagnosis raises the error
         # again.
-        diagnosis, repairs = _diagnose(access, ())
+        diagnosis, repairs = diagnose_with_repairs(access, (), option("masters"))
         finding = Finding(
             id="masters-not-members",
             severity="critical",
@@ -362,10 +353,12 @@ def _diagnose_local(
             evidence=f"{error.filename}: {error.strerror}",
             advice=_advice.DIAGNOSE_AS_ROOT_STEPS,
         )
-    causes = [problem] if problem else []
-    if not _has_critical(causes) and (missing_files := _check_start_files(master, masters)):
-        causes.append(missing_files)
-    if _has_critical(causes):
+    problems = [problem] if problem else []
+    if (setup := _find_setup(master)) is not None:
+        problems += causes.check_machine(setup, inspection, _advice.START_COMMAND)
+    if not _has_critical(problems) and (missing_files := _check_start_files(master, masters)):
+        problems.append(missing_files)
+    if _has_critical(problems):
         advice = "Follow the advice of the other findings about this master."
     elif others_may_be_empty:
         advice = "Before you start it, read the finding member-unstarted."
@@ -387,7 +380,15 @@ def _diagnose_local(
         advice=advice,
         endpoint=master.client_url(master.address),
     )
-    return inspection, [silent, *causes]
+    return inspection, [silent, *problems]
+
+
+def _find_setup(master: LocalMaster) -> MemberSetup | None:
+    """Return the settings of a master that is this machine. Users, disks and ports say nothing about a mounted one."""
+    try:
+        return discover_member() if master.root == Path("/") else None
+    except DiscoveryError:
+        return None
 
 
 def _has_critical(findings: Iterable[Finding]) -> bool:
@@ -412,34 +413,17 @@ def _check_data_dir(
             advice=f"{rescue}Start etcd here only while most masters run with their data. DC/OS then adds this master "
             f"to the cluster, and it gets the data of the other masters:\n  {_advice.join_command(master)}",
         )
-    if is_running or inspection.in_use:
+    if is_running:
         return None
-    if inspection.defects:
-        advice = (
-            "Do not start etcd with this data. Replace it by the data of the other masters:\n"
-            + _advice.replace_commands(master)
-            if other_masters_have_quorum
-            else "Do not start etcd with this data. Repair the other masters first: run this diagnosis on each of "
-            f"them. If most masters have damaged data, {_advice.open_steps()}"
+    if other_masters_have_quorum:
+        repair = f"Replace it by the data of the other masters:\n{_advice.replace_commands(master)}"
+    else:
+        salvage = Command(PROGRAM, "recover", "--from-member", master.address, "--salvage", Need.MEMBERS)
+        repair = (
+            "Repair the other masters first: run this diagnosis on each of them. If most masters have damaged data, "
+            f"{_advice.open_steps()}\nIf there is neither, save what is left here:\n  {salvage}"
         )
-        return Finding(
-            id="data-dir-damaged",
-            severity="critical",
-            message="the etcd data on this master is damaged",
-            evidence="; ".join(f"{defect.code}: {defect}" for defect in inspection.defects[:3]),
-            advice=advice,
-        )
-    if inspection.repaired_at_start:
-        return Finding(
-            id="data-dir-write-cut-off",
-            severity="info",
-            message="the last write of etcd on this master is incomplete, for example because of a power loss",
-            evidence="; ".join(f"{defect.code}: {defect}" for defect in inspection.repaired_at_start),
-            advice="Nothing to do: etcd repairs it when it starts, and keeps a copy of the cut log file as "
-            "*.wal.broken. The incomplete write was never acknowledged, unless the disk lost data that it had "
-            "confirmed.",
-        )
-    return None
+    return causes.check_data(inspection, "this master", repair)
 
 
 def _check_start_files(master: LocalMaster, masters_for_advice: tuple[str, ...]) -> Finding | None:

@@ -33,7 +33,7 @@ from dcos_etcd.models.put_back import (
     PutBackReport,
     UnansweredWrites,
 )
-from dcos_etcd.models.recovery import RecoveryMember, RecoveryProgress, RecoveryReport, RecoveryRisk
+from dcos_etcd.models.recovery import RecoveryMember, RecoveryProgress, RecoveryReport, RecoveryRisk, ReplacementReport
 from dcos_etcd.models.repository import (
     BackupList,
     DamagedChangeFile,
@@ -48,6 +48,7 @@ from dcos_etcd.models.repository import (
     StoredBackup,
 )
 from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
+from dcos_etcd.models.salvage import Salvage
 from dcos_etcd.models.setup import MemberSetup, PeerSetup
 from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
 
@@ -98,6 +99,7 @@ __all__ = [
     "RecoveryProgress",
     "RecoveryReport",
     "RecoveryRisk",
+    "ReplacementReport",
     "RepositoryAlarm",
     "RepositoryCheck",
     "RestorableRange",
@@ -105,6 +107,7 @@ __all__ = [
     "RevisionRangeStats",
     "RewrittenDatabase",
     "Role",
+    "Salvage",
     "SkippedEndpoint",
     "SnapshotStats",
     "SnapshotStatus",

@@ -97,6 +97,8 @@ def _missing_checks(diagnosis: Diagnosis) -> str | None:
     """Return what the verdict does not cover. If no endpoint answers, the verdict says that already."""
     if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
         return "the keys of the members were not compared"
+    if any(one.id in ("peers-would-fail", "members-missing") for one in diagnosis.findings):
+        return "this member may not rejoin the others after a restart"
     if any(one.id == "facts-incomplete" for one in diagnosis.findings):
         return "some checks are missing"
     return None

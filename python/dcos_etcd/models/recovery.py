@@ -1,4 +1,4 @@
-"""The members, the progress and the result of a recovery of a whole cluster."""
+"""The members, the progress and the result of a recovery, and of the replacement of one member."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -47,11 +47,12 @@ class RecoveryRisk:
     Attributes:
         code: `other-cluster`: the data is from a cluster that these members have never been. `own-member-left-out`: the
             default hosts lack the member of this machine. `survivor-behind`: another member has newer data than the
-            survivor. `emptied-cluster`: the cluster had lost its data before this backup.
+            survivor. `emptied-cluster`: the cluster had lost its data before this backup. `salvage-inexact`: the
+            data of a damaged member could not be saved exactly.
         message: The evidence, and the other choice.
     """
 
-    code: Literal["other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster"]
+    code: Literal["other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster", "salvage-inexact"]
     message: str
 
 
@@ -121,6 +122,40 @@ class RecoveryReport(ReportDisplay):
         lost = lost_field(self.lost_revisions, self.replaced, is_exact=False)
         blocks = (FieldList([*(pairs[:1] if is_undone else pairs), lost]), recovery_table(self.members), result)
         return PrintableReport("Recovery", blocks, self.warnings)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplacementReport(ReportDisplay):
+    """The result of the replacement of one member.
+
+    Attributes:
+        name: The name of the new member.
+        host: Its host.
+        cluster_id: The id of the cluster, which stays the same.
+        member_id: The id of the new member.
+        revision: The revision at which the members were compared.
+        hash: The hash of the key space that they have all reported.
+        kept: The directory on the host with the old data, or `None` if it had none.
+        members: The members that were reached.
+        warnings: The warnings.
+    """
+
+    name: str
+    host: str
+    cluster_id: str
+    member_id: str
+    revision: int
+    hash: int
+    kept: Path | None
+    members: tuple[RecoveryMember, ...]
+    warnings: tuple[str, ...]
+
+    def _printable(self) -> PrintableReport:
+        pairs = [("member", f"{self.name} ({self.member_id})"), ("cluster", self.cluster_id)]
+        proof = f"{self.name} votes, and has the hash {self.hash} at revision {self.revision}, like the others"
+        kept = [("old data", f"{self.host}:{self.kept}")] if self.kept else []
+        result = FieldList([*kept, ("replaced", proof)], highlight="good")
+        return PrintableReport("Replacement", (FieldList(pairs), recovery_table(self.members), result), self.warnings)
 
 
 def recovery_fields(

@@ -13,6 +13,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.cluster import Member
+from dcos_etcd.models.salvage import Salvage
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -65,6 +66,7 @@ class RestoreReport(ReportDisplay):
         has_recorded_changes: True if recorded changes were added to a backup.
         history_at: The value of `at` that gives the other members the same data together with `revision`, even after
             the cluster has used this revision again. `None` without recorded changes, and for a single member.
+        salvage: How the data of a damaged member was saved, or `None` without `salvage`.
     """
 
     path: Path
@@ -88,6 +90,7 @@ class RestoreReport(ReportDisplay):
     warnings: tuple[str, ...]
     has_recorded_changes: bool = False
     history_at: datetime | None = None
+    salvage: Salvage | None = None
 
     def _printable(self) -> PrintableReport:
         database = self.rewritten
@@ -151,6 +154,7 @@ class DataDirInspection(ReportDisplay):
         last_write_term: The term of this write.
         end_index: The raft index at which the log ends: that of its last entry, or of a later snapshot.
         end_term: The term at this index. Raft compares two logs by this term, and then by the index.
+        terms: The terms in the log, each after the first index that is known to have it.
     """
 
     data_dir: Path
@@ -177,6 +181,7 @@ class DataDirInspection(ReportDisplay):
     last_write_term: int | None = None
     end_index: int | None = None
     end_term: int | None = None
+    terms: tuple[tuple[int, int], ...] = ()
 
     @property
     def members_at_start(self) -> tuple[Member, ...]:

@@ -20,6 +20,8 @@ class PeerSetup:
         tls: The certificates with which it connects. `None` if it checks no certificate, or if they are unknown.
         checks_clients: True if it asks the other members for a certificate.
         compares_hashes: True if it asks the other members for their hashes before it serves.
+        certificates: The files with its certificates and CAs, for members and for clients.
+        forces_new_cluster: True if it drops all other members at its start.
     """
 
     listen_urls: tuple[str, ...]
@@ -28,6 +30,8 @@ class PeerSetup:
     tls: Tls | None = None
     checks_clients: bool = False
     compares_hashes: bool = False
+    certificates: tuple[str, ...] = ()
+    forces_new_cluster: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -21,6 +21,11 @@ pub(crate) use self::chain::{Purpose, check_name, verify};
 pub(crate) use self::refusal::{Advice, explain, explain_refusal};
 use super::error::{Error, Result};
 
+/// Returns the Unix time after which a certificate is expired, or `None` if it can't be parsed.
+pub(crate) fn expiry(der: &[u8]) -> Option<i64> {
+    certificate::Certificate::parse(der).ok().map(|certificate| certificate.not_after)
+}
+
 /// Begins the settings of a client that trusts `roots`, or else the certificates of the system. With `is_off`, it trusts
 /// every server.
 pub(crate) fn config(

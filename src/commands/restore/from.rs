@@ -39,7 +39,8 @@ pub fn restore(
         raises_revision: options.bump_revision.is_some(),
         peers: has_several_members(options).then_some(peers),
     };
-    let request = Request { location, selection, identities: &options.identities, policy };
+    let request =
+        Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
     let chosen = choose(request, progress, |source, highest| {
         let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options)? };
         let report = restore_source(&source, &destination, &options, progress, move_hooks)?;
@@ -70,6 +71,7 @@ fn check_destination(location: &Location, options: &RestoreOptions) -> Result<Re
 fn options_for(source: &Source, options: &RestoreOptions) -> Result<RestoreOptions> {
     let mut options = options.clone();
     options.rewrite.revision = source.revision_in_file();
+    options.skip_hash_check |= options.salvage.is_some();
     match source {
         Source::Backup { stored, .. } if !options.derive_token && has_several_members(&options) => {
             return Err(Error::invalid_argument(format!(

@@ -24,6 +24,7 @@ mod extras;
 mod free_space;
 mod from;
 mod inputs;
+mod join;
 mod live_versions;
 mod member_warnings;
 mod old_dir;
@@ -37,6 +38,7 @@ mod staged_member;
 
 pub use export::{Export, ExportOptions, export_member, export_snapshot};
 pub use from::restore;
+pub use join::stage_join;
 pub use options::{OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
 pub use report::{NewDatabaseReport, NewMember, RestoreReport};
 pub use staged_member::{MoveHooks, NoMoveHooks};

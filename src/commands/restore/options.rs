@@ -4,6 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::base::error::{Error, Result};
 use crate::base::option::{BUMP_REVISION, EXCLUDE_PREFIX, MARK_COMPACTED, PREFIXES, REVISION};
+use crate::member::SalvageOptions;
 use crate::repository::SeenRevision;
 use crate::snapshot::raft::BootstrapConfig;
 use crate::snapshot::verify::DatabaseSummary;
@@ -67,6 +68,8 @@ pub struct RestoreOptions {
     pub repository_revision: Option<SeenRevision>,
     /// `--skip-hash-check`: accepts a database that has no SHA-256 at its end, or a wrong one.
     pub skip_hash_check: bool,
+    /// `--salvage`: saves what is left of a damaged data directory.
+    pub salvage: Option<SalvageOptions>,
     /// `--identity`: private keys for an encrypted snapshot.
     pub identities: Identities,
     /// Options that select or change the restored content, for example `--prefix`.
@@ -93,6 +96,7 @@ impl RestoreOptions {
             mark_compacted: false,
             repository_revision: None,
             skip_hash_check: false,
+            salvage: None,
             identities: Identities::default(),
             rewrite: RewriteOptions::default(),
             dry_run: false,

@@ -9,6 +9,7 @@ use crate::base::option::bump;
 use crate::base::size::format_size;
 use crate::repository::Source;
 use crate::repository::changes::BuiltDatabaseFacts;
+use crate::snapshot::file::Salvage;
 use crate::snapshot::raft::snap;
 use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredMember, USUAL_BUMP};
 use crate::snapshot::verify::VerifiedSnapshot;
@@ -90,6 +91,8 @@ pub struct RestoreReport {
     pub has_recorded_changes: bool,
     /// The time that chooses the same history for the other members, together with the revision.
     pub history_at: Option<String>,
+    /// `Some` if the data was saved from a damaged member.
+    pub salvage: Option<Salvage>,
 }
 
 /// Describes the database that a restore has rebuilt, for example because of `--prefix`.
@@ -156,6 +159,7 @@ pub(super) fn build_report(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOut
         warnings,
         has_recorded_changes: plan.built.is_some(),
         history_at: None,
+        salvage: snapshot.salvage().cloned(),
     }
 }
 

@@ -161,6 +161,6 @@ fn rename_durably(dir: &Path, from: &str, to: &str) -> Result<()> {
 }
 
 /// Creates the directory `path` and its missing parent directories with the mode 0700.
-fn create_dirs(path: &Path) -> Result<()> {
+pub(super) fn create_dirs(path: &Path) -> Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io("creating", path))
 }

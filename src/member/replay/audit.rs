@@ -23,7 +23,9 @@ use crate::snapshot::schema::{KeyValue, Lease, RevisionKey, open_key_space};
 use crate::snapshot::verify::VerifiedSnapshot;
 
 /// Returns [`Refusal::Loss`] if the database of `state` contradicts `log`. No entry must have been applied to `state`.
-pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> Step<()> {
+///
+/// Returns whether a write was compared.
+pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> Step<bool> {
     let (database, spool) = (state.keys.database, &state.keys.spool);
     let gap = database.contents().last_gap();
     if let Some(revision) = gap.filter(|_| log.began_empty) {
@@ -37,7 +39,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
     let ahead = if state.release == Release::V3_4 { &log.entries[..] } else { &[] };
     for entry in log.earlier_alarms.iter().chain(ahead) {
         match read(spool, entry)?.map(|request| request.body) {
-            Some(Body::Auth(action, _)) if changes_access(action, database) => return Ok(()),
+            Some(Body::Auth(action, _)) if changes_access(action, database) => return Ok(false),
             Some(Body::Alarm(alarm)) if alarm.action == Alarm::DEACTIVATE => {
                 alarms.insert((alarm.kind, alarm.member_id));
             }
@@ -45,7 +47,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
             _ => {}
         }
     }
-    let Some((entries, keys, granted)) = load(state, &log.earlier, progress)? else { return Ok(()) };
+    let Some((entries, keys, granted)) = load(state, &log.earlier, progress)? else { return Ok(false) };
     if log.began_empty && entries.first().is_some_and(|entry| entry.index == 1) {
         alarms.clear();
     }
@@ -109,7 +111,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
             }
         }
     }
-    Ok(())
+    Ok(entries.iter().any(|entry| entry.is_write))
 }
 
 fn missing_revision(revision: i64) -> Refusal {

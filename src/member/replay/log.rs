@@ -28,6 +28,8 @@ pub(super) struct Log {
     pub(super) commit: u64,
     /// False if damage may hide entries after `entries`.
     pub(super) is_whole: bool,
+    /// True if the WAL has no damage at all.
+    pub(super) is_intact: bool,
     /// True if the log shows that the cluster began without data, and not with a restore.
     pub(super) began_empty: bool,
     pub(super) member_id: u64,
@@ -109,6 +111,7 @@ impl Log {
             earlier_alarms: before.iter().filter(|entry| entry.is_alarm).copied().collect(),
             commit: left_out.first().and_then(|entry| entry.doubt).unwrap_or(found.commit),
             is_whole: gap.is_empty() && (found.damaged_end.is_none() || wal.defects.is_empty()),
+            is_intact: !is_damaged && gap.is_empty(),
             began_empty: wal.first_index == 1 && wal.defects.is_empty() && !is_restored,
             member_id: wal.metadata.map_or(0, |metadata| metadata.node_id),
             last_write_index: wal.last_write_index(),
@@ -163,8 +166,8 @@ impl Gap {
         let defect = wal.defects.first().or(wal.torn_write.as_ref())?;
         Some(if wal.defects.is_empty() && whole == 0 && unreadable <= 1 {
             format!(
-                "the WAL ends with an incomplete write, which is left out, as etcd does at its start ({defect}). If the \
-                 disk has damaged it later, writes after entry {last} are missing"
+                "the WAL ends with an incomplete write, which is left out, as etcd does at its start ({defect}). If \
+                 the disk has damaged it later, writes after entry {last} are missing"
             )
         } else if !self.is_empty() {
             format!(

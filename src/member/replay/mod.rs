@@ -114,6 +114,7 @@ impl Verdict {
 }
 
 /// The changes that the WAL of a member adds to its database.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Replay<'a> {
     state: State<'a>,
     /// Number of entries that have changed keys, or have granted or revoked a lease.
@@ -122,6 +123,12 @@ pub struct Replay<'a> {
     pub last_write_index: Option<u64>,
     /// False if damage in the WAL has cost writes, or may have.
     pub is_whole: bool,
+    /// True if the WAL has no damage, and no check was left out.
+    pub is_certain: bool,
+    /// True if the database was compared with a write that it has applied.
+    pub is_compared: bool,
+    /// True if the WAL begins with a cluster that had no data.
+    pub began_empty: bool,
     /// Warnings about writes that were taken or left out.
     pub warnings: Vec<String>,
 }
@@ -139,14 +146,35 @@ impl<'a> Replay<'a> {
         if let Some(proof) = database.loss() {
             return Err(Refusal::Loss(proof.to_owned()));
         }
-        let mut spool = Spool::new(empty_file, temp_dir);
+        Self::apply(database, member, Spool::new(empty_file, temp_dir), true, progress)
+    }
+
+    /// Does the same as [`Replay::run`] for a database that is known to lack writes.
+    pub fn run_unchecked(
+        database: &'a VerifiedSnapshot,
+        member: &MemberFiles,
+        empty_file: &'a File,
+        temp_dir: &Path,
+        progress: &dyn Progress,
+    ) -> Step<Self> {
+        Self::apply(database, member, Spool::new(empty_file, temp_dir), false, progress)
+    }
+
+    fn apply(
+        database: &'a VerifiedSnapshot,
+        member: &MemberFiles,
+        mut spool: Spool<'a>,
+        is_audited: bool,
+        progress: &dyn Progress,
+    ) -> Step<Self> {
         let release = rules::Release::read(database)?;
         let log = Log::read(database, release, member, &mut spool, progress)?;
         let mut state = State::load(database, release, &log, spool, progress)?;
-        let unchecked = match audit::check(&state, &log, progress) {
-            Err(Refusal::TooLarge) => Some(UNCHECKED.to_owned()),
-            checked => checked.map(|()| None)?,
+        let (is_compared, unchecked) = match is_audited.then(|| audit::check(&state, &log, progress)) {
+            Some(Err(Refusal::TooLarge)) => (false, Some(UNCHECKED.to_owned())),
+            checked => (checked.unwrap_or(Ok(false))?, None),
         };
+        let is_certain = log.is_intact && unchecked.is_none();
         let (mut writes, mut uncommitted) = (0, 0);
         for entry in &log.entries {
             progress.report_progress(ProgressStage::Read, entry.index - log.applied, Some(log.entries.len() as u64))?;
@@ -166,7 +194,13 @@ impl<'a> Replay<'a> {
                  etcd stores this mark after it has answered. But a client may have got an error or no answer for them"
             ));
         }
-        Ok(Self { state, writes, last_write_index: log.last_write_index, is_whole: log.is_whole, warnings })
+        let Log { last_write_index, is_whole, began_empty, .. } = log;
+        Ok(Self { state, writes, last_write_index, is_whole, is_certain, is_compared, began_empty, warnings })
+    }
+
+    /// Returns the revision after the last write.
+    pub fn revision(&self) -> i64 {
+        self.state.keys.revision
     }
 
     /// Returns whether the result differs from the database.

@@ -87,6 +87,7 @@ impl<'a> State<'a> {
         let leases = read_bucket(database, buckets::LEASE)?.into_iter();
         let leases = leases.filter_map(|(id, value)| Lease::parse(&id, &value).ok());
         let leases: BTreeMap<_, _> = leases.map(|lease| (lease.id, lease)).collect();
+        let has_leases = !leases.is_empty();
         let mut alarms = Alarms::new(&database.contents().alarms);
         // This brings back an alarm that a later entry has removed from the database of etcd 3.4.
         for entry in log.earlier_alarms.iter().filter(|_| release == Release::V3_4) {
@@ -110,7 +111,7 @@ impl<'a> State<'a> {
             auth: Auth::read(database)?,
             release,
             member_id: log.member_id,
-            doubtful_leases: (release == Release::V3_4).then(BTreeSet::new),
+            doubtful_leases: (release == Release::V3_4 && has_leases).then(BTreeSet::new),
         })
     }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::mangled::IgnoredText;
+use super::salvage::Salvage;
 
 /// Where the database of a snapshot file comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Origin {
     pub wal_warning: Option<String>,
     /// Text around the snapshot. [`Self::warnings`] mention it.
     pub ignored: IgnoredText,
+    /// `Some` if the database was saved from a damaged member. [`Self::wal_warning`] has the same as text.
+    pub salvage: Option<Salvage>,
 }
 
 impl Origin {
@@ -30,6 +33,7 @@ impl Origin {
             warnings: Vec::new(),
             wal_warning: None,
             ignored: IgnoredText::default(),
+            salvage: None,
         }
     }
 

@@ -9,6 +9,7 @@ use bbolt::FileSource;
 
 use super::member_files::{MemberFiles, data_dirs_in, member_dir};
 use super::origin::Origin;
+use super::salvage::Salvage;
 use super::search::{Chosen, Request};
 use super::snapshot_file::{Layout, SnapshotFile};
 use super::write_detector::WriteDetector;
@@ -50,6 +51,13 @@ impl SnapshotFile {
         let entry = Some(database.strip_prefix(path).unwrap_or(&database).display().to_string());
         let origin = Origin { entry, wal_warning: Some(warn_about_wal(path)), ..Origin::new(DIRECTORY) };
         Ok(Self { path: path.to_owned(), origin, member: Some(MemberFiles::Dir(member)), ..opened })
+    }
+
+    /// Opens `copy`, a temporary file with what was saved of the data directory `path`.
+    pub fn from_salvage(copy: &File, path: &Path, salvage: Salvage) -> Result<Self> {
+        let origin =
+            Origin { wal_warning: Some(salvage.describe(path)), salvage: Some(salvage), ..Origin::new(DIRECTORY) };
+        Self::from_file(copy, path, &Identities::default())?.with_database(copy, origin)
     }
 
     /// Copies the database out of another tool's archive into a temporary file, which the result reads. Returns all

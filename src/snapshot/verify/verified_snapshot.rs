@@ -10,7 +10,7 @@ use crate::base::hex::hex;
 use crate::base::option::{SKIP_HASH_CHECK, either};
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
-use crate::snapshot::file::{HASH_LEN, Manifest, SnapshotFile, SnapshotFileInfo, WriteDetector, read_info};
+use crate::snapshot::file::{HASH_LEN, Manifest, Salvage, SnapshotFile, SnapshotFileInfo, WriteDetector, read_info};
 use crate::snapshot::schema::NEWEST_STORAGE_VERSION;
 use crate::storage::Location;
 use crate::storage::disk::while_syncing;
@@ -251,6 +251,11 @@ impl VerifiedSnapshot {
         &self.path
     }
 
+    /// Returns the report of the salvage that has made this database.
+    pub fn salvage(&self) -> Option<&Salvage> {
+        self.extracted.origin.salvage.as_ref()
+    }
+
     /// Returns the verified database for reading.
     pub fn database(&self) -> &Database<FileSource> {
         &self.database
@@ -285,10 +290,12 @@ impl VerifiedSnapshot {
     /// Returns the results of the verification with all warnings.
     pub fn report(&self) -> VerifyReport {
         let mut warnings = self.file_warnings.clone();
-        warnings.extend(self.loss().map(|proof| loss::warning(&self.path, proof)));
+        // The report of a salvage says more than these two warnings.
+        let is_original = self.salvage().is_none();
+        warnings.extend(self.loss().filter(|_| is_original).map(|proof| loss::warning(&self.path, proof)));
         warnings.extend(self.free_list_warning());
         warnings.extend(self.contents.warnings());
-        if !self.hash_checked {
+        if !self.hash_checked && is_original {
             warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
         }
         if let Some(manifest) = &self.extracted.manifest {

@@ -293,6 +293,7 @@ On DC/OS, their commands are the same apart from endpoints and certificates, or 
 def test_each_finding_has_a_scenario() -> None:
     """A new finding needs a scenario or an entry in one of the sets above."""
     of_dcos = set(re.findall(r'\bid="([a-z-]+)"', inspect.getsource(_diagnostic)))
+    of_dcos |= {"data-dir-damaged", "data-dir-write-cut-off"}  # they are the same on every machine
 
     followed = SCENARIOS.finding_ids | FOLLOWED_BY_OTHER_TESTS
     assert of_dcos <= followed

@@ -42,6 +42,7 @@ SECTIONS = {
         "models.snapshot": "Backups and snapshots",
         "models.repository": "Repositories",
         "models.restore": "Restores",
+        "models.salvage": "Salvages",
         "models.recovery": "Recoveries",
         "models.cluster": "Clusters",
         "models.diagnosis": "Diagnoses",

@@ -60,6 +60,7 @@ NOT_CALLED = {
     # These need a machine with a member. A recovery runs its tasks on a thread of its own.
     "discover_member",
     "plan_recovery",
+    "plan_replacement",
     "plan_undo",
     "resume_recovery",
     "undo_recovery",

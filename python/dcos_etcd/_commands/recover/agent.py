@@ -5,6 +5,7 @@ A thread reads the connection, so that its end is noticed during a long step. Th
 
 from __future__ import annotations
 
+import errno
 import os
 import queue
 import tempfile
@@ -13,6 +14,7 @@ import time
 import traceback
 import warnings
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -24,6 +26,7 @@ from dcos_etcd._commands.recover.member import LocalMember
 from dcos_etcd._commands.recover.survey import (
     check_setup,
     inspect,
+    list_members,
     local_access,
     nearest_dir,
     request_status,
@@ -39,6 +42,7 @@ from dcos_etcd._commands.recover.wire import (
     Message,
     choose_silence,
 )
+from dcos_etcd._commands.replace.steps import Steps
 from dcos_etcd._machine import lock
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.journal import Recovery, read_journal
@@ -53,7 +57,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.recover.export import Export
     from dcos_etcd._commands.recover.survey import Status, Survey
     from dcos_etcd._machine.journal import Journal, Log, Staged
-    from dcos_etcd.models import Progress
+    from dcos_etcd.models import Member, Progress
 
 _PAUSE = 0.02
 
@@ -156,11 +160,27 @@ class Agent:
     def on_check_peers(self, setup: Message, others: list[Message]) -> list[str]:
         return peers.find_faults(build_model(MemberSetup, setup), [build_model(peers.Peer, one) for one in others])
 
-    def on_export(self, setup: Message, changes: Message) -> Export:
-        data_dir = build_model(MemberSetup, setup).data_dir
-        target = self._create_file(data_dir)
-        options = Rewrite.from_json(changes)
-        return run_task(export_member(data_dir, target, user=self._user, changes=options, progress=self._report))
+    def on_export(self, setup: Message, changes: Message, *, salvage: bool | str = False) -> Export:
+        data_dir, options = build_model(MemberSetup, setup).data_dir, Rewrite.from_json(changes)
+        # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
+        data = inspect(data_dir) if salvage else None
+        try:
+            target = self._create_file(data_dir)
+            export = run_task(
+                export_member(
+                    data_dir, target, user=self._user, changes=options, salvage=salvage, progress=self._report
+                )
+            )
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
+            raise RecoveryError(
+                f"there is no space for a copy of the data in {data_dir}; free some space or enlarge the volume"
+            ) from None
+        return replace(export, last_write_index=data.last_write_index) if data else export
+
+    def on_members(self, setup: Message) -> tuple[Member, ...]:
+        return list_members(build_model(MemberSetup, setup), self._user)
 
     def on_fetch(self, offset: int) -> bytes:
         return os.pread(self._current_file().fileno(), CHUNK_SIZE, offset)
@@ -247,8 +267,9 @@ class Agent:
         status = self._status()
         return {"status": status, "has_failed": not status.answers and self._own_member().service.has_failed()}
 
-    def on_prove(self, revision: int) -> HashKv:
-        access = local_access(self._own_member().journal.setup, self._user, self._timeout)
+    def on_prove(self, revision: int, setup: Message | None = None) -> HashKv:
+        own = build_model(MemberSetup, setup) if setup else self._own_member().journal.setup
+        access = local_access(own, self._user, self._timeout)
         return run_quietly(HashKv, _core.request_hash_kv(access=access, revision=revision))
 
     def on_halt(self) -> bool:
@@ -258,6 +279,12 @@ class Agent:
 
     def on_finish(self) -> None:
         self._own_member().finish()
+
+    def on_replace(self, step: str, setup: Message, **arguments: object) -> object:
+        """Take a step of the replacement of a member."""
+        self._held_lock()
+        member = Steps(build_model(MemberSetup, setup), self._user, self._pause, self._timeout)
+        return getattr(member, f"on_{step}")(**arguments)
 
     def _describe_stop(self, *, is_leader: bool) -> Message:
         member = self._own_member()

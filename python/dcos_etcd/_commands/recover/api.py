@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._base.output.options import option
+from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd._calls.arguments import to_list, to_seconds
+from dcos_etcd._calls.arguments import check_salvage, to_list, to_seconds
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.recover import coordinator, loss
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd._commands.recover.survey import Survey
     from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import RecoveryMember, RecoveryReport, RecoveryRisk
+    from dcos_etcd.models import RecoveryMember, RecoveryReport, RecoveryRisk, Salvage
 
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
@@ -61,6 +61,7 @@ class RecoveryPlan(ReportDisplay):
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
         risks: The choices that are dangerous, but can be intended. `apply` does not ask about them.
         replaced: The members and the cluster whose other history is replaced, as text, or `None`.
+        salvage: How the data of a damaged member was saved, or `None` without `salvage`.
     """
 
     action: Literal["recover", "resume", "undo"]
@@ -75,6 +76,7 @@ class RecoveryPlan(ReportDisplay):
     warnings: tuple[str, ...]
     risks: tuple[RecoveryRisk, ...] = ()
     replaced: str | None = None
+    salvage: Salvage | None = None
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @make_blocking
@@ -111,6 +113,7 @@ def plan_recovery(
     *,
     hosts: str | Iterable[str] | None = None,
     from_member: str | None = None,
+    salvage: bool | StrPath = False,
     without: str | Iterable[str] = (),
     at: Time = None,
     revision: Revision = None,
@@ -135,6 +138,7 @@ def plan_recovery(
         path: A snapshot, or a repository. Of a repository, the newest data that can be restored is used.
         hosts: The machines. By default, they are the masters of DC/OS, or else the members that the data lists.
         from_member: The host or name of a member whose data is used instead of a backup, with the writes in its WAL.
+        salvage: As in `restore`, for `from_member`. The path of a backup is one on that member.
         without: Members that are gone for good. The new cluster is smaller.
         at: As in `restore`.
         revision: As in `restore`.
@@ -162,18 +166,21 @@ def plan_recovery(
         raise InvalidArgumentError(f"give either the path of a backup, or a member with {option('from_member')}")
     if from_member is not None and (given := [name for name, value in choice.items() if value]):
         raise InvalidArgumentError(f"{option(given[0])} needs a backup, and not {option('from_member')}")
+    if salvage and from_member is None:
+        raise InvalidArgumentError(f"{switch('salvage')} needs {option('from_member')}, the damaged member")
     changes = Rewrite.check(prefixes, exclude_prefixes, compact, disable_auth, drop_leases)
     request = Request(
         path=path,
         survivor=from_member,
-        hosts=_check_hosts(hosts),
+        hosts=check_hosts(hosts),
         without=to_list(without),
         unit=unit,
         choice=choice,
         changes=changes,
         skip_peer_check=skip_peer_check,
+        salvage=check_salvage(salvage),
     )
-    return Job(partial(_plan_new, _check_access(ssh, remote_command, user, timeout), request), progress)
+    return Job(partial(_plan_new, check_access(ssh, remote_command, user, timeout), request), progress)
 
 
 @make_blocking
@@ -197,7 +204,7 @@ def resume_recovery(
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
             data had not reached all members.
     """
-    plan = _prepare(hosts, without, recovery_id, _check_access(ssh, remote_command, user, timeout), is_undo=False)
+    plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=False)
     return Job(lambda caller: plan(caller)._work(caller), progress)
 
 
@@ -220,7 +227,7 @@ def undo_recovery(
     Raises:
         RecoveryError: A step has failed, or the old data was deleted.
     """
-    plan = _prepare(hosts, without, recovery_id, _check_access(ssh, remote_command, user, timeout), is_undo=True)
+    plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=True)
     return Job(lambda caller: plan(caller)._work(caller), progress)
 
 
@@ -241,7 +248,7 @@ def plan_undo(
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
     return Job(
-        _prepare(hosts, without, recovery_id, _check_access(ssh, remote_command, user, timeout), is_undo=True), None
+        _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=True), None
     )
 
 
@@ -258,11 +265,11 @@ def plan_rest(
     timeout: float,
 ) -> RecoveryPlan:
     """Return the plan that `resume_recovery` or `undo_recovery` would carry out."""
-    access = _check_access(ssh, remote_command, user, timeout)
+    access = check_access(ssh, remote_command, user, timeout)
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=is_undo, unit=unit), None).run()
 
 
-def _check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
+def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
     if hosts is None:
         return None
     if not (listed := [check_host(host, option("hosts")) for host in to_list(hosts)]):
@@ -272,7 +279,7 @@ def _check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
     return listed
 
 
-def _check_access(
+def check_access(
     ssh: str | Sequence[str] | None,
     remote_command: str | Sequence[str] | None,
     user: tuple[str, str] | None,
@@ -283,7 +290,7 @@ def _check_access(
 
 
 @contextmanager
-def _planning(access: Access, caller: Caller) -> Generator[Fleet]:
+def planning(access: Access, caller: Caller) -> Generator[Fleet]:
     try:
         with Fleet(access, caller) as fleet:
             yield fleet
@@ -292,14 +299,15 @@ def _planning(access: Access, caller: Caller) -> Generator[Fleet]:
 
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
-    with _planning(access, caller) as fleet:
+    with planning(access, caller) as fleet:
         draft = make_draft(fleet, request)
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)
     summary = "send the data to all members while etcd runs; then stop etcd, exchange the data, and start it"
     warnings = [*draft.warnings, *warn_about_left_out(draft.recovery, draft.surveys)]
     plan = _build_plan("recover", summary, draft.recovery, draft.surveys, warnings, work)
-    return replace(plan, risks=tuple(draft.risks), warnings=(*(risk.message for risk in draft.risks), *warnings))
+    warnings = [*(risk.message for risk in draft.risks), *warnings]
+    return replace(plan, risks=tuple(draft.risks), warnings=tuple(warnings), salvage=draft.export.salvage)
 
 
 def _prepare(
@@ -312,10 +320,10 @@ def _prepare(
     unit: str | None = None,
 ) -> Callable[[Caller], RecoveryPlan]:
     """Check the arguments, and return the function that plans the rest of an earlier recovery."""
-    listed, skipped = _check_hosts(hosts), to_list(without)
+    listed, skipped = check_hosts(hosts), to_list(without)
 
     def plan(caller: Caller) -> RecoveryPlan:
-        with _planning(access, caller) as fleet:
+        with planning(access, caller) as fleet:
             pending = find_pending(fleet, listed, skipped, recovery_id, unit, is_undo=is_undo)
         work, warnings = partial(coordinator.go_on, access, pending), [*pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)

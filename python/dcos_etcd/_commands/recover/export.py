@@ -10,7 +10,7 @@ from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath,
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask
-from dcos_etcd.models import Member
+from dcos_etcd.models import Member, Salvage
 from dcos_etcd.models._convert import build_model
 
 
@@ -33,6 +33,7 @@ class Export:
         cluster_id: The id of the old cluster, if the source has it.
         reset_warning: The one of the `warnings` which says that the cluster had lost its data before.
         login_error: Why the data does not let the given user in as root.
+        salvage: How the data of a damaged member was saved.
     """
 
     path: str
@@ -49,6 +50,7 @@ class Export:
     cluster_id: str | None = None
     reset_warning: str | None = None
     login_error: str | None = None
+    salvage: Salvage | None = None
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -94,10 +96,11 @@ def export_member(
     *,
     user: tuple[str, str] | None = None,
     changes: Rewrite | None = None,
+    salvage: bool | str = False,
     progress: ProgressArgument = None,
 ) -> StartableTask[Export]:
     """Export the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
-    options = (changes or Rewrite())._asdict() | {"revision": None, "user": user}
+    options = (changes or Rewrite())._asdict() | {"revision": None, "user": user, "salvage": salvage}
     task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
     return StartableTask(task, lambda result: build_model(Export, result), progress)
 

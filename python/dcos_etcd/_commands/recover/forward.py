@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, NoReturn
 
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._commands.recover.backward import add_warnings, discard, go_back
 from dcos_etcd._commands.recover.hosts import TakenOverError, announce, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
@@ -108,16 +109,19 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
     return _report(run, staged.cluster_id, proof.key_space)
 
 
+def advise_leaving(address: str) -> str:
+    """Return the step for a DC/OS master that is gone."""
+    command = Command("dcos-shell", "etcd_discovery.py", "leave-cluster", "--node-ip", address)
+    return f'Before a new master joins, take each lost one out of ZooKeeper\'s list: run "{command}" on a master'
+
+
 def warn_about_left_out(recovery: Recovery, surveys: Mapping[str, Survey]) -> list[str]:
     warning = (
         f"the new cluster is without {', '.join(recovery.left_out)}. etcd must never start there with its old data: it "
         "would serve outdated keys, or form a second cluster. Keep it off until its data is moved away"
     )
     if any(survey.setup.kind == "dcos" for survey in surveys.values()):
-        warning += (
-            ". Before a new master joins, take each lost one out of ZooKeeper's list: run \"dcos-shell "
-            'etcd_discovery.py leave-cluster --node-ip ADDRESS" on a master'
-        )
+        warning += f". {advise_leaving('ADDRESS')}"
     return [warning] if recovery.left_out else []
 
 

@@ -108,7 +108,7 @@ class Host:
             self.close()  # the answer to the last call is still on its way
             raise
 
-    def call(self, name: str, payload: bytes = b"", **arguments: object) -> Any:  # noqa: ANN401 - any JSON value
+    def call(self, name: str, payload: bytes = b"", /, **arguments: object) -> Any:  # noqa: ANN401 - any JSON value
         """Return the result of a call, or its bytes if it has any."""
         if self._channel is None:
             raise ChannelLostError("it is closed")

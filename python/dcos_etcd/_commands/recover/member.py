@@ -17,10 +17,10 @@ from dcos_etcd._commands.recover import peers
 from dcos_etcd._commands.recover.survey import LATE_WRITES, inspect, to_log
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._commands.verify import verify
-from dcos_etcd._machine import server_log
+from dcos_etcd._machine import replacement, server_log
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
-from dcos_etcd._machine.service import find_service
+from dcos_etcd._machine.service import find_service, halt
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -39,8 +39,6 @@ _DEPENDENTS_TIME = 100.0
 _PEER_TIME = 15.0
 """Seconds after which the next member is started although this one does not answer the others yet."""
 _MAX_FAILURE_LENGTH = 2000
-_STOP_REPEAT = 2.0
-"""Seconds after which the manager is told again to stop etcd, since somebody may have started it."""
 
 
 class LocalMember:
@@ -64,6 +62,7 @@ class LocalMember:
         files = start_files.read(setup)
         journal = Journal(recovery=recovery, setup=setup, state="staging", had_data_dir=had_data_dir, start_files=files)
         begin_journal(journal)
+        replacement.PATH.unlink(missing_ok=True)
         return cls(journal)
 
     def stage(self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object]) -> Staged:
@@ -168,20 +167,7 @@ class LocalMember:
                 self._check_survivor()
 
     def halt(self, pause: Callable[[], None], timeout: float) -> None:
-        """Stop etcd, and wait until the manager confirms it and no process has the database open."""
-        deadline, next_request = time.monotonic() + timeout, 0.0
-        while True:
-            if time.monotonic() >= next_request:
-                self.service.stop()
-                next_request = time.monotonic() + _STOP_REPEAT
-            # A lock would not be enough: a second etcd waits for it, and then mixes the old database with the new WAL.
-            users = _core.find_users(self._data_dir)
-            if not users and not self.service.is_started():
-                return
-            if time.monotonic() > deadline:
-                holder = f"{', '.join(users)} still uses {self._data_dir}" if users else "it is still being started"
-                raise RecoveryError(f"etcd has not stopped within {timeout:g} s: {holder}")
-            pause()
+        halt(self.service, self.journal.setup.data_dir, pause, timeout)
 
     def exchange(self, pause: Callable[[], None], timeout: float) -> None:
         """Put the wanted data in place."""

@@ -84,7 +84,7 @@ def choose_targets(surveys: Mapping[str, Survey]) -> tuple[Target, ...]:
         Target(
             host=host,
             name=survey.setup.name,
-            peer_urls=_peer_urls(survey, is_alone=len(surveys) == 1),
+            peer_urls=choose_peer_urls(survey, is_alone=len(surveys) == 1),
             cluster_id=survey.cluster_id,
         )
         for host, survey in surveys.items()
@@ -147,7 +147,7 @@ def find_empty_cluster(surveys: Mapping[str, Survey]) -> dict[str, str]:
     }
 
 
-def _peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
+def choose_peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
     """Return the configured peer URLs. etcd ignores them after its first start, so they may have been removed."""
     urls = survey.moved_urls or survey.setup.peer_urls
     if is_alone or not all(map(is_loopback, url_hosts(urls))):

@@ -18,7 +18,7 @@ from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._commands.recover.membership import url_hosts
 from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd.exceptions import EtcdError, RecoveryError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import Member, Tls
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -36,6 +36,7 @@ class Probe:
     error: str | None = None
     cluster_id: str | None = None
     voters: int | None = None
+    members: tuple[Member, ...] = ()
 
     @property
     def is_listening(self) -> bool:
@@ -88,7 +89,13 @@ def find_faults(setup: MemberSetup, peers: Sequence[Peer]) -> list[str]:
     """Return the reasons why this member could not start, or could not talk to the others."""
     with futures.ThreadPoolExecutor(len(peers) or 1) as pool:
         found = pool.map(lambda peer: _check_chains(setup, peer) or _check_connection(setup, peer), peers)
-        return list(dict.fromkeys([*_check_addresses(setup), *filter(None, found)]))
+        return list(dict.fromkeys([*check_addresses(setup), *filter(None, found)]))
+
+
+def check_own_chains(setup: MemberSetup, urls: tuple[str, ...]) -> str | None:
+    """Return why a member with the same CAs would refuse the certificates of this one."""
+    own = Peer(host="this member", urls=urls, chains=read_chains(setup), is_running=True, cluster_id=None)
+    return (fault := _check_chains(setup, own)) and f"another member: {fault}"
 
 
 def _usable(peer: PeerSetup | None) -> PeerSetup | None:
@@ -99,7 +106,7 @@ def _web_urls(urls: Sequence[str]) -> list[str]:
     return [url for url in urls if url.startswith(("http://", "https://"))]
 
 
-def _check_addresses(setup: MemberSetup) -> Iterator[str]:
+def check_addresses(setup: MemberSetup) -> Iterator[str]:
     for host in dict.fromkeys(url_hosts(_web_urls(setup.peer.listen_urls if setup.peer else ()))):
         try:
             family, kind, _, _, address = socket.getaddrinfo(host, 0, flags=socket.AI_NUMERICHOST)[0]

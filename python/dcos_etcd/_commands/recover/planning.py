@@ -18,7 +18,7 @@ from dcos_etcd._commands.recover import identity, loss, membership, risks
 from dcos_etcd._commands.recover.export import Export, export_snapshot
 from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.peers import Chains, Peer, Probe
-from dcos_etcd._commands.recover.survey import Survey
+from dcos_etcd._commands.recover.survey import WAL_SPACE, Survey
 from dcos_etcd._commands.recover.transport import check_host
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -29,11 +29,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._commands.recover.hosts import Fleet, Host
-    from dcos_etcd._machine.journal import Target
     from dcos_etcd.models import Member, Progress, RecoveryRisk
-
-_WAL_SPACE = 140 << 20
-"""Bytes for the two first segments of a WAL, and for the small files of a member."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,6 +49,7 @@ class Request:
     choice: Mapping[str, Any]
     changes: Rewrite
     skip_peer_check: bool
+    salvage: bool | str
 
 
 @dataclass(kw_only=True, slots=True)
@@ -89,6 +86,31 @@ def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[st
         return Probe(reach="silent" if host.call("reach", urls=peer_urls) else "closed")
 
     return fleet.run([name], ask)[name]
+
+
+def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]], subject: str) -> None:
+    """Refuse hosts that could not listen, or could not talk to each other at these peer URLs."""
+    chains = fleet.run(urls, lambda host: host.ask(Chains, "chains", setup=surveys[host.name].setup))
+    peers = [
+        Peer(
+            host=host,
+            urls=urls[host],
+            chains=chains[host],
+            is_running=surveys[host].status.answers,
+            cluster_id=surveys[host].status.cluster_id or surveys[host].cluster_id,
+        )
+        for host in urls
+    ]
+
+    def check(host: Host) -> str:
+        others = [peer for peer in peers if peer.host != host.name]
+        return ". ".join(host.call("check_peers", setup=surveys[host.name].setup, others=others)[:1])
+
+    if faults := {host: text for host, text in fleet.run(urls, check).items() if text}:
+        raise RecoveryError(
+            f"{subject} could not start. {describe_failures(faults)}. If etcd accepts this, or connects in a way that "
+            f"this check can't try, such as through a proxy, add {switch('skip_peer_check')}"
+        )
 
 
 def make_draft(fleet: Fleet, request: Request) -> Draft:
@@ -130,7 +152,7 @@ class _Planner:
         left_out = self._leave_out(export.members)
         self._check_members(export)
         if not request.skip_peer_check:
-            self._check_peers(targets)
+            check_peers(self._fleet, self._surveys, {one.host: one.peer_urls for one in targets}, "the new cluster")
         found = self._find_risks(export, survivor)
         bases = {host: loss.find_base(host, self._surveys, export, is_backup=not survivor) for host in self._surveys}
         targets = tuple(replace(one, base=bases[one.host]) for one in targets)
@@ -156,7 +178,10 @@ class _Planner:
             source_ids=export.ids,
             former_ids=identity.list_former_ids(export, self._surveys),
         )
-        warnings = [*(one for one in export.warnings if one != export.reset_warning), *self._warnings]
+        warnings = [
+            *(one for one in export.warnings if one not in {risk.message for risk in found} | {export.reset_warning}),
+            *self._warnings,
+        ]
         warnings += loss.warn_about_unfinished(self._last_journals(), self._surveys)
         return Draft(
             request=request,
@@ -268,7 +293,8 @@ class _Planner:
         def fetch(host: Host) -> Export:
             host.report("reading")
             changes = self._request.changes.to_json()
-            export = host.ask(Export, "export", setup=self._surveys[survivor].setup, changes=changes)
+            setup = self._surveys[survivor].setup
+            export = host.ask(Export, "export", setup=setup, changes=changes, salvage=self._request.salvage)
             self._file.seek(0)
             self._file.truncate()
             while chunk := host.call("fetch", offset=self._file.tell()):
@@ -333,7 +359,7 @@ class _Planner:
         """Refuse members that lack space, or credentials for the final proof."""
         is_rewritten = any(self._request.changes._replace(disable_auth=False))
         copies = 2 if is_rewritten or export.cut_revision else 1
-        needed = os.fstat(self._file.fileno()).st_size + copies * export.database_size + _WAL_SPACE
+        needed = os.fstat(self._file.fileno()).st_size + copies * export.database_size + WAL_SPACE
         if export.login_error:
             raise RecoveryError(
                 f"the result could not be checked, because {export.path} {export.login_error}; give {option('user')} "
@@ -361,31 +387,6 @@ class _Planner:
         if failures:
             raise RecoveryError(describe_failures(failures))
 
-    def _check_peers(self, targets: Sequence[Target]) -> None:
-        """Refuse members that could not listen, or could not talk to each other."""
-        fleet, surveys = self._fleet, self._surveys
-        chains = fleet.run(surveys, lambda host: host.ask(Chains, "chains", setup=surveys[host.name].setup))
-        peers = [
-            Peer(
-                host=one.host,
-                urls=one.peer_urls,
-                chains=chains[one.host],
-                is_running=surveys[one.host].status.answers,
-                cluster_id=surveys[one.host].status.cluster_id or surveys[one.host].cluster_id,
-            )
-            for one in targets
-        ]
-
-        def check(host: Host) -> str:
-            others = [peer for peer in peers if peer.host != host.name]
-            return ". ".join(host.call("check_peers", setup=surveys[host.name].setup, others=others)[:1])
-
-        if faults := {host: text for host, text in fleet.run(surveys, check).items() if text}:
-            raise RecoveryError(
-                f"the new cluster could not start. {describe_failures(faults)}. If etcd accepts this, or connects in a "
-                f"way that this check can't try, such as through a proxy, add {switch('skip_peer_check')}"
-            )
-
     def _find_risks(self, export: Export, survivor: str | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""
         request, surveys, warnings = self._request, self._surveys, self._warnings
@@ -393,4 +394,4 @@ class _Planner:
         warnings += risks.warn_about_members(surveys)
         own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
         data = risks.check_survivor(survivor, surveys, warnings) if survivor else risks.check_source(export, surveys)
-        return [*own, *data]
+        return [*own, *data, *risks.check_salvage(export)]

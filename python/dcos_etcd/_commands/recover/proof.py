@@ -14,9 +14,10 @@ from dcos_etcd.models import HashKv
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Mapping
 
-    from dcos_etcd._commands.recover.hosts import Fleet
+    from dcos_etcd._commands.recover.hosts import Fleet, Host
+    from dcos_etcd.models import MemberSetup
 
 _POLL_INTERVAL = 0.2
 _COMPARISONS = 3
@@ -125,7 +126,7 @@ def prove_hash(fleet: Fleet, hosts: Collection[str], revision: int, expected: in
             failures[host] = f"the key space has the hash {one.hash} instead of {expected}"
     if all(_is_at(one, revision) for one in hashes.values()):
         return Proof(wanted, failures)
-    common = _compare_members(fleet, [host for host in hashes if host not in failures])
+    common = compare_members(fleet, [host for host in hashes if host not in failures])
     return Proof(common.key_space, failures | common.failures)
 
 
@@ -133,12 +134,13 @@ def _is_at(key_space: HashKv | None, revision: int) -> bool:
     return key_space is not None and key_space.revision == key_space.compact_revision == revision
 
 
-def _compare_members(fleet: Fleet, hosts: Collection[str]) -> Proof:
-    """Compare the hashes of the hosts at the newest revision of any of them."""
+def compare_members(fleet: Fleet, hosts: Collection[str], setups: Mapping[str, MemberSetup] | None = None) -> Proof:
+    """Compare the hashes of the hosts at the newest revision of any of them. Without a journal, they need `setups`."""
     failures: dict[str, str] = {}
     for _ in range(_COMPARISONS):
-        newest, _ = _request(fleet, hosts, 0)
-        hashes, failures = _request(fleet, hosts, max((one.revision for one in newest.values()), default=0))
+        hashes, failures = _request(fleet, hosts, 0, setups)
+        if failures or len(set(hashes.values())) > 1:
+            hashes, failures = _request(fleet, hosts, max((one.revision for one in hashes.values()), default=0), setups)
         if not failures and len(set(hashes.values())) == 1:
             return Proof(next(iter(hashes.values())), {})
         listed = ", ".join(f"{host} {one.hash}" for host, one in hashes.items())
@@ -147,7 +149,12 @@ def _compare_members(fleet: Fleet, hosts: Collection[str]) -> Proof:
     return Proof(None, failures)
 
 
-def _request(fleet: Fleet, hosts: Iterable[str], revision: int) -> tuple[dict[str, HashKv], dict[str, str]]:
-    answers, failures = fleet.attempt(hosts, announce("proving", "prove", revision=revision))
+def _request(
+    fleet: Fleet, hosts: Iterable[str], revision: int, setups: Mapping[str, MemberSetup] | None = None
+) -> tuple[dict[str, HashKv], dict[str, str]]:
+    def prove(host: Host) -> object:
+        return announce("proving", "prove", revision=revision, **({"setup": setups[host.name]} if setups else {}))(host)
+
+    answers, failures = fleet.attempt(hosts, prove)
     hashes = {host: build_model(HashKv, answer) for host, answer in answers.items()}
     return hashes, {host: f"etcd has returned no hash: {message}" for host, message in failures.items()}

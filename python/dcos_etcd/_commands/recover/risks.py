@@ -109,3 +109,9 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
                 f"{', '.join(survey.setup.peer_urls)} in {survey.setup.source} does not lead to it; correct its "
                 "initial-advertise-peer-urls"
             )
+
+
+def check_salvage(export: Export) -> Iterator[RecoveryRisk]:
+    """The last warning of a salvage is its report."""
+    if export.salvage is not None and not export.salvage.is_exact:
+        yield RecoveryRisk(code="salvage-inexact", message=export.warnings[-1])

@@ -13,6 +13,7 @@ from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._machine.discovery.access import current_tls, leads_here
 from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery
+from dcos_etcd._machine.replacement import Replacement, read_replacement
 from dcos_etcd._machine.service import find_service
 from dcos_etcd.exceptions import EtcdError, RecoveryError
 from dcos_etcd.models import DataDirInspection, Member, MemberList, MemberSetup, RecoveryMember
@@ -22,6 +23,11 @@ if TYPE_CHECKING:
     from typing import Literal
 
 _STATUS_TIMEOUT = 2.0
+
+_MAX_TERMS = 10_000
+
+WAL_SPACE = 140 << 20
+"""Bytes for the two first segments of a WAL, and for the small files of a member."""
 
 LATE_WRITES = (
     "etcd has got writes since its data was copied, and they would be lost; before a new recovery, stop its clients, "
@@ -69,6 +75,9 @@ class Survey:
         has_before: The same for the old data.
         moved_urls: The member's peer URLs in its data, if they lead to this machine and the configured ones don't.
         dependents: As in `RecoveryMember`, like `stopped_dependents`.
+        terms: As in `DataDirInspection`, like `database_size`.
+        defects: The codes of the defects that were found without a check of all pages.
+        replacement: The journal of the last replacement of a member.
     """
 
     setup: MemberSetup
@@ -95,6 +104,10 @@ class Survey:
     moved_urls: tuple[str, ...] = ()
     dependents: tuple[str, ...] = ()
     stopped_dependents: tuple[str, ...] = ()
+    terms: tuple[tuple[int, int], ...] = ()
+    database_size: int = 0
+    defects: tuple[str, ...] = ()
+    replacement: Replacement | None = None
 
     @property
     def own(self) -> Member | None:
@@ -196,7 +209,7 @@ def check_setup(setup: MemberSetup, journal: Journal | None) -> None:
     service = find_service(setup)
     if obstacles := setup.obstacles or service.obstacles():
         raise RecoveryError(". ".join(obstacles))
-    is_stopping = journal is not None and not journal.is_finished
+    is_stopping = any(one is not None and not one.is_finished for one in (journal, read_replacement()))
     if not is_stopping and not service.is_started() and (users := _core.find_users(str(setup.data_dir))):
         raise RecoveryError(f"{users[0]} uses {setup.data_dir}, but {setup.source} has not started it; stop it")
 
@@ -237,6 +250,10 @@ def take_survey(setup: MemberSetup, journal: Journal | None, user: tuple[str, st
         moved_urls=_find_moved_urls(setup, data),
         dependents=service.dependents(),
         stopped_dependents=service.stopped_dependents(before.dependents if before else ()),
+        terms=data.terms[-_MAX_TERMS:] if data else (),
+        defects=tuple(dict.fromkeys(defect.code for defect in data.defects)) if data else (),
+        database_size=data.database_size or 0 if data else 0,
+        replacement=read_replacement(),
     )
 
 
@@ -275,10 +292,13 @@ def _find_moved_urls(setup: MemberSetup, data: DataDirInspection | None) -> tupl
 
 def _list_unstarted(setup: MemberSetup, user: tuple[str, str] | None) -> tuple[str, ...]:
     try:
-        listed = run_quietly(MemberList, _core.request_member_list(access=local_access(setup, user, _STATUS_TIMEOUT)))
+        return tuple(member.id for member in list_members(setup, user) if not member.client_urls)
     except EtcdError:
         return ()
-    return tuple(member.id for member in listed.members if not member.client_urls)
+
+
+def list_members(setup: MemberSetup, user: tuple[str, str] | None) -> tuple[Member, ...]:
+    return run_quietly(MemberList, _core.request_member_list(access=local_access(setup, user, _STATUS_TIMEOUT))).members
 
 
 def local_access(setup: MemberSetup, user: tuple[str, str] | None, timeout: float) -> ClusterAccess:

@@ -34,10 +34,10 @@ def forbid_new_cluster(setup: MemberSetup) -> None:
         _write(setup, INITIAL_STATE, "existing")
 
 
-def describe_cluster(setup: MemberSetup, initial_cluster: str) -> None:
-    """Write the files as a restore leaves them."""
+def describe_cluster(setup: MemberSetup, initial_cluster: str, state: str = "new") -> None:
+    """Write both files. A restore leaves the state `new`."""
     _write(setup, INITIAL_NODES, initial_cluster)
-    _write(setup, INITIAL_STATE, "new")
+    _write(setup, INITIAL_STATE, state)
 
 
 def put_back(files: Iterable[StartFile]) -> None:

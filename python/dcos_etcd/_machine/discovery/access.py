@@ -77,7 +77,12 @@ def describe_peer(machine: Machine, settings: Settings) -> PeerSetup:
     listening = (*settings.urls("listen-peer-urls"), *settings.urls("listen-client-urls"))
     gates = settings["feature-gates"].replace(" ", "").lower()
     switches = ("initial-corrupt-check", "experimental-initial-corrupt-check")
+    names = (f"{side}{kind}-file" for side in ("", "peer-") for kind in ("cert", "client-cert", "trusted-ca"))
     peer = PeerSetup(
+        certificates=tuple(
+            dict.fromkeys(filter(None, (_find_file(machine, settings, settings[one]) for one in names)))
+        ),
+        forces_new_cluster=settings.is_on("force-new-cluster"),
         listen_urls=tuple(url for url in listening if settings.launch.host_network and UNKNOWN not in url),
         initial_urls=tuple(one.partition("=")[2] for one in settings.urls("initial-cluster") if UNKNOWN not in one),
         compares_hashes="initialcorruptcheck=true" in gates or any(map(settings.is_on, switches)),

@@ -70,7 +70,10 @@ def read_dcos(machine: Machine) -> MemberSetup:
         tls=tls and replace(tls, cacert=str(tls.cacert), cert=str(tls.cert), key=str(tls.key)),
         owner=owner,
         unit=DCOS_UNIT,
-        peer=PeerSetup(listen_urls=(local_master.peer_url(master.address),)),
+        peer=PeerSetup(
+            listen_urls=(local_master.peer_url(master.address),),
+            certificates=(str(tls.cacert), str(tls.cert)) if tls else (),
+        ),
     )
     unit = units.read_unit(machine, DCOS_UNIT)
     masked = [_masked(unit)] if unit and unit.is_masked else []

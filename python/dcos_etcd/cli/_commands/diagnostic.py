@@ -8,7 +8,7 @@ from dcos_etcd import api
 from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import dump_json, to_json_value
-from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._local_member import complete_connection, find_examined
 from dcos_etcd.cli._output import DONE, FAILED, print_quiet_failure
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
@@ -40,8 +40,14 @@ def _run(flags: argparse.Namespace) -> int:
     master = read_master_flags(flags, given_flags)
     if master is None:
         completed = complete_connection(connection, must_find=False)
+        setup = None if flags.expect else find_examined(connection, completed)
         with using(read_user_flags(flags, None if completed == connection else completed)):
-            diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
+            if setup is None:
+                diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
+            else:
+                from dcos_etcd._commands.examine.api import examine  # noqa: PLC0415 - slow, and needed only on a member
+
+                diagnosis = examine(setup, completed)
         report, dcos_fields = diagnosis._printable(), {}
     else:
         from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master

@@ -30,6 +30,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
     parser.add_argument("key", metavar="KEY", help="the key, also as 'keys' prints it")
     shared.add_moment_flags(parser)
+    shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
     parser.add_argument(
         "--history",

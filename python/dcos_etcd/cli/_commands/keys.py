@@ -20,6 +20,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_prefix_flag(parser, "list only keys that start with P")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
     shared.add_moment_flags(parser)
+    shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
     parser.add_argument(
         "--limit", metavar="N", type=shared.parse_integer, default=0, help="list at most N keys (default 0: all)"

@@ -1,19 +1,15 @@
 """The command `dcos-etcdctl recover`: restores all members of a cluster. It runs the command `agent` on each."""
 
 import argparse
-import os
 import sys
-from collections.abc import Callable, Generator
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Callable
+from typing import Any
 
-from dcos_etcd._base.output.formats import dump_json, escape_line
-from dcos_etcd._calls.progress import clear_progress_line
-from dcos_etcd._commands.recover.api import TIMEOUT, RecoveryPlan, plan_recovery, plan_rest
-from dcos_etcd._commands.recover.progress import open_progress
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings, write_line
+from dcos_etcd._base.output.formats import dump_json
+from dcos_etcd._commands.recover.api import RecoveryPlan, plan_recovery, plan_rest
+from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings
 from dcos_etcd.cli._parsing import shared
-from dcos_etcd.cli._parsing.connection import read_user
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
@@ -30,14 +26,15 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("path", metavar="PATH", nargs="?", help="snapshot, or a repository to restore its newest data")
     add("--yes", action="store_true", help="carry out the plan; without this flag, it is only printed")
-    add_list = partial(add, action="append", default=[])
-    add_list(
-        "--hosts",
-        metavar="HOST,...",
-        help="machines of the members, as ssh accepts them (default: the DC/OS masters, or the members in the data)",
-    )
+    add_hosts_flag(parser)
     add("--from-member", metavar="HOST", help="use the data of this member instead of a backup")
-    add_list("--without", metavar="NAME,...", help="members that are gone; with --resume or --undo, that are down")
+    add(
+        "--without",
+        action="append",
+        default=[],
+        metavar="NAME,...",
+        help="members that are gone; with --resume or --undo, that are down",
+    )
     add("--resume", action="store_true", help="finish an interrupted recovery, from any machine")
     add("--undo", action="store_true", help="bring back the data from before the last recovery")
     add("--id", metavar="ID", help="id of the recovery; --resume and --undo need it after a day")
@@ -45,27 +42,14 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add("--revision", metavar="R", type=shared.parse_revision, help="restore the keys as they were at revision R")
     add_change_flags(parser, "write a database without free pages and old versions")
     shared.add_hash_flag(parser)
+    shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
-    add = parser.add_argument_group("flags for the members").add_argument
-    add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
-    add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
-    add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
-    add("--skip-peer-check", action="store_true", help="do not check that the members can reach each other")
-    add_secret = partial(add, default=argparse.SUPPRESS)
-    add_secret("--user", metavar="NAME[:PASSWORD]", help="user of etcd with the role root, if it has authentication")
-    add_secret("--password", metavar="PASSWORD", help="password of --user; better set ETCDCTL_PASSWORD")
-    add(
-        "--timeout",
-        metavar="DURATION",
-        type=shared.parse_duration,
-        default=TIMEOUT,
-        help="time limit for the stop of etcd, and again for its start (default 6m)",
-    )
+    add_member_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:
-    with _open_progress(flags) as progress:
+    with show_progress(flags) as progress:
         plan = _make_plan(flags, progress)
     print_warnings(plan.warnings)
     as_json = flags.write_out == "json"
@@ -82,7 +66,7 @@ def _run(flags: argparse.Namespace) -> int:
         print("nothing was changed")
         return FAILED
     print(end="", flush=True)
-    with _open_progress(flags, is_listed=True) as progress:
+    with show_progress(flags, is_listed=True) as progress:
         report = plan.apply(progress=progress)
     with failure_note(f"the cluster is {report.outcome}" if report.outcome == "recovered" else "the undo is complete"):
         print_warnings(report.warnings)
@@ -100,37 +84,20 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
     if len(given) != 1:
         problem = f"{given[0]} cannot be used with {given[1]}" if given else "the data for the recovery is missing"
         raise UsageError(problem, "give one of PATH, --from-member HOST, --resume and --undo")
-    hosts, without = ",".join(flags.hosts) if flags.hosts else None, ",".join(flags.without)
-    access = {name: getattr(flags, name) for name in ("ssh", "remote_command", "timeout")}
-    access["user"] = read_user(flags, os.environ)
+    without, access = ",".join(flags.without), read_access(flags)
     identity = resolve_prefixes(flags, *PREFIX_FLAGS, sources=[(flags.path, "")] if flags.path else [])
-    new = {name: getattr(flags, name) for name in _NEW_FLAGS} | {"identity": identity}
+    new: dict[str, Any] = {name: getattr(flags, name) for name in _NEW_FLAGS} | {
+        "identity": identity,
+        "salvage": shared.read_salvage(flags),
+    }
     if not (flags.resume or flags.undo):
         if flags.id is not None:
             raise UsageError("--id needs --undo or --resume")
-        return plan_recovery(flags.path, hosts=hosts, without=without, progress=progress, **new, **access)
+        return plan_recovery(flags.path, without=without, progress=progress, **new, **access)
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
-    return plan_rest(hosts, without=without, recovery_id=flags.id, unit=flags.unit, is_undo=flags.undo, **access)
-
-
-@contextmanager
-def _open_progress(
-    flags: argparse.Namespace, *, is_listed: bool = False
-) -> Generator[Callable[[RecoveryProgress], None]]:
-    """Yield a callback that draws the progress line. With `is_listed`, each step of a host also gets its own line."""
-    steps: dict[str | None, str] = {}
-    with open_progress(flags.progress) as draw_line:
-
-        def show(event: RecoveryProgress) -> None:
-            if is_listed and flags.progress and steps.get(event.host) != event.step:
-                steps[event.host] = event.step
-                clear_progress_line()
-                write_line(escape_line(f"{event.host}: {event.step}"))
-            draw_line(event)
-
-        yield show
+    return plan_rest(without=without, recovery_id=flags.id, unit=flags.unit, is_undo=flags.undo, **access)
 
 
 SPEC = Spec(

@@ -6,7 +6,7 @@ import os
 import pwd
 from contextlib import nullcontext
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 from dcos_etcd import api
 from dcos_etcd._base.output.commands import (
@@ -42,7 +42,7 @@ _DATA_FLAGS = (
 # Flags that the other members need with the same value.
 _REPEATED_FLAGS = (
     "drop_leases", "disable_auth", "compact", "bump_revision", "mark_compacted", "initial_cluster_token",
-    "skip_hash_check", "identity",
+    "skip_hash_check", "salvage", "salvage_base", "identity",
 )  # fmt: skip
 
 
@@ -82,6 +82,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_revision_flag(parser, "restore the keys as they were")
     add_change_flags(parser, "write a database without free pages; with --mark-compacted, also without old versions")
     shared.add_hash_flag(parser)
+    shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
     add(
         "--replace",
@@ -119,7 +120,10 @@ def parse_owner(user_and_group: str) -> tuple[int, int]:
 def _run(flags: argparse.Namespace) -> int:
     member = {name: getattr(flags, name) for name in _MEMBER_FLAGS if getattr(flags, name) is not None}
     identity = resolve_prefixes(flags, *PREFIX_FLAGS)
-    data = {name: getattr(flags, name) for name in _DATA_FLAGS} | {"identity": identity}
+    data: dict[str, Any] = {name: getattr(flags, name) for name in _DATA_FLAGS} | {
+        "identity": identity,
+        "salvage": shared.read_salvage(flags),
+    }
     master = read_master_flags(flags, [f"--{name.replace('_', '-')}" for name in member])
     early_warnings = recovery_warnings()
     print_warnings(early_warnings)

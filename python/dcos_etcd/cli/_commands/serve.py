@@ -23,6 +23,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         help="new file for the address and the secret of the server; it is removed at the end",
     )
     shared.add_moment_flags(parser)
+    shared.add_salvage_flags(parser)
     add_encryption_flag(parser)
     add_etcd_prefix_flag(parser)
     shared.add_identity_flag(parser)

@@ -29,6 +29,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         help="list the N largest and the N most rewritten keys (default 10)",
     )
     shared.add_moment_flags(parser)
+    shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
     shared.add_html_flag(parser)
     shared.add_output_flags(parser, "table", "json")

@@ -4,6 +4,7 @@ COMMANDS = {
     "backup": "save a snapshot of a cluster to a file, and verify it",
     "record": "record all changes of a cluster in a repository",
     "recover": "restore all members of a cluster over SSH, or undo this",
+    "replace-member": "exchange one broken member over SSH, while the others serve",
     "restore": "create the data directory of one member from a snapshot",
     "list": "list the backups in a repository",
     "prune": "delete old backups in a repository",
@@ -26,7 +27,7 @@ COMMANDS = {
 
 HIDDEN_COMMANDS = {"agent": "act for 'recover' on this machine; it talks on stdin and stdout"}
 
-_COMMAND_LINES = "\n".join(f"  {name:12}{summary}" for name, summary in COMMANDS.items())
+_COMMAND_LINES = "\n".join(f"  {name:16}{summary}" for name, summary in COMMANDS.items())
 
 PROGRAM_HELP = f"""\
 usage: dcos-etcdctl COMMAND [flags]

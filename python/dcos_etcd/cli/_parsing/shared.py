@@ -270,6 +270,17 @@ def add_hash_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--skip-hash-check", action="store_true", help=help_text)
 
 
+def add_salvage_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("--salvage", action="store_true", help="save what is left of a damaged member, and say whether it is exact")
+    add("--salvage-base", metavar="BACKUP", help="like --salvage; also try this backup with the member's WAL")
+
+
+def read_salvage(flags: argparse.Namespace) -> bool | str:
+    """Return the argument `salvage`. A command without these flags gets `False`."""
+    return getattr(flags, "salvage_base", None) or bool(getattr(flags, "salvage", False))
+
+
 def add_html_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--html", metavar="FILE", help="also write the report to an HTML file; replaces an existing file"

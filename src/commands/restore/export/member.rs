@@ -9,16 +9,18 @@ use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::commands::restore::RewriteOptions;
-use crate::member::copy_quiet;
 use crate::member::replay::{Refusal, Replay};
+use crate::member::{SalvageOptions, copy_quiet, salvage};
 use crate::snapshot::file::MemberFiles;
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
 
 /// Makes etcd apply its committed entries. Members without data could form a quorum, and overwrite this one.
 const RESTART: &str = "first stop etcd on every member that has lost its data, because such members form an empty \
                        cluster. Then start etcd on this member, wait some seconds, and stop it";
 
-const OTHER_SOURCE: &str = "Use another member that has its data, or a backup";
+const OTHER_SOURCE: &str = "Use another member that has its data, or a backup. To save what is left, add --salvage";
 
 /// Writes the data of the member in `data_dir` into the empty file `target`, with the writes that are only in its WAL.
 ///
@@ -30,10 +32,19 @@ pub fn export_member(
     target: &Path,
     options: &RewriteOptions,
     user: Option<&(String, String)>,
+    damaged: Option<&SalvageOptions>,
     progress: &dyn Progress,
 ) -> Result<Export> {
     options.validate()?;
     let target = Target::open(target)?;
+    if let Some(damaged) = damaged {
+        let file = salvage(&Location::local(data_dir), damaged, &Identities::default(), progress)?;
+        let snapshot = VerifiedSnapshot::from_file(&file, true, progress)?;
+        let mut export = describe(&snapshot, data_dir.into(), options, user, progress)?;
+        export.salvage = snapshot.salvage().cloned();
+        export.warnings.extend(file.origin().wal_warning.clone());
+        return target.write(&snapshot, &export, progress).map(|()| export);
+    }
     let member_dir = data_dir.join("member");
     let files = MemberFiles::Dir(member_dir.clone());
     // The database comes first, because the WAL of a running member must not be older.
@@ -89,8 +100,8 @@ fn explain(refusal: Refusal, data_dir: &Path) -> Error {
         Refusal::Failed(error) => return error,
         Refusal::Loss(_) => {
             let message = format!(
-                "{}: {cause}. Keys may be missing or out of date. {OTHER_SOURCE}. To go on with the keys that are left, \
-                 run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
+                "{}: {cause}. Keys may be missing or out of date. {OTHER_SOURCE}. To go on with the keys that are \
+                 left, run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
                 data_dir.display(),
                 shell_word(database)
             );

@@ -24,6 +24,7 @@ use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::{Member, known_cluster};
 use crate::base::progress::Progress;
 use crate::repository::{Policy, Request, Selection, Source, choose};
+use crate::snapshot::file::Salvage;
 use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
@@ -74,6 +75,8 @@ pub struct Export {
     pub last_write_index: Option<u64>,
     /// Number of writes that were taken from this WAL.
     pub wal_writes: u64,
+    /// `Some` if the data was saved from a damaged member.
+    pub salvage: Option<Salvage>,
     /// Warnings about the choice of the data, and about its content.
     pub warnings: Vec<String>,
 }
@@ -90,7 +93,8 @@ pub fn export_snapshot(
     options.rewrite.validate()?;
     let target = Target::open(target)?;
     let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
-    let request = Request { location, selection, identities: &options.identities, policy: Policy::Cluster };
+    let request =
+        Request { location, selection, identities: &options.identities, policy: Policy::Cluster, salvage: None };
     let chosen = choose(request, progress, |source, highest| {
         let (mut export, snapshot) = prepare(&source, options, progress)?;
         export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));

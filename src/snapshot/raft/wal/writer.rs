@@ -26,12 +26,7 @@ pub const RESTORED_TERM: u64 = 1;
 /// The WAL contains one entry for each member, which adds the member to the cluster. All entries are committed, and a
 /// snapshot record follows them. In the file, the rest of the segment up to [`SEGMENT_SIZE`] contains zeros.
 pub fn encode_wal(membership: &InitialMembership) -> Vec<u8> {
-    let mut segment = WalEncoder::default();
-    segment.push_crc();
-    let metadata = WalMetadata { node_id: membership.local_id, cluster_id: membership.cluster_id };
-    segment.push_record(WalRecord::METADATA, &metadata.encode_to_vec());
-    // This snapshot record has index 0. If there is no usable `.snap` file, etcd starts to read the WAL here.
-    segment.push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord::default().encode_to_vec());
+    let mut segment = begin_segment(WalMetadata { node_id: membership.local_id, cluster_id: membership.cluster_id });
     for (index, member) in (1..).zip(&membership.members) {
         let change = ConfChange {
             id: 0,
@@ -55,17 +50,35 @@ pub fn encode_wal(membership: &InitialMembership) -> Vec<u8> {
     segment.take()
 }
 
+fn begin_segment(metadata: WalMetadata) -> WalEncoder {
+    let mut segment = WalEncoder::default();
+    segment.push_crc();
+    segment.push_record(WalRecord::METADATA, &metadata.encode_to_vec());
+    // This snapshot record has index 0. If there is no usable `.snap` file, etcd starts to read the WAL here.
+    segment.push_record(WalRecord::SNAPSHOT, &WalSnapshotRecord::default().encode_to_vec());
+    segment
+}
+
 /// Writes the WAL of a restored member into the existing directory `dir`, and syncs the file and the directory. The
 /// disk space for the whole segment is allocated, like in etcd.
 ///
 /// # Errors
 /// [`Error::Io`] if the segment exists or the disk is full.
 pub fn write_wal(dir: &Path, membership: &InitialMembership) -> Result<()> {
+    write_segment(dir, &encode_wal(membership))
+}
+
+/// Writes a WAL that has the ids and no entry, like [`write_wal`].
+pub fn write_empty_wal(dir: &Path, metadata: WalMetadata) -> Result<()> {
+    write_segment(dir, &begin_segment(metadata).take())
+}
+
+fn write_segment(dir: &Path, records: &[u8]) -> Result<()> {
     let path = dir.join(first_segment_name());
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
         allocate(&file)?;
-        file.write_all(&encode_wal(membership))?;
+        file.write_all(records)?;
         file.sync_all()
     };
     write().map_err(Error::io("writing", &path))?;

@@ -46,6 +46,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         help="leave out objects that can't be decrypted or are damaged, print the others, and exit with 1",
     )
     shared.add_moment_flags(parser)
+    shared.add_salvage_flags(parser)
     add_encryption_flag(parser)
     add_etcd_prefix_flag(parser)
     shared.add_identity_flag(parser)

@@ -1,0 +1,1 @@
+"""The part of `diagnostic` that looks at the member of this machine."""

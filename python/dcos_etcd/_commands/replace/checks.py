@@ -1,0 +1,123 @@
+"""Refuses a replacement that would do harm, or is not needed. Changes nothing."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.formats import format_size
+from dcos_etcd._base.output.options import switch
+from dcos_etcd._commands.recover import membership
+from dcos_etcd._commands.recover.forward import advise_leaving
+from dcos_etcd._commands.recover.hosts import describe_failures
+from dcos_etcd._commands.recover.planning import check_peers
+from dcos_etcd._commands.recover.proof import compare_members
+from dcos_etcd._commands.recover.survey import WAL_SPACE
+from dcos_etcd._commands.replace.writes import find_own_writes, is_left_out
+from dcos_etcd._machine.system import is_loopback
+from dcos_etcd.exceptions import RecoveryError
+
+if TYPE_CHECKING:
+    from dcos_etcd._commands.recover.hosts import Fleet
+    from dcos_etcd._commands.replace.finding import Request, Scene
+
+_DIAGNOSE = Command(PROGRAM, "diagnostic", Need.MEMBERS)
+
+
+def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
+    """Return the warnings of a replacement that can be carried out."""
+    _check_journals(fleet, scene)
+    _check_place(scene)
+    setups = {host: one.setup for host, one in scene.surveys.items()}
+    if failures := compare_members(fleet, scene.others, setups).failures:
+        raise RecoveryError(
+            f'the other members must have the same keys. {describe_failures(failures)}. Run "{_DIAGNOSE}"'
+        )
+    if _seems_healthy(scene) and not compare_members(fleet, scene.surveys, setups).failures:
+        raise RecoveryError(
+            f"{scene.target.setup.name} is healthy: it serves the same keys as the others. To replace it anyway, first "
+            "stop its etcd"
+        )
+    if not request.skip_peer_check:
+        urls = {host: one.own.peer_urls if one.own else one.setup.peer_urls for host, one in scene.others.items()}
+        check_peers(fleet, scene.surveys, urls | {scene.host: scene.peer_urls}, "the new member")
+    # A member that still runs is ahead of a survey of the others, so it is compared after its stop.
+    is_following = scene.target.status.leader is not None and scene.target.status.cluster_id == scene.cluster_id
+    return [*(() if is_following else check_writes(request, scene)), *_warn(scene)]
+
+
+def check_writes(request: Request, scene: Scene) -> list[str]:
+    """Refuse a member that has writes which the others lack, unless they may be dropped."""
+    name, evidence = scene.target.setup.name, find_own_writes(scene.host, scene.target, scene.others)
+    if evidence is None:
+        return []
+    if request.drop_writes:
+        return [f"writes that only {name} has stay in its old data, and are not in the cluster: {evidence}"]
+    recover = Command(PROGRAM, "recover", "--from-member", scene.host, "--hosts", ",".join(scene.surveys), Need.MEMBERS)
+    raise RecoveryError(
+        f"{name} has writes that the others lack: {evidence}. To give its data to all members instead, see the plan of "
+        f'"{recover}". To give up these writes, add {switch("drop_writes")}'
+    )
+
+
+def _check_journals(fleet: Fleet, scene: Scene) -> None:
+    for survey in scene.others.values():
+        if survey.journal is not None and not survey.journal.is_finished:
+            recovery = survey.journal.recovery
+            command = fleet.access.command("--resume", (one.host for one in recovery.members), (), recovery.id)
+            raise RecoveryError(f'the recovery {recovery.id} is unfinished; first end it with "{command}"')
+
+
+def _check_place(scene: Scene) -> None:
+    """Refuse a machine that can't become this member."""
+    setup, host = scene.target.setup, scene.host
+    if all(map(is_loopback, membership.url_hosts(scene.peer_urls))):
+        raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
+    for other in (one for one in scene.members if one not in scene.old):
+        if other.name == setup.name or set(other.peer_urls) & set(scene.peer_urls):
+            raise RecoveryError(f"{host} is set up as the member {other.name}; check the host, and {setup.source}")
+        if other.is_learner:
+            remove = Command("etcdctl", "member", "remove", other.id)
+            raise RecoveryError(
+                f"etcd allows only one learner, and {other.name or other.id} at {', '.join(other.peer_urls)} is one. "
+                f'Finish its replacement, or remove it with "{remove}"'
+            )
+    needed = WAL_SPACE + max(one.database_size for one in scene.others.values())
+    if not is_joining(scene) and (free := scene.target.free_space) is not None and free < needed:
+        raise RecoveryError(
+            f"{host} has only {format_size(free)} free in {setup.data_dir}, and needs {format_size(needed)} next to "
+            "the old data; free some space or enlarge the volume"
+        )
+
+
+def is_joining(scene: Scene) -> bool:
+    """Return whether the cluster lists the member of an interrupted replacement, whose data is still there."""
+    journal, target = scene.target.replacement, scene.target
+    if journal is None or journal.is_finished or [one.id for one in scene.old] != [journal.member_id]:
+        return False
+    # Before its first start, the member has no database.
+    is_whole = target.member_id == journal.member_id and (target.status.answers or not scene.old[0].name)
+    return journal.state in ("staging", "staged") or is_whole
+
+
+def _seems_healthy(scene: Scene) -> bool:
+    target = scene.target
+    is_listed = [(one.id, set(one.peer_urls)) for one in scene.old] == [(target.status.member_id, set(scene.peer_urls))]
+    has_files = not {"database-missing", "wal-missing", "wal-behind-database"} & set(target.defects)
+    is_finished = target.replacement is None or target.replacement.is_finished
+    is_ours = target.status.has_quorum and target.status.cluster_id == scene.cluster_id
+    return is_ours and is_listed and has_files and is_finished and target.inode is not None
+
+
+def _warn(scene: Scene) -> list[str]:
+    target, warnings = scene.target, [*scene.target.setup.warnings]
+    if target.cluster_id != scene.cluster_id and is_left_out(target, scene.others):
+        warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
+    for old in scene.old:
+        if not membership.is_covered(old, {scene.host: target}):
+            warnings.append(
+                f"{old.name or old.id} was at {', '.join(old.peer_urls)}. Its data was not compared with the cluster"
+            )
+            if target.setup.kind == "dcos":
+                warnings.append(f"DC/OS still lists the old master. {advise_leaving(membership.host_of(old))}")
+    return warnings

@@ -1,0 +1,205 @@
+"""Carries out a replacement. It has no undo, but each run begins with what the cluster and the machine show."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
+
+from dcos_etcd._commands.recover.hosts import Fleet, TakenOverError, describe_failures
+from dcos_etcd._commands.recover.planning import survey_hosts
+from dcos_etcd._commands.recover.proof import compare_members
+from dcos_etcd._commands.recover.survey import Status
+from dcos_etcd._commands.replace import checks
+from dcos_etcd._commands.replace.finding import Finder, list_members
+from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import RecoveryProgress, ReplacementReport
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dcos_etcd._commands.recover.hosts import Access, Step
+    from dcos_etcd._commands.recover.job import Caller
+    from dcos_etcd._commands.replace.finding import Request, Scene
+    from dcos_etcd.models import HashKv, Member
+
+R = TypeVar("R")
+
+_PAUSE = 0.3
+
+
+class _NotYetError(Exception):
+    """A step has not succeeded, but may do so later."""
+
+
+def carry_out(access: Access, request: Request, planned: Scene, caller: Caller) -> ReplacementReport:
+    with Fleet(access, caller) as fleet:
+        run = _Run(fleet, request, planned)
+        try:
+            return run.replace()
+        except TakenOverError as error:
+            raise RecoveryError(f"{error}, so this one has stopped", outcome="unfinished") from None
+        except RecoveryError as error:
+            raise RecoveryError(f"{error}; {caller.note}", outcome=run.outcome) from None
+
+
+class _Run:
+    def __init__(self, fleet: Fleet, request: Request, planned: Scene) -> None:
+        self._fleet, self._scene = fleet, planned
+        self._request = replace(request, host=planned.host, hosts=list(planned.others))
+        self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
+
+    def replace(self) -> ReplacementReport:
+        warnings = self._take_over()
+        scene, name = self._scene, self._scene.target.setup.name
+        self.outcome = "unfinished"
+        self._fleet.caller.note = f"the others still serve, and {name} may be stopped. To go on, repeat this command"
+        self._call(scene.host, "begin", host=scene.host, cluster_id=scene.cluster_id)
+        for host in scene.others:
+            self._call(host, "note", name=name, host=scene.host, cluster_id=scene.cluster_id)
+        if checks.is_joining(scene):
+            [new] = scene.old
+        else:
+            self._report("stopping")
+            self._call(scene.host, "halt")
+            warnings += checks.check_writes(self._request, self._survey_again())
+            self._report("exchanging")
+            self._repeat(self._remove_old)
+            new = self._repeat(self._add_learner)
+        others = [f"{one.name}={url}" for one in scene.members if one not in scene.old for url in one.peer_urls]
+        cluster = ",".join([*others, *(f"{name}={url}" for url in new.peer_urls)])
+        self._call(scene.host, "join", member_id=new.id, initial_cluster=cluster)
+        self._report("starting")
+        self._call(scene.host, "start")
+        self._repeat(lambda host: self._promote(host, new))
+        key_space = self._repeat(lambda _: self._prove(new))
+        self._call(scene.host, "finish")
+        self._fleet.caller.note = "the member is replaced"
+        return self._build_report(new, key_space, warnings)
+
+    def _take_over(self) -> list[str]:
+        """Lock the machines, and plan again."""
+        planned = self._scene
+        claim = self._fleet.lock(planned.surveys, "")
+        self._scene = Finder(self._fleet, self._request).find()
+        if (self._scene.cluster_id, self._scene.old) != (planned.cluster_id, planned.old):
+            raise RecoveryError("the members have changed since the plan was made; make a new plan")
+        warnings = checks.check(self._fleet, self._request, self._scene)
+        claim()
+        return warnings
+
+    def _survey_again(self) -> Scene:
+        """The others come last, so that their logs are not older than that of the stopped member."""
+        scene = self._scene
+        target, failures = survey_hosts(self._fleet, [scene.host], self._request.unit)
+        others, more = survey_hosts(self._fleet, scene.others, self._request.unit)
+        if failures or more:
+            raise RecoveryError(describe_failures(failures | more))
+        return replace(scene, target=target[scene.host], others=others)
+
+    def _repeat(self, step: Callable[[str], R]) -> R:
+        """Try a step on one serving member after the other, until it succeeds or the time is up."""
+        deadline = time.monotonic() + self._fleet.access.timeout
+        while True:
+            for host in self._scene.others:
+                try:
+                    return step(host)
+                except _NotYetError as error:
+                    if time.monotonic() > deadline:
+                        raise RecoveryError(str(error)) from None
+                self._fleet.caller.check()
+                time.sleep(_PAUSE)
+
+    def _list(self, host: str) -> tuple[Member, ...]:
+        try:
+            return list_members(self._fleet, host, self._scene.others[host])
+        except TakenOverError:
+            raise
+        except RecoveryError as error:
+            raise _NotYetError(error) from None
+
+    def _change(self, host: str, step: str, **arguments: object) -> None:
+        """Request a change. Only the next list of members shows whether it was made."""
+        try:
+            self._call(host, step, **arguments)
+        except TakenOverError:
+            raise
+        except RecoveryError as error:
+            raise _NotYetError(f"etcd has refused to {step} the member: {error}") from None
+
+    def _remove_old(self, host: str) -> None:
+        old = {one.id for one in self._scene.old}
+        for member in self._list(host):
+            if member.id in old:
+                self._change(host, "remove", member_id=member.id)
+
+    def _add_learner(self, host: str) -> Member:
+        urls, old = set(self._scene.peer_urls), {one.id for one in self._scene.old}
+
+        def find() -> Member | None:
+            return next((one for one in self._list(host) if set(one.peer_urls) == urls and one.id not in old), None)
+
+        if find() is None:
+            self._change(host, "add", peer_urls=self._scene.peer_urls)
+        if (learner := find()) is None:
+            raise _NotYetError("the cluster does not list the new member")
+        if not learner.is_learner or learner.name:
+            raise RecoveryError(f"another program has added the member {learner.id} at this address")
+        return learner
+
+    def _promote(self, host: str, new: Member) -> None:
+        status = self._probe()
+        listed = next((one for one in self._list(host) if one.id == new.id), None)
+        if listed is None:
+            raise _NotYetError(f"the cluster no longer lists the new member {new.id}")
+        if listed.is_learner:
+            if status.member_id != new.id and not status.denied:
+                raise _NotYetError(f"the member {status.member_id} answers instead of {new.id}")
+            self._change(host, "promote", member_id=new.id)
+
+    def _probe(self) -> Status:
+        """Return the status of the new member as soon as it answers."""
+        answer = self._call(self._scene.host, "probe")
+        status = build_model(Status, answer["status"])
+        if status.answers:
+            return status
+        cause = f"its log says: {answer['cause']}" if answer["cause"] else "read its log"
+        if answer["has_failed"]:
+            raise RecoveryError(f"etcd has failed to start on {self._scene.host}; {cause}")
+        raise _NotYetError(f"etcd does not answer on {self._scene.host} ({status.error}); {cause}")
+
+    def _prove(self, new: Member) -> HashKv:
+        status, surveys = self._probe(), self._scene.surveys
+        if not status.has_quorum or (status.cluster_id, status.member_id) != (self._scene.cluster_id, new.id):
+            raise _NotYetError(f"the new member does not serve this cluster ({status.error})")
+        proof = compare_members(self._fleet, surveys, {host: one.setup for host, one in surveys.items()})
+        if proof.key_space is None:
+            raise _NotYetError(describe_failures(proof.failures))
+        return proof.key_space
+
+    def _build_report(self, new: Member, key_space: HashKv, warnings: list[str]) -> ReplacementReport:
+        scene = self._scene
+        surveys, _ = survey_hosts(self._fleet, scene.surveys, self._request.unit)
+        target = surveys.get(scene.host)
+        if target and (stopped := target.stopped_dependents):
+            warnings.append(f"these services are stopped on {scene.host}: {', '.join(stopped)}")
+        return ReplacementReport(
+            name=scene.target.setup.name,
+            host=scene.host,
+            cluster_id=scene.cluster_id,
+            member_id=new.id,
+            revision=key_space.revision,
+            hash=key_space.hash,
+            kept=target.replacement.kept if target and target.replacement else None,
+            members=tuple(survey.describe(host, "") for host, survey in surveys.items()),
+            warnings=tuple(dict.fromkeys(warnings)),
+        )
+
+    def _report(self, step: Step) -> None:
+        self._fleet.caller.report(RecoveryProgress(host=self._scene.host, step=step))
+
+    def _call(self, machine: str, step: str, **arguments: object) -> Any:  # noqa: ANN401 - any JSON value
+        setup = self._scene.surveys[machine].setup
+        answers = self._fleet.run([machine], lambda one: one.call("replace", b"", step=step, setup=setup, **arguments))
+        return answers[machine]

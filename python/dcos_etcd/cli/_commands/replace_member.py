@@ -1,0 +1,54 @@
+"""The command `dcos-etcdctl replace-member`: exchanges one member while the others serve."""
+
+import argparse
+
+from dcos_etcd._base.output.formats import dump_json
+from dcos_etcd._commands.replace.api import plan_replacement
+from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
+from dcos_etcd.cli._output import DONE, failure_note, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._report import print_report
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add("name", metavar="NAME", help="name, id or address of the member")
+    add("--yes", action="store_true", help="carry out the plan; without this flag, it is only printed")
+    add("--host", metavar="HOST", help="machine of the new member (default: that of the old one)")
+    add_hosts_flag(parser)
+    add("--drop-writes", action="store_true", help="replace it even if it has writes that the others lack")
+    shared.add_output_flags(parser, "table", "json")
+    add_member_flags(parser)
+
+
+def _run(flags: argparse.Namespace) -> int:
+    options = {name: getattr(flags, name) for name in ("host", "drop_writes", "unit", "skip_peer_check")}
+    with show_progress(flags) as progress:
+        plan = plan_replacement(flags.name, progress=progress, **options, **read_access(flags))
+    print_warnings(printed := plan.warnings)
+    as_json = flags.write_out == "json"
+    if not as_json:
+        print_report(plan._printable())
+    if not flags.yes:
+        if as_json:
+            print(dump_json({"plan": plan}))
+        elif not flags.quiet:
+            print("\nnothing was changed; to carry out this plan, add --yes")
+        return DONE
+    print(end="", flush=True)
+    with show_progress(flags, is_listed=True) as progress:
+        report = plan.apply(progress=progress)
+    with failure_note("the member is replaced"):
+        print_warnings(one for one in report.warnings if one not in printed)
+        if as_json:
+            print(dump_json({"plan": plan, "report": report}))
+        elif not flags.quiet:
+            print()
+            print_report(report._printable())
+    return DONE
+
+
+SPEC = Spec(
+    _add_args, _run, has_repository=False, ignores_endpoints="reaches the members over SSH; name them with --hosts"
+)

@@ -1,0 +1,30 @@
+"""The report of a salvage."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Salvage:
+    """How the data of a damaged member was saved, and what it lacks.
+
+    Attributes:
+        way: The database to which the WAL was added. `last-commit` and `earlier-commit`: a commit of the member's own.
+            `backup`: the named backup. `wal`: an empty one. `scan`: the entries on all pages.
+        is_exact: True if the result has all data that the member had. Other members may have had more.
+        revision: The revision of the result.
+        wal_writes: The number of writes that were taken from the WAL.
+        missing_revisions: The first and the last revision of each range whose changes are missing, or may be.
+        uncertain_keys: The first 1,000 keys that may have been deleted. Bytes outside of ASCII are escaped.
+        uncertain_count: The number of such keys.
+        doubts: The other reasons why the result is not exact.
+    """
+
+    way: Literal["last-commit", "earlier-commit", "backup", "wal", "scan"]
+    is_exact: bool
+    revision: int
+    wal_writes: int
+    missing_revisions: tuple[tuple[int, int], ...]
+    uncertain_keys: tuple[str, ...]
+    uncertain_count: int
+    doubts: tuple[str, ...]

@@ -1,0 +1,47 @@
+//! The Python functions with which a member is replaced.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pyo3::prelude::*;
+
+use super::access::PyAccess;
+use super::work::PyStartableTask;
+use crate::base::error::Result;
+use crate::client::{MemberChange, change_members};
+
+fn change(access: PyAccess, change: MemberChange) -> Result<PyStartableTask> {
+    let access = access.into_access()?;
+    let work = |_| async move { change_members(&access, change).await };
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
+}
+
+#[pyfunction]
+#[pyo3(signature = (member_id, *, access))]
+pub(super) fn remove_member(member_id: u64, access: PyAccess) -> Result<PyStartableTask> {
+    change(access, MemberChange::Remove(member_id))
+}
+
+#[pyfunction]
+#[pyo3(signature = (peer_urls, *, access))]
+pub(super) fn add_learner(peer_urls: Vec<String>, access: PyAccess) -> Result<PyStartableTask> {
+    change(access, MemberChange::AddLearner(peer_urls))
+}
+
+#[pyfunction]
+#[pyo3(signature = (member_id, *, access))]
+pub(super) fn promote_member(member_id: u64, access: PyAccess) -> Result<PyStartableTask> {
+    change(access, MemberChange::Promote(member_id))
+}
+
+#[pyfunction]
+#[pyo3(signature = (data_dir, *, cluster_id, member_id, owner))]
+pub(super) fn stage_join(
+    py: Python<'_>,
+    data_dir: PathBuf,
+    cluster_id: u64,
+    member_id: u64,
+    owner: (u32, u32),
+) -> PyResult<()> {
+    Ok(py.detach(|| crate::commands::restore::stage_join(&data_dir, cluster_id, member_id, owner))?)
+}

@@ -1,0 +1,238 @@
+"""Salvages data directories that were made from the commits of a real member, and compares them with what it served."""
+
+import json
+import os
+import random
+import shutil
+from collections import Counter
+from functools import cache
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from oracle.bbolt import PAGE_SIZE
+from support.command_line import call_main
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+from support.etcd.member_history import History, all_requests, damage_wal, kubernetes_writes, plain_writes
+from support.etcd.releases import LINES, find_etcd
+from support.etcd.wal_segment import find_frames
+
+pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
+
+WORKLOADS = (plain_writes, kubernetes_writes, all_requests)
+DIRECTORIES = int(os.environ.get("DCOS_ETCD_TEST_DIRECTORIES", "120"))
+
+
+@cache
+def record(line="3.6", workload=plain_writes):
+    return History.record(find_etcd(line), workload, 150, seed=line)
+
+
+def salvage(data_dir, how=True):  # noqa: FBT002 - the value of an argument
+    with dcos_etcd.open(data_dir, salvage=how) as snapshot:
+        keys, leases = {entry.key: entry for entry in snapshot.range()}, {lease.id for lease in snapshot.leases}
+        return (snapshot.revision, keys, leases), snapshot.salvage
+
+
+def served(moment):
+    return moment.revision, moment.keys, moment.leases
+
+
+def list_pages(database):
+    return [database[at : at + PAGE_SIZE] for at in range(0, len(database), PAGE_SIZE)]
+
+
+def erase(database, pages):
+    return b"".join(bytes(PAGE_SIZE) if at in pages else page for at, page in enumerate(list_pages(database)))
+
+
+def lose_last_commit(history, at):
+    """Returns the database in which only the meta page of the last commit was written."""
+    old, new = (history.moments[index].database for index in (at - 1, at))
+    return new[: 2 * PAGE_SIZE] + old[2 * PAGE_SIZE :].ljust(len(new) - 2 * PAGE_SIZE, b"\0")
+
+
+def read_files(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_a_lost_last_commit_is_saved_exactly(line, tmp_path):
+    history = record(line)
+    ways = Counter()
+    for at in range(30, 150, 8):
+        found, report = salvage(history.write(tmp_path, lose_last_commit(history, at), history.wal_at(at)))
+
+        assert (found, report.is_exact) == (served(history.moments[at]), True), (at, report)
+        ways[report.way] += 1
+    assert ways["earlier-commit"] > 0
+
+
+@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("database", [b"", bytes(8 * PAGE_SIZE), None], ids=["empty", "zeros", "missing"])
+def test_a_wal_from_the_first_entry_needs_no_database(database, line, tmp_path):
+    history = record(line, kubernetes_writes)
+    history.write(tmp_path, database or b"", history.wal_at(149))
+    if database is None:
+        (tmp_path / "member/snap/db").unlink()
+
+    found, report = salvage(tmp_path)
+
+    assert (found, report.way, report.is_exact) == (served(history.moments[149]), "wal", True)
+    for command in (["verify"], ["keys"], ["restore", "--data-dir", tmp_path / "new"]):
+        assert "--salvage" in call_main(command[0], tmp_path, *command[1:]).stderr
+
+
+def damage(history, seed, data_dir):
+    """Returns the outcome for one damaged directory."""
+    moments, dice = history.moments, random.Random(seed)
+    end = dice.randrange(30, len(moments))
+    stored = end - dice.choice([0, 0, 1, 5, 25])
+    database = history.lose_pages(stored, dice) if dice.random() < 0.5 else moments[stored].database
+    database = erase(database, dice.sample(range(len(database) // PAGE_SIZE), dice.choice([0, 1, 1, 3])))
+    wal = history.wal_at(end)
+    damaged = damage_wal(wal, moments[end].wal_end, dice) if dice.random() < 0.5 else None
+    try:
+        found, report = salvage(history.write(data_dir, database, wal))
+    except dcos_etcd.SnapshotError:
+        return "refused"
+    if not report.is_exact:
+        assert report.doubts or report.missing_revisions, seed
+        return f"not exact, {'right' if found == served(moments[end]) else 'with a loss'}"
+    if found == served(moments[end]):
+        return f"exact by {report.way}"
+    # Nothing shows that a WAL had further records, unless the database has their writes.
+    is_erased = damaged and not any(wal[damaged.start :]) and sum(size for _, size in find_frames(wal)) == damaged.start
+    return "whole records erased" if is_erased else "wrongly exact"
+
+
+@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_only_the_right_data_is_called_exact(workload, line, tmp_path):
+    share = LINES.index(line) * len(WORKLOADS) + WORKLOADS.index(workload)
+    seeds = range(share, DIRECTORIES, len(LINES) * len(WORKLOADS))
+
+    outcomes = {seed: damage(record(line, workload), seed, tmp_path / "etcd") for seed in seeds}
+
+    print(dict(Counter(outcomes.values())))  # noqa: T201 (the result of a long run)
+    assert [seed for seed, outcome in outcomes.items() if outcome == "wrongly exact"] == []
+
+
+@pytest.mark.parametrize("workload", [plain_writes, kubernetes_writes])
+def test_a_scan_names_the_revisions_and_keys_that_it_may_have_wrong(workload, tmp_path):
+    history = record("3.6", workload)
+    moment, losses = history.moments[149], 0
+    pages = len(moment.database.rstrip(b"\0")) // PAGE_SIZE
+    for erased in [{0, 1}, *({page} for page in range(2, pages))]:
+        shutil.rmtree(history.write(tmp_path, erase(moment.database, erased), b"") / "member/wal")
+
+        (_, keys, _), report = salvage(tmp_path)
+
+        assert (report.way, report.is_exact) == ("scan", False)
+        missing = {one for first, last in report.missing_revisions for one in range(first, last + 1)}
+        for key, entry in moment.keys.items():
+            assert keys.get(key) == entry or entry.mod_revision in missing or entry.mod_revision > report.revision
+        for key in keys.keys() - moment.keys.keys():
+            is_named = key.decode() in report.uncertain_keys or report.revision < moment.revision
+            assert is_named or max(missing, default=0) > keys[key].mod_revision, (erased, key)
+        assert keys == moment.keys or erased != {0, 1}
+        losses += keys != moment.keys
+    assert losses > 0
+
+
+def test_etcd_starts_with_a_scan_and_the_later_writes_of_the_wal(etcd_cluster, tmp_path):
+    history = record()
+    wal, database = history.wal_at(149), history.moments[140].database
+    wal[600:700] = bytes(100)
+    key, entry = min(history.moments[149].keys.items(), key=lambda pair: abs(pair[1].mod_revision - 50))
+    erased = {
+        at
+        for at, page in enumerate(list_pages(database))
+        if entry.mod_revision.to_bytes(8, "big") + b"_" in page and key in page
+    }
+    data_dir = history.write(tmp_path / "etcd", erase(database, erased), wal)
+    before, cluster = read_files(data_dir), etcd_cluster(1, extra_args=QUICK_START)
+
+    done = call_main("restore", data_dir, "--salvage", *cluster.members[0].restore_flags, "-w", "json")
+
+    report = json.loads(done.stdout)["salvage"]
+    assert (done.returncode, report["way"], report["is_exact"], report["wal_writes"] > 0) == (0, "scan", False, True)
+    assert any(first <= entry.mod_revision <= last for first, last in report["missing_revisions"])
+    assert "It is NOT exact; missing revisions: " in done.stderr
+    assert read_files(data_dir) == before
+    cluster.start()
+    keys = connect(cluster).read_keys()
+    assert key not in keys
+    assert len(keys) > 0.7 * len(history.moments[149].keys)
+
+
+def restored_member(directory, value):
+    """Returns a stopped member whose WAL begins with a restore, its keys, and a backup from the middle of its life."""
+    with Cluster(1, directory=directory, extra_args=QUICK_START) as cluster:
+        [member] = cluster.members
+        dcos_etcd.backup(directory / "first.db", **cluster.access)
+        member.kill()
+        dcos_etcd.restore(directory / "first.db", **member.restore_arguments, existing="discard")
+        cluster.start()
+        for number in range(20):
+            connect(cluster).put(b"/key/%d" % number, value)
+            if number == 10:
+                dcos_etcd.backup(directory / "middle.tar.zst", **cluster.access)
+        keys = connect(cluster).read_keys()
+        member.kill()
+        copy = shutil.copytree(member.data_dir, directory / "copy")
+    os.truncate(copy / "member/snap/db", 0)
+    return copy, keys, directory / "middle.tar.zst"
+
+
+def test_a_backup_is_continued_only_by_the_wal_of_its_cluster(tmp_path):
+    data_dir, keys, backup = restored_member(tmp_path / "production", b"ours")
+    *_, other = restored_member(tmp_path / "staging", b"theirs")
+
+    (_, found, _), report = salvage(data_dir, backup)
+
+    assert (found, report.way, report.is_exact, report.wal_writes) == (keys, "backup", True, 9)
+    with pytest.raises(dcos_etcd.SnapshotError, match=r"nothing can be saved .* began with a restore"):
+        salvage(data_dir)
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="is not from the cluster"):
+        salvage(data_dir, other)
+
+
+def test_a_directory_of_zeros_gets_one_error(tmp_path):
+    data_dir = record().write(tmp_path / "etcd", bytes(8 * PAGE_SIZE), bytes(PAGE_SIZE))
+
+    plain, done = (call_main("restore", data_dir, "--data-dir", tmp_path / "new", *x) for x in ([], ["--salvage"]))
+
+    assert "--salvage" not in plain.stderr
+    assert (done.returncode, done.stderr.count("error: ")) == (1, 1)
+    assert "nothing can be saved" in done.stderr
+    assert not (tmp_path / "new").exists()
+
+
+def test_only_a_data_directory_can_be_salvaged(archive):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="needs the data directory of a member"):
+        salvage(archive)
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_verify_remarks_on_a_database_that_is_older_than_its_snap_file(line):
+    with Cluster(1, binaries=find_etcd(line), extra_args=(*QUICK_START, "--snapshot-count=10")) as cluster:
+        [member] = cluster.members
+        connect(cluster).put(b"/first", b"")
+        member.stop()
+        old = member.db.read_bytes()
+        cluster.start()
+        for number in range(30):
+            connect(cluster).put(b"/key/%d" % number, b"")
+        member.stop()
+        whole = dcos_etcd.verify(member.data_dir, skip_hash_check=True)
+        member.db.write_bytes(old)
+
+        report = dcos_etcd.verify(member.data_dir, skip_hash_check=True)
+
+        assert not any("would not start" in warning for warning in whole.warnings)
+        assert "would not start on this directory" in report.warnings[-1]
+        assert "older than the .snap file" in report.warnings[-1]
+        assert len(salvage(member.data_dir)[0][1]) == 31

@@ -1,0 +1,255 @@
+"""Breaks a member on a machine, follows only what `diagnostic` prints there, and compares the keys."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from recover.replacing import break_database, check_whole
+from recover.sites import lose_data, on_sites
+from support.etcd.diagnosing import list_commands, run_until_accepted
+from support.etcd.releases import find_etcd
+from support.machines.hosts import as_operator
+from support.waiting import repeat_until, wait_until
+
+NOISE = ("slow-read", "disk-slow")
+
+
+def diagnose(member):
+    done = member.machine.run("dcos-etcdctl", "diagnostic", "-w", "json", "--command-timeout=2s", "--dial-timeout=2s")
+    assert "Traceback" not in done.stderr, done.stderr
+    report = json.loads(done.stdout)
+    assert done.returncode == (0 if report["healthy"] else 1)
+    return [one for one in report["findings"] if one["id"] not in NOISE]
+
+
+def find(member, name, part=""):
+    """Wait until this is the first finding, with this text in its advice."""
+
+    def is_first(findings):
+        return findings and findings[0]["id"] == name and part in findings[0]["advice"]
+
+    return repeat_until(lambda: diagnose(member), is_first)[0]
+
+
+def follow(member, name, part=""):
+    """Run the first line with commands of the first finding."""
+    finding = find(member, name, part)
+    command = next(line for line in finding["advice"].splitlines() if line.startswith("  "))
+    command += " --yes" * ("dcos-etcdctl re" in command)
+    run_until_accepted(lambda: member.machine.run("sh", "-c", command))
+    return finding
+
+
+def stop(member):
+    member.systemctl("stop", member.unit)
+
+
+def make_single(site):
+    """Leave the first member as a cluster of one."""
+    first, *others = site.members
+    for member in others:
+        stop(member)
+    first.configure({"initial-cluster": f"{first.name}=https://{first.ip}:2380", "force-new-cluster": "true"})
+    first.systemctl("restart", first.unit)
+    assert "force-new-cluster" in [one["id"] for one in diagnose(first)]
+    first.configure({"force-new-cluster": None})
+    first.systemctl("restart", first.unit)
+    return first
+
+
+DAMAGE = {
+    "database-truncated": "truncate -s 10000 snap/db",
+    "database-missing": "rm snap/db",
+    "wal-": "dd if=/dev/urandom of=$(ls wal/*.wal) bs=100 seek=3 count=1 conv=notrunc",
+    "wal-missing": "rm -r wal",
+}
+
+
+@pytest.mark.parametrize("code", DAMAGE)
+def test_a_damaged_member_of_three_is_replaced(site, code):
+    member = site.members[2]
+    stop(member)
+    member.run(f"cd {member.data_dir}/member; {DAMAGE[code]}")
+
+    assert code in follow(member, "data-dir-damaged", "replace-member")["evidence"]
+
+    check_whole(site)
+
+
+def test_the_others_lead_to_the_machine_of_a_member_without_data(site):
+    first, _, member = site.members
+    lose_data(member)
+
+    assert f"Run this diagnosis on {member.ip}" in find(first, "member-unreachable", "replace-member m3")["advice"]
+    follow(member, "data-dir-missing", "replace-member")
+
+    check_whole(site)
+
+
+def test_a_member_that_was_removed_while_it_was_down_joins_again(site):
+    first, second, member = site.members
+    member_id = member.connect().call("kv/range", {"key": "AA=="})["header"]["member_id"]
+    stop(member)
+    site.wait([first, second])
+    first.connect().call("cluster/member/remove", {"ID": member_id})
+
+    follow(member, "member-removed")
+
+    check_whole(site)
+
+
+def test_a_wrong_owner_is_repaired_in_place(site):
+    member = site.members[2]
+    stop(member)
+    member.run(f"chown root: {member.data_dir}/member/snap/db")
+
+    unprivileged = member.machine.run(*as_operator("dcos-etcdctl", "diagnostic"))
+    follow(member, "data-dir-wrong-owner")
+
+    assert "[data-dir-unreadable]" in unprivileged.stdout, unprivileged.stderr
+
+    check_whole(site)
+
+
+def test_a_failed_unit_shows_the_fatal_line_of_its_log(site):
+    member = site.members[2]
+    member.configure({"heartbeat-interval": "5000"})
+    member.machine.run("systemctl", "restart", member.unit)
+
+    wait_until(lambda: "should be at least" in find(member, "local-etcd-silent")["evidence"])
+    stop(member)
+    member.configure({"heartbeat-interval": None})
+    follow(member, "local-etcd-silent", "Start it")
+
+    check_whole(site)
+
+
+def test_a_full_disk_is_named_before_and_after_the_stop(own_site):
+    member = own_site.members[2]
+    stop(member)
+    member.mount_data_dir("500m")
+    member.systemctl("start", member.unit)
+    member.machine.run("sh", "-c", f"cat /dev/zero > {member.data_dir}/filler")
+
+    find(member, "disk-full")
+    stop(member)
+    member.machine.run("sh", "-c", f"cat /dev/zero >> {member.data_dir}/filler")
+    find(member, "disk-full")
+    member.run(f"rm {member.data_dir}/filler")
+    follow(member, "local-etcd-silent", "Start it")
+
+    check_whole(own_site)
+
+
+def test_data_of_a_newer_etcd_is_named(own_site):
+    member = own_site.members[2]
+    stop(member)
+    shutil.copy(find_etcd("3.5").etcd, member.host_path("/root/etcd"))
+    member.machine.run_checked("mount", "--bind", "/root/etcd", "/usr/bin/etcd")
+    member.machine.run("systemctl", "start", member.unit)
+
+    assert find(member, "data-of-newer-etcd")["advice"].startswith("Install etcd 3.6 again")
+    stop(member)
+    member.machine.run_checked("umount", "--lazy", "/usr/bin/etcd")
+    follow(member, "data-of-newer-etcd")
+
+    check_whole(own_site)
+
+
+def test_a_changed_address_is_written_into_the_list(own_site):
+    member = own_site.members[2]
+    url = f"https://{member.ip}:2390"
+    member.configure({"listen-peer-urls": url, "initial-advertise-peer-urls": url})
+    stop(member)
+
+    follow(member, "address-changed", "member update")
+
+    check_whole(own_site)
+    assert repeat_until(lambda: diagnose(member), lambda findings: not findings) == []
+
+
+def test_an_address_of_another_machine_is_named(own_site):
+    member = own_site.members[2]
+    stop(member)
+    member.configure({"listen-peer-urls": "https://10.0.0.9:2380"})
+
+    assert "10.0.0.9" in find(member, "address-not-here")["evidence"]
+
+
+def test_a_cluster_of_its_own_is_named_and_its_writes_are_not_dropped_unasked(own_site):
+    member = own_site.members[2]
+    member.configure({"force-new-cluster": "true"})
+    find(member, "force-new-cluster")
+    member.configure({"force-new-cluster": None})
+    alone = f"--name={member.name} --initial-cluster={member.name}=https://{member.ip}:2380"
+    member.run("dcos-etcdctl backup /root/own.db; systemctl stop etcd")
+    member.run(
+        f"dcos-etcdctl restore /root/own.db --data-dir={member.data_dir} --replace {alone}; systemctl start etcd"
+    )
+    member.connect().put(b"only here", b"")
+
+    [command] = list_commands(find(member, "own-cluster")["advice"])
+
+    assert "--drop-writes" in member.machine.run("sh", "-c", f"{command} --yes").stderr
+    member.run(f"{command} --yes --drop-writes")
+    assert check_whole(own_site).keys == own_site.old.keys
+
+
+def test_a_deleted_database_is_named_while_etcd_serves(site):
+    member = site.members[2]
+    member.run(f"rm {member.data_dir}/member/snap/db")
+
+    follow(member, "database-deleted")
+
+    check_whole(site)
+
+
+def test_two_damaged_members_use_the_survivor(site):
+    survivor, *broken = site.members
+    break_database(site, broken[0])
+    broken[1].crash(broken[1].unit)
+    broken[1].run(f"truncate -s 1000 {broken[1].data_dir}/member/snap/db")
+
+    follow(broken[0], "data-dir-damaged", f"--from-member {survivor.ip}")
+
+    site.check_new(site.old.keys)
+
+
+def test_the_only_member_is_salvaged(new_site):
+    member = make_single(new_site)
+    stop(member)
+    member.run(f"truncate -s 0 {member.data_dir}/member/snap/db")
+
+    follow(member, "data-dir-damaged", "--salvage")
+
+    new_site.check_new(new_site.old.keys, [member])
+
+
+def test_certificates_that_break_the_next_restart_are_named(own_site):
+    member, now = own_site.members[2], datetime.now(timezone.utc)
+
+    def issue(name, days):
+        validity = {"not_before": now - timedelta(days=9), "not_after": now + timedelta(days=days)}
+        member.write_certificate("peer", own_site.group.authority.issue_cert(name, **validity))
+
+    assert repeat_until(lambda: diagnose(member), lambda findings: not findings) == []
+    issue(member.ip, 3)
+    assert find(member, "certificate-expires")["severity"] == "warning"
+    issue(member.ip, -1)
+    assert "peer.crt is valid until" in find(member, "certificate-expired")["evidence"]
+    issue(own_site.members[0].ip, 99)
+    assert member.ip in find(member, "peers-would-fail")["evidence"]
+
+
+@on_sites("kubeadm")
+def test_a_damaged_static_pod_is_replaced(site):
+    member = site.members[2]
+    member.run(f"truncate -s 10000 {member.data_dir}/member/snap/db; pkill -KILL -x etcd || :")
+
+    follow(member, "data-dir-damaged", "replace-member")
+
+    check_whole(site)

@@ -1,0 +1,163 @@
+"""Replaces one member of a cluster on machines, while a client writes."""
+
+from __future__ import annotations
+
+import json
+import sys
+
+import pytest
+
+from recover.coordinators import Coordinator, Point
+from recover.replacing import break_database, check_whole, list_members, replace, serving, succeed
+from recover.sites import BACKUP, SAVED, check_error, each_release, list_sides, lose_data, on_sites
+from support.machines.etcd_machines import MANIFESTS
+from support.machines.hosts import as_operator
+from support.waiting import wait_until
+
+
+@each_release
+def test_replaces_a_damaged_member_whose_settings_say_new(site):
+    first, second, broken = site.members
+    break_database(site, broken)
+    with site.untouched():
+        plan = replace(site, broken.name, on=first)
+
+    with serving(site, [first, second]):
+        report = succeed(site, broken.name, on=first)["report"]
+
+    assert (plan.returncode, plan.stdout.endswith("to carry out this plan, add --yes\n")) == (0, True)
+    assert broken.machine.path(f"{report['kept']}/member/snap/db").stat().st_size == 1000
+    assert int(report["member_id"], 16) in [int(one["ID"]) for one in list_members(first)]
+    broken.systemctl("restart", broken.unit)
+    check_whole(site)
+
+
+@on_sites("dcos", "debian")
+def test_replaces_a_reinstalled_member_from_its_own_machine(site):
+    *others, lost = site.members
+    lose_data(lost)
+    site.wait(others)
+
+    with serving(site, others):
+        report = succeed(site, lost.name, on=lost)["report"]
+
+    assert (report["kept"], list_sides(lost)) == (None, [])
+
+
+@on_sites("kubeadm")
+def test_the_first_node_of_kubeadm_joins_although_it_lists_only_itself(own_site):
+    site = own_site
+    first, *others = site.members
+    first.configure({"initial-cluster": f"{first.name}=https://{first.ip}:2380"})
+    first.machine.run_checked("rm", "-r", f"{first.data_dir}/member")
+    first.machine.run("pkill", "-KILL", "-x", "etcd")
+    wait_until(lambda: first.host_path(f"{first.data_dir}/member/wal").exists())
+    site.wait()
+    pods = sorted(first.host_path(MANIFESTS).iterdir())
+    assert len(list_members(first)) == 1
+
+    with serving(site, others):
+        succeed(site, first.name, on=others[0])
+
+    assert sorted(first.host_path(MANIFESTS).iterdir()) == pods
+
+
+def test_a_new_address_needs_no_new_list_in_the_settings(own_site):
+    site = own_site
+    first, second, moved = site.members
+    moved.crash(moved.unit)
+    url = f"https://{moved.ip}:2390"
+    moved.configure({"listen-peer-urls": url, "initial-advertise-peer-urls": url})
+    site.wait([first, second])
+
+    with serving(site, [first, second]):
+        succeed(site, moved.name, f"--host={moved.ip}", on=first)
+
+    assert [url] in [one["peerURLs"] for one in list_members(first)]
+
+
+def test_brings_back_a_member_that_a_recovery_has_left_out(site):
+    first, second, absent = site.members
+    absent.crash(absent.unit)
+    site.succeed(BACKUP, "--yes", f"--without={absent.name}")
+
+    plan = succeed(site, absent.name, on=first)["plan"]
+
+    assert (plan["removed"], "from before the last recovery" in plan["warnings"][0]) == ([], True)
+    site.check_new(SAVED)
+    assert len(list_members(second)) == 3
+
+
+@pytest.mark.parametrize("step", ["begin", "note", "halt", "remove", "add", "join", "start", "promote", "finish"])
+def test_can_be_repeated_after_a_kill_at_each_step(site, step):
+    first, second, broken = site.members
+    break_database(site, broken)
+    point = Point(step, 0 if step == "finish" else 1)
+
+    with serving(site, [first, second]):
+        with Coordinator(site, point, broken.name, site.hosts, command="replace-member") as coordinator:
+            coordinator.kill()
+        done = broken.machine.run("dcos-etcdctl", "diagnostic", "-w", "json")
+        report = succeed(site, broken.name, on=first)["report"]
+
+    assert json.loads(done.stdout)["findings"][0]["id"] == "replacement-unfinished"
+    assert broken.machine.path(f"{report['kept']}/member/snap/db").stat().st_size == 1000
+
+
+def test_refuses_a_member_that_has_the_only_new_writes(new_site):
+    site = new_site
+    lagging, wiped, ahead = site.members
+    lagging.systemctl("stop", lagging.unit)
+    site.wait([wiped, ahead])
+    ahead.connect().put(b"only here", b"")
+    ahead.crash(ahead.unit)
+    lose_data(wiped)
+    wiped.systemctl("start", "--no-block", wiped.unit)
+    wait_until(wiped.host_path(f"{wiped.data_dir}/member/wal").exists)
+    lagging.systemctl("start", "--no-block", lagging.unit)
+    site.wait([lagging, wiped])
+    for _ in range(10):
+        lagging.connect().put(b"later", b"")
+
+    with site.untouched():
+        check_error(replace(site, ahead.name, "--yes", site.hosts), "has writes that the others lack", "--from-member")
+    report = succeed(site, ahead.name, "--drop-writes", site.hosts)["report"]
+
+    assert "stay in its old data" in report["warnings"][0]
+    assert b"only here" not in check_whole(site).keys
+
+
+def test_bad_input_gets_one_answer_and_changes_nothing(own_site):
+    site = own_site
+    first, second, third = site.members
+    with site.untouched():
+        check_error(replace(site, "m9", "--yes", on=first), "m9 is no member; the members are m1, m2, m3")
+        check_error(replace(site, "m3", "--yes", on=first), "m3 is healthy")
+        check_error(replace(site, "m3", "--yes"), "name them with --hosts")
+    break_database(site, third)
+    learner = first.connect().call("cluster/member/add", {"peerURLs": ["https://10.0.0.9:2380"], "isLearner": True})
+    with site.untouched():
+        check_error(replace(site, "m3", "--yes", site.hosts), "etcd allows only one learner")
+    first.connect().call("cluster/member/remove", {"ID": learner["member"]["ID"]})
+    second.crash(second.unit)
+    with site.untouched():
+        check_error(replace(site, "m3", "--yes", on=first), "can't be replaced", "nothing was changed")
+
+
+def test_strict_checks_and_python_with_asyncio(own_site):
+    site = own_site
+    for member in site.members:
+        member.configure({"strict-reconfig-check": "true"})
+        member.systemctl("restart", member.unit)
+    *others, broken = site.members
+    break_database(site, broken)
+    script = (
+        "import asyncio; from dcos_etcd import aio\n"
+        "plan = asyncio.run(aio.plan_replacement('m3', hosts='m1,m2,m3'))\n"
+        "print(plan.name, asyncio.run(aio.apply(plan)).cluster_id)"
+    )
+
+    with serving(site, others):
+        output = site.workstation.machine.run_checked(*as_operator(sys.executable, "-c", script))
+
+    assert output == f"m3 {site.old.cluster_id}\n"
