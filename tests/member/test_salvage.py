@@ -4,6 +4,7 @@ import json
 import os
 import random
 import shutil
+import struct
 from collections import Counter
 from functools import cache
 
@@ -83,6 +84,33 @@ def test_a_wal_from_the_first_entry_needs_no_database(database, line, tmp_path):
     assert (found, report.way, report.is_exact) == (served(history.moments[149]), "wal", True)
     for command in (["verify"], ["keys"], ["restore", "--data-dir", tmp_path / "new"]):
         assert "--salvage" in call_main(command[0], tmp_path, *command[1:]).stderr
+
+
+def test_an_old_root_page_is_not_trusted(tmp_path):
+    history = record("3.4", kubernetes_writes)
+    for at in range(30, 150):
+        database = bytearray(history.moments[at].database)
+        _, root = max(struct.unpack_from("<32xQ24xQ", database, meta)[::-1] for meta in (0, PAGE_SIZE))
+        page = slice(root * PAGE_SIZE, (root + 1) * PAGE_SIZE)
+        older = (moment.database[page] for moment in reversed(history.moments[:at]))
+        database[page] = next((one for one in older if one and one != database[page]), bytes(PAGE_SIZE))
+
+        found, report = salvage(history.write(tmp_path, database, history.wal_at(at)))
+
+        assert found == served(history.moments[at]) or not report.is_exact, at
+
+
+def test_the_wal_corrects_a_changed_value(tmp_path):
+    history = record("3.4", all_requests)
+    moment = history.moments[146]
+    starts = [at for at in range(0, len(moment.database), PAGE_SIZE) if moment.database[at : at + 16] == b"z" * 16]
+    for at in starts:
+        database = moment.database[:at] + b"y" + moment.database[at + 1 :]
+
+        found, report = salvage(history.write(tmp_path, database, history.wal_at(146)))
+
+        assert (found, report.is_exact) == (served(moment), True), at
+    assert starts
 
 
 def damage(history, seed, data_dir):

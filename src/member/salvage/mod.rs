@@ -36,6 +36,7 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::extend::read_bucket;
 use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in};
 use crate::snapshot::raft::wal::read_wal_dir;
+use crate::snapshot::read::{HashKvVariant, SnapshotReader};
 use crate::snapshot::schema::buckets;
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
 use crate::storage::Location;
@@ -115,14 +116,14 @@ impl Site<'_> {
         for way in [Way::LastCommit, Way::EarlierCommit, Way::Backup, Way::Wal, Way::Scan] {
             let attempt = match (way, backup) {
                 (Way::LastCommit, _) => self.try_commit(way, self.pages.metas.first()),
-                (Way::EarlierCommit, _) if best.is_none() => self.try_commit(way, self.pages.metas.get(1)),
+                (Way::EarlierCommit, _) => self.try_commit(way, self.pages.metas.get(1)),
                 (Way::Backup, Some(backup)) => self.add_wal(backup, &Salvage::new(way)),
                 (Way::Wal, _) => self.try_wal(),
                 (Way::Scan, _) => self.try_scan(),
-                _ => continue,
+                (Way::Backup, None) => continue,
             };
             match explain(attempt)? {
-                Ok(saved) if saved.report.is_exact => return Ok(saved),
+                Ok(saved) if saved.report.is_exact => return self.confirm(saved),
                 Ok(saved) if best.as_ref().is_none_or(|best| saved.report.revision > best.report.revision) => {
                     best = Some(saved);
                 }
@@ -142,6 +143,21 @@ impl Site<'_> {
         let unused = reasons.iter().find(|(way, _)| *way == Way::Backup);
         saved.report.doubts.extend(unused.map(|(_, reason)| format!("the backup was not used: {reason}")));
         Ok(saved)
+    }
+
+    /// Returns the result of the WAL alone if that is exact and has other keys. A WAL has checksums, and pages have none.
+    fn confirm(&self, saved: Saved) -> Result<Saved> {
+        if saved.report.way == Way::Wal {
+            return Ok(saved);
+        }
+        let hash = |saved: &Saved| {
+            let reader = SnapshotReader::from_file(&saved.file, &self.pages.path, self.progress)?;
+            reader.hash_kv(None, HashKvVariant::SkipsTombstone, self.progress)
+        };
+        match explain(self.try_wal())? {
+            Ok(replayed) if replayed.report.is_exact && hash(&replayed)? != hash(&saved)? => Ok(replayed),
+            _ => Ok(saved),
+        }
     }
 
     /// Verifies a backup, and refuses that of another cluster.
@@ -187,7 +203,13 @@ impl Site<'_> {
             })?;
             (0..2).try_for_each(|page| write(&meta.encode(page), page * database.page_size()))
         })?;
-        self.add_wal(&base, &Salvage::new(way))
+        let mut report = Salvage::new(way);
+        if way == Way::LastCommit && self.pages.has_stale_root() {
+            report
+                .doubts
+                .push("the database has an old position in the WAL, so writes may be applied twice".to_owned());
+        }
+        self.add_wal(&base, &report)
     }
 
     fn try_wal(&self) -> Result<Attempt> {

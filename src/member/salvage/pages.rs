@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
-use bbolt::{EntryRef, FileSource, Meta, ReadAt, Scanned, scan_pages, valid_metas};
+use bbolt::{Database, EntryRef, FileSource, Meta, ReadAt, Scanned, scan_pages, valid_metas};
 
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
-use crate::snapshot::schema::{KeyBucketEntry, Revision, RevisionKey, buckets};
+use crate::snapshot::schema::{KeyBucketEntry, Revision, RevisionKey, buckets, open_key_space};
 
 /// The page size of etcd on x86-64, for a file without a meta page.
 const USUAL_PAGE_SIZE: u32 = 4096;
@@ -128,6 +128,16 @@ impl Pages {
     /// Returns the highest revision on any page, or 0.
     pub(super) fn last_revision(&self) -> i64 {
         self.entries.last().map_or(0, |entry| entry.at.revision.main)
+    }
+
+    /// Returns whether the last commit has more revisions than the one before it, but no later raft index. Its root is
+    /// then an old page, whose references happen to lead to new ones.
+    pub(super) fn has_stale_root(&self) -> bool {
+        let positions = self.metas.iter().filter_map(|meta| {
+            let found = open_key_space(&Database::at(self.source.as_ref()?, meta.clone()).ok()?).ok()?;
+            Some((found.meta.consistent_index, found.last_key_revision))
+        });
+        matches!(positions.collect::<Vec<_>>()[..], [last, earlier] if last.0 <= earlier.0 && last.1 > earlier.1)
     }
 
     /// Follows the tree of bucket `key`. A page that does not have the keys which its parent names is a hole.
