@@ -10,7 +10,7 @@
 - `diagnose` and `member_list` query a live cluster.
 - `open` reads the keys of a snapshot. `compare` finds differences between snapshots or clusters. `put_back` writes keys
   of a snapshot to a live cluster.
-- `log` lists the changes of a span of time, and shows how to undo a deletion.
+- `log` lists the changes of a span of time, and `plan_revert` takes a mistake back.
 - `Repository` keeps all backups of a cluster in one directory or bucket.
 - `plan_recovery` restores all members of a cluster over SSH. `resume_recovery` and `undo_recovery` continue it.
 - `plan_replacement` exchanges one member while the others serve.
@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from dcos_etcd.reader import *
     from dcos_etcd.recovering import *
     from dcos_etcd.repository import *
+    from dcos_etcd.reverting import *
 
     __all__: list[str]
 
@@ -62,6 +63,7 @@ _MODULE_OF_NAME = {
     **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
     **dict.fromkeys(("ReplacementPlan", "plan_replacement"), "recovering"),
     "Repository": "repository",
+    **dict.fromkeys(("RevertPlan", "plan_revert"), "reverting"),
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }
 _MODULES_OF_CLASSES = ("exceptions", "models")

@@ -21,6 +21,7 @@ __all__ = [
     "PutBackPlan",
     "SnapshotReader",
     "SnapshotTable",
+    "Span",
     "StartableTask",
     "__version__",
     "add_drill_result",
@@ -42,6 +43,7 @@ __all__ = [
     "find_kubernetes_roots",
     "find_lock_holder",
     "find_lock_pid",
+    "find_span",
     "find_times",
     "find_users",
     "format_age",
@@ -50,7 +52,6 @@ __all__ = [
     "inspect_member_dir",
     "is_mount_point",
     "is_object_url",
-    "is_recreated",
     "is_repository",
     "is_signed_by",
     "kind_of_extension",
@@ -271,6 +272,15 @@ def list_changes(
     decoder: KubernetesDecoder,
     identities: Identities,
 ) -> StartableTask: ...
+def find_span(
+    path: StrPath | tuple[str, str, str],
+    *,
+    window: tuple[int | None, int | None, int | None, int | None],
+    prefixes: list[bytes],
+    only_deleted: bool,
+    decoder: KubernetesDecoder,
+    identities: Identities,
+) -> StartableTask: ...
 def find_times(
     snapshot: SnapshotReader, revisions: list[int], *, path: StrPath, at: int | None, identities: Identities
 ) -> StartableTask: ...
@@ -333,6 +343,21 @@ def restore_snapshot(path: _Source, options: dict[str, object], *, has_hooks: bo
 def verify_snapshot(path: str, *, identities: Identities, skip_hash_check: bool) -> StartableTask: ...
 
 @final
+class Span:
+    def properties(self) -> dict[str, Any]: ...
+    def object(self, position: int) -> dict[str, Any] | None: ...
+    def open(self, revision: int) -> StartableTask: ...
+    def plan_keys(
+        self,
+        *,
+        access: ClusterAccess,
+        rescued: list[tuple[bytes, int, int]] | None,
+        delete_created: bool,
+        allow_other_cluster: bool,
+        shown_path: str,
+    ) -> StartableTask: ...
+
+@final
 class KubernetesDecoder:
     def __new__(cls, config: StrPath | None) -> KubernetesDecoder: ...
     def decode(self, key: bytes, value: bytes, revision: int, *, managed_fields: bool = True) -> KubernetesObject: ...
@@ -352,6 +377,7 @@ class KubernetesObject:
     def name(self) -> str: ...
     @property
     def unknown(self) -> list[str]: ...
+    def find_omission(self, resource: str, *, is_custom: bool) -> str | None: ...
     def to_dict(self, *, managed_fields: bool = True) -> dict[str, Any]: ...
     def format(self, style: Literal["json", "yaml"], *, managed_fields: bool, in_list: bool) -> str: ...
 
@@ -362,5 +388,4 @@ def find_kubernetes_roots(snapshot: SnapshotReader, revision: int, decoder: Kube
 def revision_before_deletion(
     snapshot: SnapshotReader, key: bytes, revision: int, decoder: KubernetesDecoder
 ) -> StartableTask: ...
-def is_recreated(resource: str, owner: tuple[str, str, bool], *, is_custom: bool) -> bool: ...
 def parse_kubernetes_key(key: bytes) -> dict[str, Any] | None: ...

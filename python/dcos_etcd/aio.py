@@ -27,7 +27,7 @@ import asyncio
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
 
-from dcos_etcd import api, change_log, comparing, putting_back, recovering
+from dcos_etcd import api, change_log, comparing, putting_back, recovering, reverting
 from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import repository
 from dcos_etcd._commands.drill.api import drill_backup_and_store_result
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import ProgressArgument
     from dcos_etcd._commands.recover.progress import ProgressArgument as RecoveryProgressArgument
-    from dcos_etcd.models import PutBackReport, RecoveryReport, ReplacementReport
+    from dcos_etcd.models import PutBackReport, RecoveryReport, ReplacementReport, RevertReport
 
     P = ParamSpec("P")
 
@@ -54,6 +54,7 @@ __all__ = [
     "plan_put_back",
     "plan_recovery",
     "plan_replacement",
+    "plan_revert",
     "plan_undo",
     "put_back",
     "restore",
@@ -98,14 +99,16 @@ put_back: Final = _make_async(putting_back.put_back)
 plan_put_back: Final = _make_async(putting_back.plan_put_back)
 plan_recovery: Final = _make_async(recovering.plan_recovery)
 plan_replacement: Final = _make_async(recovering.plan_replacement)
+plan_revert: Final = _make_async(reverting.plan_revert)
 plan_undo: Final = _make_async(recovering.plan_undo)
 resume_recovery: Final = _make_async(recovering.resume_recovery)
 undo_recovery: Final = _make_async(recovering.undo_recovery)
 
 _apply_put_back = _make_async(putting_back.PutBackPlan.apply)
-_APPLY_ON_MEMBERS: dict[type, Callable[..., Coroutine[Any, Any, object]]] = {
+_APPLY_OTHERS: dict[type, Callable[..., Coroutine[Any, Any, object]]] = {
     recovering.RecoveryPlan: _make_async(recovering.RecoveryPlan.apply),
     recovering.ReplacementPlan: _make_async(recovering.ReplacementPlan.apply),
+    reverting.RevertPlan: _make_async(reverting.RevertPlan.apply),
 }
 
 
@@ -120,13 +123,15 @@ class _Apply(Protocol):
     async def __call__(
         self, plan: recovering.ReplacementPlan, *, progress: RecoveryProgressArgument = None
     ) -> ReplacementReport: ...
+    @overload
+    async def __call__(self, plan: reverting.RevertPlan, *, progress: ProgressArgument = None) -> RevertReport: ...
 
 
 @wraps(_apply_put_back)
 async def _apply(*args: Any, **kwargs: Any) -> object:  # noqa: ANN401 - see `_Apply`
     __tracebackhide__ = True
-    if on_members := _APPLY_ON_MEMBERS.get(type(args[0] if args else kwargs.get("plan"))):
-        return await on_members(*(args or [kwargs.pop("plan")]), **kwargs)
+    if apply_other := _APPLY_OTHERS.get(type(args[0] if args else kwargs.get("plan"))):
+        return await apply_other(*(args or [kwargs.pop("plan")]), **kwargs)
     return await _apply_put_back(*args, **kwargs)
 
 

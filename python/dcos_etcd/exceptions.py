@@ -32,6 +32,7 @@ Every exception is an `EtcdError` and also a subclass of a matching built-in exc
     ├── RequestRefusedError             (RuntimeError)
     ├── PutBackRefusedError             (RuntimeError)
     ├── PutBackStoppedError             (RuntimeError)
+    ├── KubectlError                    (RuntimeError)
     ├── RestoredDataError               (RuntimeError)
     ├── RecoveryError                   (RuntimeError)
     ├── DiscoveryError                  (RuntimeError)
@@ -74,6 +75,7 @@ __all__ = [
     "InitialClusterError",
     "InvalidArgumentError",
     "KeyNotFoundError",
+    "KubectlError",
     "MissingDependencyError",
     "MissingHashError",
     "NoDiskSpaceError",
@@ -521,6 +523,10 @@ class StalledError(EtcdError, TimeoutError):
     after: float
     received: int
     expected: int | None
+
+
+class KubectlError(EtcdError, RuntimeError):
+    """`revert` needs `kubectl`, but it is missing, does not start, or can't reach the API server."""
 
 
 class RestoredDataError(EtcdError, RuntimeError):

@@ -134,6 +134,7 @@ options! {
     RECIPIENT = "--recipient", "recipients";
     REPLACE = "--replace", "existing=\"keep\"";
     REVISION = "--revision", "revision";
+    REVISIONS = "--revisions", "revisions";
     SALVAGE = "--salvage", "salvage=True";
     SALVAGE_BASE = "--salvage-base", "salvage";
     SERVER_NAME = "--server-name", "Tls.server_name";

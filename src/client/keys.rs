@@ -124,6 +124,12 @@ impl ClusterKeyReader {
         self.connection.metadata().await.map_err(|failure| failure.into_error(self.endpoint()))
     }
 
+    /// Returns the ids of the members, or none if the endpoint is a proxy or does not list them.
+    pub async fn member_ids(&self) -> Vec<u64> {
+        let list = self.connection.local_member_list().await.ok().filter(|list| !list.is_from_proxy());
+        list.into_iter().flat_map(|list| list.members).map(|member| member.id).collect()
+    }
+
     /// Returns the maximum number of keys in the next page.
     pub fn page_limit(&self) -> usize {
         usize::try_from(self.limit).unwrap_or(1)

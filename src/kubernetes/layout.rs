@@ -154,6 +154,12 @@ impl Layout {
         Ok(Self { roots })
     }
 
+    /// Returns whether a key is the API server's own, and not that of an object.
+    #[cfg(feature = "client")]
+    pub(super) fn is_internal(&self, key: &[u8]) -> bool {
+        !self.roots.is_empty() && is_internal_key(self.roots.iter().map(String::as_str), key)
+    }
+
     /// Splits a key after the longest proven root, or else as [`ObjectKey::parse`] does.
     pub fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
         let is_proven = |(root, _): &(&str, &str)| self.roots.iter().any(|one| *one == cluster_root(root));
@@ -181,8 +187,14 @@ fn is_part(root: &str, other: &str) -> bool {
 }
 
 /// Returns whether a path below a root has the API server's own state, such as `ranges/serviceips`.
-pub(super) fn is_internal(path: &str) -> bool {
+fn is_internal(path: &str) -> bool {
     path.split('/').next().is_some_and(|folder| INTERNAL.contains(&folder))
+}
+
+/// Returns whether a key is the own one of an API server that has one of these roots.
+pub(super) fn is_internal_key<'a>(roots: impl Iterator<Item = &'a str>, key: &[u8]) -> bool {
+    let mut rests = roots.filter_map(|root| key.strip_prefix(root.as_bytes())?.strip_prefix(b"/"));
+    key == b"compact_rev_key" || rests.any(|rest| str::from_utf8(rest).is_ok_and(is_internal))
 }
 
 /// Returns whether a root ends as those of API servers usually do.

@@ -1,9 +1,12 @@
 //! Decides when the deletion of an object began, and whether a controller creates it again.
 
-use super::Decoder;
+use serde_json::Value;
+
+use super::{Decoder, Object, ObjectKey};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::schema::KeyVersion;
 
 /// Maximum number of versions of one object that are searched for the beginning of its deletion.
 const MAX_SEARCHED_VERSIONS: usize = 1000;
@@ -21,22 +24,32 @@ const DEPENDENTS: [(&str, &str, &[&str]); 9] = [
     ("", "Pod", &["persistentvolumeclaims", "resourceclaims.resource.k8s.io"]),
 ];
 
+const SLICE_CONTROLLERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
+const JOB_ENDS: [&str; 4] = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
+
+/// The kinds that only follow the state of nodes and other objects.
+const FOLLOWERS: [&str; 6] =
+    ["IPAddress", "VolumeAttachment", "CSINode", "CSIStorageCapacity", "ResourceSlice", "CertificateSigningRequest"];
+
+/// The start of the status that Helm gives the Secret of a release before it deletes the objects.
+const UNINSTALL: &str = "uninstall";
+
 /// An item of `metadata.ownerReferences`.
 #[derive(Debug, Clone, Copy)]
-pub struct Owner<'a> {
+pub(super) struct Owner<'a> {
     /// Such as `apps/v1`.
-    pub api_version: &'a str,
+    pub(super) api_version: &'a str,
     /// Such as `StatefulSet`.
-    pub kind: &'a str,
+    pub(super) kind: &'a str,
     /// The field `controller`.
-    pub is_controller: bool,
+    pub(super) is_controller: bool,
 }
 
 impl Owner<'_> {
     /// Returns whether this owner brings back an object of a resource such as `replicasets.apps`.
     ///
     /// An owner alone is not enough: a StatefulSet can own its claims, and would create empty ones.
-    pub fn recreates(self, resource: &str, is_custom: bool) -> bool {
+    pub(super) fn recreates(self, resource: &str, is_custom: bool) -> bool {
         let owner = (self.api_version.rsplit_once('/').map_or("", |(group, _)| group), self.kind);
         let is_listed =
             || DEPENDENTS.iter().any(|(group, kind, all)| (*group, *kind) == owner && all.contains(&resource));
@@ -44,25 +57,102 @@ impl Owner<'_> {
     }
 }
 
-/// Returns the last revision up to `revision` at which an object had no `deletionTimestamp`, or `None` if that version
-/// is compacted or can't be decoded.
-pub fn revision_before_deletion(
-    snapshot: &SnapshotReader,
-    key: &[u8],
+fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+fn items<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    value.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
+}
+
+/// Returns why an object of a resource such as `replicasets.apps` must not be created again, or `None`.
+pub fn find_omission(resource: &str, is_custom: bool, object: &Value) -> Option<String> {
+    for owner in items(object, "/metadata/ownerReferences") {
+        let (api_version, kind) = (text(owner, "/apiVersion"), text(owner, "/kind"));
+        let is_controller = owner.get("controller") == Some(&Value::Bool(true));
+        if (Owner { api_version, kind, is_controller }).recreates(resource, is_custom) {
+            return Some(format!("managed by a {kind}"));
+        }
+    }
+    let has_ended = |one: &Value| JOB_ENDS.contains(&text(one, "/type")) && text(one, "/status") == "True";
+    let manager = text(object, "/metadata/labels/endpointslice.kubernetes.io~1managed-by");
+    let reason = match (resource, text(object, "/metadata/name")) {
+        ("serviceaccounts", "default") | ("configmaps", "kube-root-ca.crt") => "created with every namespace",
+        ("endpointslices.discovery.k8s.io", _) if SLICE_CONTROLLERS.contains(&manager) => "managed by a Service",
+        ("jobs.batch", _) if items(object, "/status/conditions").any(has_ended) => "finished, and would run again",
+        ("pods", _) if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {
+            "finished, and would run again"
+        }
+        _ => return None,
+    };
+    Some(reason.to_owned())
+}
+
+/// Returns why the changes and the deletion of an object are the work of Kubernetes and no mistake, or `None`.
+pub(super) fn find_maker(key: &ObjectKey<'_>, object: &Value) -> Option<String> {
+    let has = |pointer| object.pointer(pointer).is_some();
+    let addresses = || items(object, "/subsets").flat_map(|one| items(one, "/addresses"));
+    let reason = match key.kind.unwrap_or_default() {
+        kind if FOLLOWERS.contains(&kind) => "managed by Kubernetes",
+        "APIService" if has("/metadata/labels/kube-aggregator.kubernetes.io~1automanaged") => "managed by Kubernetes",
+        "Pod" if has("/metadata/annotations/kubernetes.io~1config.mirror") => "managed by Kubernetes",
+        "Endpoints" if addresses().all(|address| address.get("targetRef").is_some()) => "managed by a Service",
+        "PersistentVolume"
+            if text(object, "/status/phase") == "Released"
+                && text(object, "/spec/persistentVolumeReclaimPolicy") == "Delete" =>
+        {
+            "released with the policy Delete, so its disk is deleted"
+        }
+        _ => return find_omission(&key.full_resource(), key.kind.is_none(), object),
+    };
+    Some(reason.to_owned())
+}
+
+/// Returns whether [`find_maker`] or [`is_marked`] needs more than the owners and the `deletionTimestamp`.
+pub(super) fn needs_content(key: &ObjectKey<'_>, contains: impl Fn(&str) -> bool) -> bool {
+    match key.kind.unwrap_or_default() {
+        "Pod" | "Job" | "Endpoints" | "EndpointSlice" | "PersistentVolume" => true,
+        "Secret" => contains(UNINSTALL),
+        kind => FOLLOWERS.contains(&kind) || matches!(key.name, "default" | "kube-root-ca.crt"),
+    }
+}
+
+/// Returns whether the deletion of an object has begun.
+pub(super) fn is_marked(object: &Object) -> bool {
+    let is_release = text(&object.value, "/type") == "helm.sh/release.v1";
+    object.metadata("deletionTimestamp").is_some()
+        || (is_release && text(&object.value, "/metadata/labels/status").starts_with(UNINSTALL))
+}
+
+/// Returns the last revision up to `revision` at which the deletion of an object had not begun, or `None` if `read`
+/// has no such version that can be decoded.
+pub(super) fn find_whole(
     mut revision: i64,
     decoder: &Decoder,
-    progress: &dyn Progress,
+    read: impl Fn(i64) -> Result<Option<KeyVersion>>,
 ) -> Result<Option<i64>> {
     for _ in 0..MAX_SEARCHED_VERSIONS {
-        if snapshot.resolve_revision(Some(revision)).is_err() {
-            break;
-        }
-        let Some(entry) = snapshot.get_key(key, Some(revision), progress)? else { break };
-        let Ok(object) = decoder.decode(key, &entry.value, entry.mod_revision) else { break };
-        if object.metadata("deletionTimestamp").is_none() {
+        let Some(entry) = read(revision)? else { break };
+        let Ok(object) = decoder.decode_parts(&entry.key, &entry.value, entry.mod_revision, false) else { break };
+        if !is_marked(&object) {
             return Ok(Some(revision));
         }
         revision = entry.mod_revision - 1;
     }
     Ok(None)
+}
+
+/// Returns the last revision of a snapshot up to `revision` at which the deletion of an object had not begun, or `None`
+/// if that version is compacted or can't be decoded.
+pub fn revision_before_deletion(
+    snapshot: &SnapshotReader,
+    key: &[u8],
+    revision: i64,
+    decoder: &Decoder,
+    progress: &dyn Progress,
+) -> Result<Option<i64>> {
+    find_whole(revision, decoder, |revision| match snapshot.resolve_revision(Some(revision)) {
+        Ok(_) => snapshot.get_key(key, Some(revision), progress),
+        Err(_) => Ok(None),
+    })
 }

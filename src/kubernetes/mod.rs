@@ -6,18 +6,25 @@
 //! | `layout` | Is a key of Kubernetes, and below which root? |
 //! | `lifecycle` | Who creates a deleted object again? |
 //! | `log` | Which changes belong to one deletion? |
+//! | `metadata` | What does a value say about that, without decoding it? |
+//! | `revert` | Which objects has a span of revisions touched? |
 //! | `put_back` | Would a put-back harm the cluster? |
 
 mod decode;
 mod layout;
 mod lifecycle;
 mod log;
+mod metadata;
 #[cfg(feature = "client")]
 pub mod put_back;
 mod resources;
+#[cfg(feature = "client")]
+mod revert;
 
 pub use self::decode::{Decoder, Encrypted, Failure, Form, Keys, MAX_LEN, Object, Style};
 pub use self::layout::{Layout, ObjectKey, all_roots, is_usual_root};
-pub use self::lifecycle::{Owner, revision_before_deletion};
-pub use self::log::{ObjectNamer, Subject, Teardown};
+pub use self::lifecycle::{find_omission, revision_before_deletion};
+pub use self::log::{Mistake, ObjectNamer, Subject, Teardown};
 pub use self::resources::{Resource, resources};
+#[cfg(feature = "client")]
+pub use self::revert::{Division, Mishap};

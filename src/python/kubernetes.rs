@@ -16,7 +16,7 @@ use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
 use crate::kubernetes::{
-    self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Owner, Style, all_roots, is_usual_root, resources,
+    self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
 };
 
 /// Decodes stored values, with the keys of an encryption configuration.
@@ -117,6 +117,12 @@ impl PyObject {
         self.0.unknown.iter().map(String::as_str).collect()
     }
 
+    /// See [`kubernetes::find_omission`].
+    #[pyo3(signature = (resource, *, is_custom))]
+    fn find_omission(&self, resource: &str, is_custom: bool) -> Option<String> {
+        kubernetes::find_omission(resource, is_custom, &self.0.value)
+    }
+
     #[pyo3(signature = (*, managed_fields = true))]
     fn to_dict<'py>(&self, py: Python<'py>, managed_fields: bool) -> PyResult<Bound<'py, PyAny>> {
         Ok(pythonize(py, &self.0.view(managed_fields))?)
@@ -182,13 +188,6 @@ pub(super) fn revision_before_deletion(
     Ok(PyStartableTask::blocking(move |progress| {
         Ok(kubernetes::revision_before_deletion(&reader, &key, revision, &decoder, progress)?.unwrap_or(0))
     }))
-}
-
-/// See [`Owner::recreates`]. `owner` has the fields `apiVersion`, `kind` and `controller`.
-#[pyfunction]
-#[pyo3(signature = (resource, owner, *, is_custom))]
-pub(super) fn is_recreated(resource: &str, owner: (String, String, bool), is_custom: bool) -> bool {
-    Owner { api_version: &owner.0, kind: &owner.1, is_controller: owner.2 }.recreates(resource, is_custom)
 }
 
 #[pyfunction]

@@ -15,7 +15,7 @@ use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
 use crate::commands::log::{Change, Group, Log, LogOptions, Stamp, Window, log, recorded_times};
-use crate::kubernetes::ObjectNamer;
+use crate::kubernetes::{Mistake, ObjectNamer};
 use crate::repository::Repository;
 use crate::storage::Location;
 
@@ -23,7 +23,17 @@ use crate::storage::Location;
 const BATCH_LEN: usize = 4096;
 
 /// The first and the last second, and the first and the last revision.
-type PyWindow = (Option<u64>, Option<u64>, Option<i64>, Option<i64>);
+pub(super) type PyWindow = (Option<u64>, Option<u64>, Option<i64>, Option<i64>);
+
+pub(super) fn to_window((since, until, first, last): PyWindow) -> Window {
+    let all = Window::ALL;
+    Window {
+        since: since.unwrap_or(all.since),
+        until: until.unwrap_or(all.until),
+        first: first.unwrap_or(all.first),
+        last: last.unwrap_or(all.last),
+    }
+}
 
 /// Creates a task that lists changes. With `with_changes`, it sends each of them in events called `found`.
 #[pyfunction]
@@ -39,15 +49,8 @@ pub(super) fn list_changes(
     decoder: &PyDecoder,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    let (all, (since, until, first, last)) = (Window::ALL, window);
-    let window = Window {
-        since: since.unwrap_or(all.since),
-        until: until.unwrap_or(all.until),
-        first: first.unwrap_or(all.first),
-        last: last.unwrap_or(all.last),
-    };
-    let options = LogOptions { window, prefixes, only_deleted, limit, identities: identities.0 };
-    let mut namer = ObjectNamer::new(Arc::clone(&decoder.0));
+    let options = LogOptions { window: to_window(window), prefixes, only_deleted, limit, identities: identities.0 };
+    let mut namer = ObjectNamer::new(Arc::clone(&decoder.0), only_deleted);
     PyStartableTask::blocking(move |reporter| {
         let mut batch = Vec::new();
         let mut on_change = |change: &Change<'_>| {
@@ -95,8 +98,13 @@ impl<'py> IntoPyObject<'py> for NamedLog {
     fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
         let Self { log, namer } = self;
         let groups = log.groups.iter().map(|group| convert_group(py, group, &namer)).collect::<PyResult<Vec<_>>>()?;
+        let (mistakes, hidden) = namer.mistakes();
+        let mistakes = mistakes.iter().zip(&log.addresses).map(|(one, address)| convert_mistake(py, one, address));
         Ok(dict!(
             py,
+            mistakes: mistakes.collect::<PyResult<Vec<_>>>()?,
+            hidden: hidden,
+            subjects: pythonize(py, namer.subjects())?,
             path: log.path.into_os_string(),
             has_times: log.is_recorded,
             compact_revision: log.compact_revision,
@@ -109,6 +117,22 @@ impl<'py> IntoPyObject<'py> for NamedLog {
             has_locked: namer.has_locked,
         ))
     }
+}
+
+fn convert_mistake<'py>(
+    py: Python<'py>,
+    mistake: &Mistake,
+    address: &Result<Option<u64>, String>,
+) -> PyResult<Bound<'py, PyDict>> {
+    Ok(dict!(
+        py,
+        first_revision: mistake.first.revision,
+        last_revision: mistake.last.revision,
+        started_at: mistake.first.time,
+        at: address.as_ref().ok().copied().flatten(),
+        obstacle: address.as_ref().err(),
+        objects: pythonize(py, mistake)?,
+    ))
 }
 
 fn convert_group<'py>(py: Python<'py>, group: &Group, namer: &ObjectNamer) -> PyResult<Bound<'py, PyDict>> {

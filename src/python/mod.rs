@@ -32,6 +32,7 @@ mod replace;
 mod repository;
 mod restore;
 mod results;
+mod revert;
 mod rules;
 mod verify;
 mod work;
@@ -65,8 +66,8 @@ mod _core {
     };
     #[pymodule_export]
     use super::kubernetes::{
-        PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, is_recreated, kubernetes_form,
-        kubernetes_resources, parse_kubernetes_key, revision_before_deletion,
+        PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, kubernetes_form, kubernetes_resources,
+        parse_kubernetes_key, revision_before_deletion,
     };
     #[pymodule_export]
     use super::location::{
@@ -92,6 +93,8 @@ mod _core {
     use super::repository::{check_repository, list_repository, prune_backups};
     #[pymodule_export]
     use super::restore::restore_snapshot;
+    #[pymodule_export]
+    use super::revert::{PySpan, find_span};
     #[pymodule_export]
     use super::rules::{
         check_json_size, format_age, format_size, kind_of_extension, name_arguments, names_arguments, now_stamp,

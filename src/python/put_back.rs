@@ -19,7 +19,7 @@ use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
 use crate::kubernetes::{Decoder, Keys};
 
 /// Maximum time that a cancelled task waits for the answer to its last transaction.
-const CLEANUP_TIME: Duration = Duration::from_millis(500);
+pub(super) const CLEANUP_TIME: Duration = Duration::from_millis(500);
 /// Maximum number of planned changes that one call of [`PyPutBackPlan::changes_from`] returns.
 const MAX_CHANGES_PER_CALL: usize = 1024;
 
@@ -58,7 +58,7 @@ pub(super) fn plan_put_back(
     let access = access.into_access()?;
     let options = PutBackOptions { access, prefixes, revision, deleted_from, delete_extra, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
-        let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?);
+        let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?).into();
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;
         let options =
             CheckOptions { layout: Layout::default(), force, decoder, prefixes: options.prefixes, source: shown_path };
@@ -67,10 +67,15 @@ pub(super) fn plan_put_back(
         if apply_plan {
             checked.apply_now(&report, &*reporter).await?;
         }
-        let last_report = Mutex::new(apply_plan.then_some(report));
-        Ok(PyPutBackPlan { checked: Arc::new(checked), last_report })
+        Ok(PyPutBackPlan::new(checked, apply_plan.then_some(report)))
     };
     Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
+}
+
+impl PyPutBackPlan {
+    pub(super) fn new(checked: CheckedPlan, report: Option<Arc<Mutex<PutBackReport>>>) -> Self {
+        Self { checked: Arc::new(checked), last_report: Mutex::new(report) }
+    }
 }
 
 #[pymethods]

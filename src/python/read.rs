@@ -111,6 +111,10 @@ impl SnapshotArgument {
 }
 
 impl PySnapshotReader {
+    pub(super) fn new(reader: Arc<SnapshotReader>, chosen_revision: Option<i64>) -> Self {
+        Self { path: reader.path().to_owned(), chosen_revision, store: Mutex::new(Some(reader)) }
+    }
+
     pub(super) fn reader(&self, py: Python<'_>) -> PyResult<Arc<SnapshotReader>> {
         let held = self.store.lock().unwrap_or_else(PoisonError::into_inner).clone();
         held.map_or_else(|| Err(closed_error(py, &self.path)), Ok)
@@ -154,8 +158,7 @@ pub(super) fn open_snapshot(
         let selection = Selection { at: at_unix_seconds, revision, ..Selection::default() };
         let request = Request { location, selection, identities, policy: Policy::Read, salvage: salvage.as_ref() };
         let (reader, revision) = repository::read(request, keep_history, reporter)?;
-        let path = reader.path().to_owned();
-        Ok(PySnapshotReader { path, chosen_revision: revision, store: Mutex::new(Some(Arc::new(reader))) })
+        Ok(PySnapshotReader::new(Arc::new(reader), revision))
     })
 }
 
@@ -174,10 +177,7 @@ pub(super) fn open_earlier(
     Ok(PyStartableTask::blocking(move |reporter| {
         let Earlier { found, time, errors } =
             repository::open_earlier(&super::repository::open(&path)?, &newer, at, &identities.0, reporter)?;
-        let found = found.map(|(reader, last)| {
-            let (path, store) = (reader.path().to_owned(), Mutex::new(Some(Arc::new(reader))));
-            (PySnapshotReader { path, chosen_revision: None, store }, last)
-        });
+        let found = found.map(|(reader, last)| (PySnapshotReader::new(Arc::new(reader), None), last));
         Ok((found, time, errors.iter().map(Error::to_string).collect::<Vec<_>>()))
     }))
 }

@@ -1,7 +1,5 @@
 """Tests that `log` names Kubernetes objects, and finds the start of a deletion."""
 
-import shlex
-
 import pytest
 
 import dcos_etcd
@@ -15,17 +13,25 @@ pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 NOW = "2026-01-01T00:00:00Z"
 
 
-def test_names_objects_and_advises_manifests(stored):
+def test_names_objects_and_prints_a_revert_for_each_mistake(stored):
     done = call_main("log", stored.repository, "--encryption-config", stored.encryption_config)
 
     assert "Deployment shop/web changed" in done.stdout
     assert "namespace shop-test deleted with 51 objects" in done.stdout
     assert "password" not in done.stdout
-    command, _, consumer = done.stdout.splitlines()[-1].partition(" | ")
-    assert consumer == "kubectl create -f -"
-    assert f"-n shop-test --revision {stored.moments['secret'].revision} " in command
-    manifests = call_main(*shlex.split(command)[1:])
-    assert (manifests.returncode, "kind: Deployment" in manifests.stdout) == (0, True), manifests.stderr
+    start, config = stored.moments["secret"].revision, f"--encryption-config {stored.encryption_config}"
+    assert '"1 Deployment, 1 Secret changed in shop"' in done.stdout
+    assert [line.strip() for line in done.stdout.splitlines() if line.startswith("  dcos-etcdctl")] == [
+        f"dcos-etcdctl revert {stored.repository} --revisions 477-{start} -n shop {config}",
+        f"dcos-etcdctl revert {stored.repository} --revisions {start + 1}-651 --deleted -n shop-test {config}",
+    ]
+
+
+def test_changes_of_a_status_are_no_mistake(stored):
+    found = dcos_etcd.log(stored.repository, revisions=(478, stored.moments["image"].revision))
+
+    assert any("Deployment shop/web changed" in group.summary for group in found.groups)
+    assert found.mistakes == ()
 
 
 def test_finds_a_start_before_the_span(stored):
@@ -44,15 +50,15 @@ def test_other_data_below_registry_is_put_back(tmp_path):
 
 @pytest.mark.parametrize("prefix", [None, "/registry/namespaces/"])
 @pytest.mark.parametrize(
-    ("between", "names"),
+    ("between", "spans"),
     [
-        ({}, ["a", "b", "c"]),
-        (config_map("new"), ["c", "new"]),
-        ({"/other": ["a pause"] * 101}, ["c"]),
+        ({}, ["6-9"]),
+        (config_map("new"), ["6-10"]),
+        ({"/other": ["a pause"] * 101}, ["6-7", "109-110"]),
     ],
     ids=["at once", "after a new object", "after a pause"],
 )
-def test_a_namespace_comes_back_with_the_objects_deleted_just_before(between, names, prefix, tmp_path):
+def test_a_namespace_comes_back_with_the_objects_deleted_just_before(between, spans, prefix, tmp_path):
     def namespace(**metadata):
         return json_value("v1", "Namespace", "shop", metadata=metadata)
 
@@ -71,11 +77,10 @@ def test_a_namespace_comes_back_with_the_objects_deleted_just_before(between, na
 
     found = dcos_etcd.log(path, deleted=True, prefix=prefix)
 
-    printed = call_main(*shlex.split(found.undo.partition(" | ")[0])[1:], "-o", "name").stdout
-    assert printed.split() == ["namespace/shop", *(f"configmap/{name}" for name in names)]
-    assert found.groups[-1].note == (
-        None if between else "it includes 2 objects deleted just before, unlike --revision 7"
-    )
+    assert [one.revert for one in found.mistakes] == [
+        f"dcos-etcdctl revert {path} --revisions {span} --deleted -n shop" for span in spans[-1 if prefix else 0 :]
+    ]
+    assert found.undo == f"{found.mistakes[-1].revert} --yes"
 
 
 def log_of(tmp_path, *changes):
@@ -129,4 +134,49 @@ def test_a_root_with_a_dot_is_no_api_group(tmp_path):
 
     found = log_of(tmp_path, (key, protobuf_value("v1", "Secret", "db", "shop")), (key, None))
 
-    assert " secrets db -n shop --revision 2 --etcd-prefix /clusters/prod.example.com --manifests" in found.undo
+    assert " --revisions 3 --deleted -n shop --etcd-prefix /clusters/prod.example.com --yes" in found.undo
+
+
+def test_many_kinds_and_namespaces_are_one_mistake_whatever_the_limit(tmp_path):
+    objects = {
+        f"/registry/{kind.lower()}s/team{number}/web": json_value("v1", kind, "web", f"team{number}")
+        for number in range(30)
+        for kind in ("ConfigMap", "Secret")
+    }
+
+    found = log_of(tmp_path, *objects.items(), *((key, None) for key in objects))
+
+    assert [(one.summary, one.deleted, one.revert.split()[3:]) for one in found.mistakes] == [
+        ("30 ConfigMaps, 30 Secrets deleted in 30 namespaces", 60, ["--revisions", "62-121", "--deleted"])
+    ]
+
+
+def test_mistakes_above_the_limit_are_counted(tmp_path):
+    pause, objects = [("/other", "x")] * 101, config_map("a") | config_map("b") | config_map("c")
+    path = log_of(tmp_path, *objects.items(), *(one for key in objects for one in [*pause, (key, None)])).path
+
+    found = dcos_etcd.log(path, deleted=True, limit=1)
+
+    assert (len(found.mistakes), found.hidden_mistakes) == (1, 2)
+    assert "commands of 2 more mistakes" in str(found)
+
+
+@pytest.mark.parametrize(("manager", "is_mistake"), [("endpointslice-controller.k8s.io", False), ("staff", True)])
+def test_a_slice_is_judged_by_its_last_value(tmp_path, manager, is_mistake):
+    key, labels = "/registry/endpointslices/shop/db", {"endpointslice.kubernetes.io/managed-by": manager}
+    value = json_value("discovery.k8s.io/v1", "EndpointSlice", "db", "shop", metadata={"labels": labels})
+
+    assert bool(log_of(tmp_path, (key, value), (key, None)).mistakes) == is_mistake
+
+
+def test_a_claim_that_is_being_deleted_is_urgent(tmp_path):
+    key = "/registry/persistentvolumeclaims/shop/orders"
+    values = (
+        json_value("v1", "PersistentVolumeClaim", "orders", "shop", metadata=more)
+        for more in ({}, {"deletionTimestamp": NOW})
+    )
+
+    [mistake] = log_of(tmp_path, *((key, value) for value in values)).mistakes
+
+    assert mistake.summary == "still being deleted: PersistentVolumeClaim shop/orders"
+    assert mistake.note.startswith("URGENT")

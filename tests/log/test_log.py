@@ -28,14 +28,14 @@ def cluster():
         yield started
 
 
-def paste(command):
+def paste(command, status=0):
     """Runs a printed command in bash, and returns its stderr."""
     variables = environment()
     variables["PATH"] = f"{Path(sys.executable).parent}:{variables['PATH']}"
     done = subprocess.run(
         ["bash", "-c", f"{command} --yes"], env=variables, capture_output=True, text=True, check=False
     )
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == status, done.stderr
     return done.stderr
 
 
@@ -60,7 +60,7 @@ def test_the_last_line_undoes_only_the_deletion(cluster, tmp_path):
     assert done.returncode == 0, done.stderr
     assert f"{first}-{last}" in done.stdout
     assert "8 keys deleted below /team/" in done.stdout
-    assert "1 of the deleted keys had a lease" in paste(done.stdout.splitlines()[-1])
+    assert "1 step left" in paste(f"{done.stdout.splitlines()[-1]} -q", status=1)
     assert read_values(gateway) == dict.fromkeys(keys, b"old") | {keys[0]: b"again", b"/team/kept": b"new"}
     assert call_main("log", repository.path).returncode != 0
     history = call_main("get", repository.path, "/team/1/cfg", "--history", "--identity", identity, "-w", "json")
@@ -206,4 +206,4 @@ def test_each_deletion_of_one_mistake_gets_its_command(cluster, tmp_path):
 
     done = call_main("log", repository.path, "--deleted")
 
-    assert [line.split()[-1].encode() for line in done.stdout.splitlines() if "put-back" in line] == keys
+    assert [line.split()[-1].encode() for line in done.stdout.splitlines() if " revert " in line] == keys

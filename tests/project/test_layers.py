@@ -114,6 +114,7 @@ PYTHON_LAYERS = (
         "reader",
         "recovering",
         "repository",
+        "reverting",
     },
     {"aio", "dcos"},
     {"cli", "__main__"},

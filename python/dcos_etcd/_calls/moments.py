@@ -25,6 +25,7 @@ Time: TypeAlias = datetime | date | timedelta | str | None
 Revision: TypeAlias = int | Literal["latest"] | None
 Revisions: TypeAlias = int | tuple[int, int | None] | str
 Source: TypeAlias = str | tuple[str, str, str]
+Window: TypeAlias = tuple[int | None, int | None, int | None, int | None]
 
 
 @dataclass(frozen=True)
@@ -93,6 +94,16 @@ def choose_time(name: str, time: Time) -> Moment:
             f'{name}: {type(time).__name__} is not a time; pass a datetime, or text such as "2h"'
         )
     return choose_moment(parse_argument(name, parse_time, time) if isinstance(time, str) else time, None)
+
+
+def choose_window(since: Time, until: Time, revisions: Revisions | None) -> tuple[Window, tuple[str, ...]]:
+    """Check the arguments that choose changes. Also return how times without a zone were read."""
+    earliest, latest = choose_time("since", since), choose_time("until", until)
+    start, end = int(datetime.now(timezone.utc).timestamp()) if earliest.at == _core.LATEST else earliest.at, latest.at
+    if start is not None and end is not None and start > end:
+        raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; exchange them")
+    first, last = (None, None) if revisions is None else check_revisions("revisions", revisions)
+    return (start, end, first, last), (*earliest.warnings, *latest.warnings)
 
 
 def check_revisions(name: str, revisions: Revisions) -> tuple[int, int | None]:

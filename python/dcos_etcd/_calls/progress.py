@@ -46,6 +46,13 @@ def open_progress(progress: ProgressArgument) -> Generator[CoreCallback | None]:
         yield lambda stage, done, total: progress(Progress(stage=stage, done=done, total=total))
 
 
+@contextmanager
+def forward_progress(progress: ProgressArgument) -> Generator[Callable[[Progress], object]]:
+    """Yield a function that shows or reports the `Progress` of tasks which run on another thread."""
+    with open_progress(progress) as callback:
+        yield lambda event: callback and callback(event.stage, event.done, event.total)
+
+
 def check_callback(progress: object) -> None:
     if inspect.iscoroutinefunction(progress):
         raise InvalidArgumentError("progress: a coroutine function can't be used; pass a plain function")

@@ -103,7 +103,7 @@ def put_back(
         delete_extra=delete_extra,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
-        shown_path=_format_source(snapshot, identity),
+        shown_path=format_source(snapshot, identity),
         skip_hash_check=skip_hash_check,
         apply_plan=True,
     )
@@ -152,14 +152,14 @@ def plan_put_back(
         delete_extra=delete_extra,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
-        shown_path=_format_source(snapshot, identity),
+        shown_path=format_source(snapshot, identity),
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
     return StartableTask(core_task, partial(_build_plan, moment), progress)
 
 
-def _format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFiles | _core.Identities) -> str:
+def format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFiles | _core.Identities) -> str:
     """Write the path and its keys for the shell commands in messages. A view of a snapshot has no path."""
     path = snapshot.path if isinstance(snapshot, Snapshot) else snapshot
     word = "PATH" if isinstance(path, SnapshotAtRevision) else path_word(core_path(path))

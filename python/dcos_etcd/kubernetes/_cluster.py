@@ -6,6 +6,7 @@ import builtins
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from dcos_etcd import _core
 from dcos_etcd._base.output import html
 from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -39,7 +40,7 @@ class Cluster:
         self, snapshot: Keys, encryption_config: StrPath | None = None, etcd_prefix: Key | None = None
     ) -> None:
         """Use `Snapshot.kubernetes` instead."""
-        self._store = Store(snapshot, encryption_config, etcd_prefix)
+        self._store = Store(snapshot, _core.KubernetesDecoder(encryption_config), etcd_prefix)
         self.revision: Final[int] = snapshot.revision
         """The revision at which the objects are read."""
         self.etcd_prefix: Final[str] = self._store.etcd_prefix

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd.kubernetes._diff import ABSENT, look_up, parse_item_key
+from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -74,6 +75,11 @@ def find_owners(old: Object, new: Object, differences: Sequence[Difference]) -> 
     entries, writers = _entries(new), [] if _is_rollback(old, new) else _advanced(old, new)
     owners = (_find_owner(entries, new, one) for one in differences)
     return [owner.manager if owner is not None and owner in writers else None for owner in owners]
+
+
+def list_owners(version: Object, steps: Steps) -> list[Field]:
+    """Return the items of `managedFields` that have a field."""
+    return [one for one in Field(version)["metadata.managedFields"] if _depth(one["fieldsV1"].value, version, steps)]
 
 
 def _advanced(old: Object, new: Object, recorded: datetime | None = None) -> list[_Entry]:

@@ -20,7 +20,7 @@ from dcos_etcd.kubernetes._warnings import warn
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from dcos_etcd._calls.arguments import Key, StrPath
+    from dcos_etcd._calls.arguments import Key
     from dcos_etcd.kubernetes._resources import Resource
     from dcos_etcd.models import Entry
 
@@ -36,15 +36,18 @@ class Store:
         time: The moment from which ages count, or `None` if it is not known.
     """
 
-    def __init__(self, snapshot: Keys, encryption_config: StrPath | None, etcd_prefix: Key | None) -> None:
+    def __init__(self, snapshot: Keys, decoder: _core.KubernetesDecoder, etcd_prefix: Key | None) -> None:
         self.snapshot, self.revision = snapshot, snapshot.revision
-        self.decoder = _core.KubernetesDecoder(encryption_config)
+        self.decoder = decoder
         self._clusters = _layout.find_roots(snapshot, self.decoder)
         self._roots = _layout.choose_roots(self._clusters, etcd_prefix, snapshot.revision)
         self._root = self._roots[0]
         self._built_in = _resources.built_in(self._root)
         self.etcd_prefix = escape_bytes(self._root or b"/")
         self.time = None if snapshot._at is None else datetime.fromtimestamp(min(snapshot._at, time()), timezone.utc)
+
+    def has_root(self, root: str) -> bool:
+        return root.encode() in self._roots
 
     def resources(self) -> list[Resource]:
         return [*self._built_in, *self._custom[0]]

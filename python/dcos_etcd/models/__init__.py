@@ -9,7 +9,7 @@ seconds. Times are `datetime` values in UTC.
 from dcos_etcd._base import compat
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
-from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange
+from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
 from dcos_etcd.models.comparison import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models.contents import (
@@ -48,6 +48,7 @@ from dcos_etcd.models.repository import (
     StoredBackup,
 )
 from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
+from dcos_etcd.models.revert import RevertReport, RevertStep
 from dcos_etcd.models.salvage import Salvage
 from dcos_etcd.models.setup import MemberSetup, PeerSetup
 from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
@@ -83,6 +84,7 @@ __all__ = [
     "MemberList",
     "MemberListHeader",
     "MemberSetup",
+    "Mistake",
     "PeerSetup",
     "Permission",
     "PlannedKeyChange",
@@ -104,6 +106,8 @@ __all__ = [
     "RepositoryCheck",
     "RestorableRange",
     "RestoreReport",
+    "RevertReport",
+    "RevertStep",
     "RevisionRangeStats",
     "RewrittenDatabase",
     "Role",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, fields
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from dcos_etcd._base.output import charts
@@ -13,21 +13,17 @@ from dcos_etcd._base.output.formats import (
     format_time,
 )
 from dcos_etcd._base.output.frames import import_pandas
-from dcos_etcd._base.output.options import option
+from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from matplotlib.axes import Axes
 
 
 _SECONDS_PER_DAY = 86400
-
-# A report shows the commands of the largest deletion, and of so many newest ones.
-_NEWEST_UNDOS = 4
-# One mistake, such as `helm uninstall`, can be many deletions. So the others of its seconds are shown too.
-_MAX_UNDOS = 20
-_MISTAKE_LENGTH = timedelta(seconds=10)
 _MIN_SHOWN_SECONDS = 2
 
 
@@ -68,7 +64,8 @@ class ChangeGroup:
         created: The number of puts that created a key.
         changed: The number of other puts.
         deleted: The number of deletions.
-        undo: For a single deletion, the shell command that undoes it, if there is one.
+        undo: For a single deletion, a shell command that undoes only this group, if there is one. For Kubernetes
+            objects it does not ask. `Mistake.revert` is the command for people.
         note: What the command leaves out, or why a single deletion has none.
     """
 
@@ -85,6 +82,31 @@ class ChangeGroup:
     deleted: int
     undo: str | None = None
     note: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Mistake:
+    """Deletions, or changes of Kubernetes objects, that have no pause of 10 seconds between them.
+
+    Attributes:
+        summary: A text such as `namespace shop deleted with 51 objects`.
+        started_at: When the recorder received the first change, or `None` in a backup.
+        first_revision: The revision of the first change.
+        last_revision: The revision of the last change.
+        deleted: The number of deleted keys.
+        changed: The number of changed objects.
+        revert: The shell command that takes it back. It prints its plan, and asks.
+        note: What to know about the command, or why there is none.
+    """
+
+    summary: str
+    started_at: datetime | None
+    first_revision: int
+    last_revision: int
+    deleted: int
+    changed: int
+    revert: str | None
+    note: str | None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -112,7 +134,9 @@ class ChangeLog(ReportDisplay):
         path: The repository, or the backup that was read.
         has_times: True for recorded changes. A backup has no times.
         groups: The changes, in the order in which the groups begin.
-        undo: The command that undoes the last deletion, if there is one. Each `ChangeGroup` has its own.
+        mistakes: What can be taken back with one command each: first the changes of objects, then the deletions.
+        hidden_mistakes: The number of further ones, above the limit.
+        undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
         counts: The changes over time, in at most 240 steps. Steps without changes and `routine` changes are left out.
         compact_revision: In a backup, the revision before which etcd has removed the history. Otherwise 0.
@@ -131,6 +155,8 @@ class ChangeLog(ReportDisplay):
     gaps: tuple[str, ...]
     damaged: tuple[str, ...]
     warnings: tuple[str, ...]
+    mistakes: tuple[Mistake, ...] = ()
+    hidden_mistakes: int = 0
 
     def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
         """Return `groups` as a `pandas.DataFrame`. The prefixes are text, as `dcos-etcdctl keys` prints keys.
@@ -159,38 +185,20 @@ class ChangeLog(ReportDisplay):
         return ReportTable("Changes", ("TIME", "REVISION", "CHANGES")[start:], (row[start:] for row in rows))
 
     def _advice(self) -> list[tuple[str, str | None]]:
-        """Return a text and a command for each deletion that is shown. The last one has `undo`."""
-        deletions = list_deletions(self.groups)
-        largest = max(reversed(deletions), key=lambda one: one.deleted, default=None)
-        newest = _choose_newest(deletions)
-        shown = newest if largest is None or largest in newest else [largest, *newest]
-        advice: list[tuple[str, str | None]] = []
-        if len(shown) < sum(one.deleted > 0 and one.kind != "routine" for one in self.groups):
-            advice.append((_explain_others(self.groups, has_hidden=len(shown) < len(deletions)), None))
-        for one in shown:
+        """Return a text and a command for each mistake, after the texts about what has no command."""
+        advice: list[tuple[str, str | None]] = [(text, None) for text in _explain_others(self)]
+        for one in self.mistakes:
             name = f'"{one.summary}" (revision {_span(one)})'
-            if one.undo is None:
+            if one.revert is None:
                 advice.append((f"No command can undo {name}: {one.note}.", None))
             else:
-                advice.append((f"To undo {name}{f'; {one.note}' if one.note else ''}:", one.undo))
+                advice.append((f"To undo {name}{f'; {one.note}' if one.note else ''}:", one.revert))
         return advice
 
     def _printable(self) -> PrintableReport:
         advice = (FieldList([("run", command)] if command else [], text) for text, command in self._advice())
-        changes = self._table() if self.groups else FieldList((), "no changes were found")
+        changes = self._table() if self.groups or self.mistakes else FieldList((), "no changes were found")
         return PrintableReport(f"Changes in {self.path}", (changes, *advice), self.warnings)
-
-
-def list_deletions(groups: tuple[ChangeGroup, ...]) -> list[ChangeGroup]:
-    """Return the single deletions, in the order in which they end."""
-    deletions = [one for one in groups if one.undo or one.note]
-    return sorted(deletions, key=lambda one: (one.ended_at.timestamp() if one.ended_at else 0, one.last_revision))
-
-
-def _choose_newest(deletions: list[ChangeGroup]) -> list[ChangeGroup]:
-    end = deletions[-1].ended_at if deletions else None
-    close = [one for one in deletions if end and one.ended_at and end - one.ended_at <= _MISTAKE_LENGTH]
-    return deletions[-min(max(len(close), _NEWEST_UNDOS), _MAX_UNDOS) :]
 
 
 def format_arrival(time: datetime | None, *, is_late: bool) -> str:
@@ -198,7 +206,7 @@ def format_arrival(time: datetime | None, *, is_late: bool) -> str:
     return "" if time is None else f"{'before ' if is_late else ''}{format_time(time)}"
 
 
-def _span(group: ChangeGroup) -> str:
+def _span(group: ChangeGroup | Mistake) -> str:
     first, last = group.first_revision, group.last_revision
     return f"{first}" if first == last else f"{first}-{last}"
 
@@ -212,17 +220,19 @@ def _text(group: ChangeGroup) -> str:
     )
 
 
-def _explain_others(groups: tuple[ChangeGroup, ...], *, has_hidden: bool) -> str:
-    kinds = {one.kind for one in groups if one.deleted and not (one.undo or one.note)}
+def _explain_others(log: ChangeLog) -> Iterator[str]:
     reasons = {
-        "leased": "Keys with a lease get no command, because they would come back without it and never expire.",
-        "transient": "Deletions that look like the normal work of a program get no command.",
+        "leased": "had a lease, and get no command: they would come back without it, and never expire",
+        "transient": "look like the normal work of a program, and get no command",
     }
-    texts = [text for kind, text in reasons.items() if kind in kinds]
-    if has_hidden or "deletion" in kinds:
+    for kind, reason in reasons.items():
+        if count := sum(one.deleted for one in log.groups if one.kind == kind):
+            yield f"{count:,} of the deleted keys {reason}."
+    if log.hidden_mistakes:
         filters = f"{option('prefix')}, {option('since')} or {option('revisions')}"
-        texts.append(f"For the command of another deletion, narrow the log with {filters}.")
-    return " ".join(texts)
+        yield f"For the commands of {log.hidden_mistakes:,} more mistakes, narrow the log with {filters}."
+    if any(one.kind == "write" and one.changed for one in log.groups) and not any(one.changed for one in log.mistakes):
+        yield f"To take back changed values, pass their revisions and keys to {either('revert', '`plan_revert`')}."
 
 
 def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:

@@ -1,28 +1,34 @@
 //! Lists the changes of a span of time in a few lines, so that a mistake can be found and undone.
 //!
 //! `source` reads the changes once, `runs` collects them in groups, and `group` sums these up if there are too many.
-//! A [`Namer`] can group the keys of a program in its own way.
+//! A [`Namer`] can group the keys of a program in its own way. `span` and `versions` find the same changes and
+//! their values for `revert`.
 
 mod group;
 mod runs;
 mod source;
+mod span;
 #[cfg(test)]
 mod tests;
 mod times;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use self::group::{Group, Kind};
 use self::runs::Runs;
-pub use self::runs::{DELETION_PAUSE, Pause};
+pub use self::runs::{DELETION_PAUSE, Pause, WRITE_PAUSE};
 use self::source::Source;
 pub use self::source::{Change, Stamp};
+pub use self::span::{Span, Touch};
 pub use self::times::recorded_times;
-use crate::base::error::Result;
+pub use self::versions::Versions;
+use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::repository::timeline::Timeline;
 pub use crate::repository::timeline::Window;
+use crate::snapshot::schema::KeyVersion;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -66,8 +72,18 @@ pub struct Label {
 
 /// Recognizes the keys of a program.
 pub trait Namer {
-    /// Returns the group of a change, or `None` for other keys. Gets all changes in order, even those not listed.
-    fn label(&mut self, change: &Change<'_>) -> Option<&Label>;
+    /// Returns the group of a change, or `None` for other keys. Gets all changes in order, also those that the window
+    /// and the prefixes have not chosen.
+    fn label(&mut self, change: &Change<'_>, is_chosen: bool) -> Option<&Label>;
+
+    /// Returns the keys whose value from before the changes that were read would have mattered, by history.
+    fn take_unknown(&mut self) -> BTreeMap<u32, Vec<Vec<u8>>>;
+
+    /// Takes such a value. It stays known after [`Self::reset`].
+    fn learn(&mut self, history: u32, version: &KeyVersion);
+
+    /// Ends the reading, and returns the first and the last change of each mistake that the namer has found.
+    fn finish(&mut self, limit: usize) -> Vec<(Stamp, Stamp)>;
 
     /// Returns whether the deletion in a group may have begun before the changes that were read.
     fn misses_start(&self, group: &Group) -> bool;
@@ -115,6 +131,10 @@ pub struct Log {
     pub compact_revision: i64,
     /// Oldest first.
     pub groups: Vec<Group>,
+    /// For each mistake of the [`Namer`], what [`Group::address`] is for a deletion.
+    pub addresses: Vec<std::result::Result<Option<u64>, String>>,
+    /// The first change that was read of each history.
+    starts: Vec<Stamp>,
     /// The listed changes, without those of the kind [`Kind::Routine`].
     pub activity: Activity,
     /// The parts of the window whose changes were not recorded or were compacted.
@@ -152,34 +172,66 @@ pub fn log(
         lead = Window { since: first.saturating_sub(seconds), first: 0, ..window };
         log = collect(&mut source, options, lead, namer, &mut |_| Ok(()), progress)?;
     }
+    if source.snapshot().is_none() && teach(namer, &source, location, &log.starts, progress)? {
+        log = collect(&mut source, options, lead, namer, &mut |_| Ok(()), progress)?;
+    }
+    for (first, last) in namer.finish(options.limit) {
+        log.addresses.push(source.address(first.revision - 1, last)?);
+    }
     for group in log.groups.iter_mut().filter(|group| group.is_finding()) {
         group.address = Some(source.address(group.began - 1, group.last)?);
     }
     log.path = source.path(location);
+    (log.gaps, log.damaged) = source.list_flaws(window);
     match &mut source {
         Source::Recorded { survey, .. } => {
             let reset = survey.ask(Timeline::reset_alarm)?;
             let timeline = survey.timeline();
-            (log.is_recorded, log.gaps, log.warnings) = (true, timeline.holes_in(window), timeline.remarks().to_vec());
+            (log.is_recorded, log.warnings) = (true, timeline.remarks().to_vec());
             log.warnings.extend(reset);
-            for (message, has_copy) in timeline.flaws_in(window) {
-                if has_copy { &mut log.warnings } else { &mut log.damaged }.push(message);
-            }
-            // All files of a recording have the same message if no key fits.
-            log.damaged.dedup();
+            let flaws = timeline.flaws_in(window).into_iter();
+            log.warnings.extend(flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
         }
         Source::Snapshot(reader) => {
             let compacted = reader.compact_revision().unwrap_or_default();
             (log.compact_revision, log.warnings) = (compacted, reader.warnings().to_vec());
             log.gaps.extend((compacted > 1 && window.first <= compacted).then(|| {
                 format!(
-                    "etcd has compacted the history up to revision {compacted}, so earlier changes and deleted keys are \
-                     missing. An older backup can have them"
+                    "etcd has compacted the history up to revision {compacted}, so earlier changes and deleted keys \
+                     are missing. An older backup can have them"
                 )
             }));
         }
     }
     Ok(log)
+}
+
+/// Gives the namer the values from before the changes that were read. Returns whether there were any.
+fn teach(
+    namer: &mut dyn Namer,
+    source: &Source<'_>,
+    location: &Location,
+    starts: &[Stamp],
+    progress: &dyn Progress,
+) -> Result<bool> {
+    let mut has_learned = false;
+    for (history, keys) in namer.take_unknown() {
+        let Some(start) = starts.iter().find(|start| start.history == history) else { continue };
+        let (before, keys) = (start.revision - 1, keys.iter().map(Vec::as_slice));
+        let reader = source.versions(location, before, *start).open(before, progress);
+        match reader.and_then(|reader| reader.get_keys(keys, Some(before), progress)) {
+            Ok(versions) => {
+                has_learned |= !versions.is_empty();
+                for version in &versions {
+                    namer.learn(history, version);
+                }
+            }
+            Err(Error::Interrupted) => return Err(Error::Interrupted),
+            // The changes can be listed without the backup.
+            Err(error) => log::info!("the values at revision {before} can't be read: {error}"),
+        }
+    }
+    Ok(has_learned)
 }
 
 fn collect(
@@ -191,10 +243,13 @@ fn collect(
     progress: &dyn Progress,
 ) -> Result<Log> {
     let (mut runs, mut activity) = (Runs::new(&options.prefixes, options.limit), Activity::default());
+    let mut starts = Vec::<Stamp>::new();
     namer.reset(lead);
     source.scan(options.window, lead, progress, &mut |change| {
-        let label = namer.label(change);
-        if !options.prefixes.iter().any(|prefix| change.kv.key.starts_with(prefix)) {
+        starts.extend(starts.last().is_none_or(|start| start.history != change.stamp.history).then_some(change.stamp));
+        let has_prefix = options.prefixes.iter().any(|prefix| change.kv.key.starts_with(prefix));
+        let label = namer.label(change, has_prefix && change.is_wanted);
+        if !has_prefix {
             return Ok(());
         }
         let is_listed = change.is_wanted && (change.is_deletion || !options.only_deleted);
@@ -204,5 +259,5 @@ fn collect(
         }
         if is_listed { on_change(change) } else { Ok(()) }
     })?;
-    Ok(Log { groups: runs.finish(), activity, ..Log::default() })
+    Ok(Log { groups: runs.finish(), activity, starts, ..Log::default() })
 }

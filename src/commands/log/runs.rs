@@ -22,7 +22,7 @@ pub struct Pause(u64, i64);
 /// The longest pause within one deletion.
 pub const DELETION_PAUSE: Pause = Pause(10_000, 100);
 /// Also the age up to which a deleted key counts as short-lived.
-const WRITE_PAUSE: Pause = Pause(60_000, 1000);
+pub const WRITE_PAUSE: Pause = Pause(60_000, 1000);
 
 /// Number of deletions in a row that must end because of a new key before their folder counts as busy.
 const BUSY_RESTARTS: usize = 8;

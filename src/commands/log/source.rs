@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use zstd::zstd_safe::DCtx;
 
+use super::versions::{History, Versions};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{SINCE, UNTIL};
@@ -15,7 +16,7 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::changes::{
     ARRIVAL_STEP, ChangeFileHeader, ChangeFileId, ChangeFileName, CompressedFile, GapReason,
 };
-use crate::repository::timeline::{Excerpt, Fact, FileState, Window};
+use crate::repository::timeline::{Excerpt, Fact, FileState, Timeline, Window};
 use crate::repository::{Repository, Selection, Survey, open_reader};
 use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
 use crate::snapshot::schema::KeyValue;
@@ -122,12 +123,8 @@ impl<'a> Source<'a> {
                 return Ok(reader.resolve_revision(Some(before)).map(|_| None).map_err(|_| reason()));
             }
         };
-        let revisions = [before, last.revision];
-        let is_plain = revisions.iter().all(|revision| survey.timeline().is_unambiguous(*revision));
-        // The backup that a recorder takes at its start can be a little later than its first changes.
-        let slack = if last.is_late { 2 } else { 0 };
-        let at = last.time.filter(|_| !is_plain).map(|time| (time / 1000 + slack).min(survey.timeline().now()));
-        for revision in revisions {
+        let at = find_time(survey.timeline(), before, last);
+        for revision in [before, last.revision] {
             if !survey.timeline().has_base_for(revision, at)
                 && let Err(error) = survey.ask(|timeline| timeline.plan_revision(revision, at, None))?
             {
@@ -137,6 +134,27 @@ impl<'a> Source<'a> {
         Ok(Ok(at))
     }
 
+    /// Returns the versions of the history that has the revision `before` and then `last`.
+    pub(super) fn versions(&self, location: &Location, before: i64, last: Stamp) -> Versions {
+        match self {
+            Self::Recorded { survey, identities } => {
+                let at = find_time(survey.timeline(), before, last);
+                Versions::of_history(History { location: location.clone(), at, identities: (*identities).clone() })
+            }
+            Self::Snapshot(reader) => Versions::of_snapshot(Arc::clone(reader)),
+        }
+    }
+
+    /// Returns the parts of a window that were not recorded, and its damaged files whose changes are in no other one.
+    pub(super) fn list_flaws(&self, window: Window) -> (Vec<String>, Vec<String>) {
+        let Self::Recorded { survey, .. } = self else { return Default::default() };
+        let flaws = survey.timeline().flaws_in(window).into_iter();
+        let mut damaged: Vec<_> = flaws.filter(|(_, has_copy)| !has_copy).map(|(message, _)| message).collect();
+        // All files of a recording have the same message if no key fits.
+        damaged.dedup();
+        (survey.timeline().holes_in(window), damaged)
+    }
+
     /// Returns the path or URL at which other commands find the same data later.
     pub(super) fn path(&self, given: &Location) -> PathBuf {
         // A newer backup of the repository can have compacted the revisions.
@@ -144,6 +162,14 @@ impl<'a> Source<'a> {
             |reader: &&SnapshotReader| Repository::detect(given).is_some() && reader.origin().number.is_none();
         self.snapshot().filter(is_backup).map_or_else(|| given.to_path(), |reader| reader.path().to_owned())
     }
+}
+
+/// Returns the time that selects the history of `last`, or `None` if both revisions exist in only one.
+fn find_time(timeline: &Timeline, before: i64, last: Stamp) -> Option<u64> {
+    let is_plain = timeline.is_unambiguous(before) && timeline.is_unambiguous(last.revision);
+    // The backup that a recorder takes at its start can be a little later than its first changes.
+    let slack = if last.is_late { 2 } else { 0 };
+    last.time.filter(|_| !is_plain).map(|time| (time / 1000 + slack).min(timeline.now()))
 }
 
 /// The versions before the last compaction are not wanted: they are only what is left of the older changes.

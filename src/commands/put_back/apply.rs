@@ -289,9 +289,9 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
     fn split_rejected(&mut self, mut batch: ChangeBatch<'a>, failure: RequestFailure) -> Result<Vec<ChangeBatch<'a>>> {
         if failure.message.contains(DATABASE_FULL) {
             let message = format!(
-                "{}: the database has reached its --quota-backend-bytes, and etcd rejects the puts of all clients until \
-                 the alarm NOSPACE is cleared; 'dcos-etcdctl diagnostic', with the same cluster flags, prints the \
-                 commands that free space and clear it",
+                "{}: the database has reached its --quota-backend-bytes, and etcd rejects the puts of all clients \
+                 until the alarm NOSPACE is cleared; 'dcos-etcdctl diagnostic', with the same cluster flags, prints \
+                 the commands that free space and clear it",
                 failure.message
             );
             return Err(RequestFailure { message, ..failure }.into_error(self.writer.endpoint()));
@@ -442,8 +442,7 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
     /// Reads the values for the planned changes from the snapshot.
     fn read_values(&self, changes: &[PlannedChange], progress: &dyn Progress) -> Result<ValuesByKey> {
         let keys = changes.iter().filter(|one| one.is_put()).map(|one| one.key.as_slice());
-        let rows = self.plan.store.get_keys(keys, Some(self.plan.snapshot_revision), progress)?;
-        Ok(rows.into_iter().map(|row| (row.key, row.value)).collect())
+        Ok(self.plan.read(keys, progress)?.into_iter().map(|row| (row.key, row.value)).collect())
     }
 }
 

@@ -15,8 +15,12 @@
 
 mod apply;
 mod deleted;
+mod live;
+mod selection;
 
 pub use apply::{KeyConflict, PutBackReport, UnansweredWrites, WriteGuard};
+pub use live::Live;
+pub use selection::{Exemption, Expected, Selection, Wanted};
 
 use std::sync::Arc;
 
@@ -29,6 +33,7 @@ use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::open::{Input, Opened};
 use crate::snapshot::read::{KeyRange, SnapshotReader};
+use crate::snapshot::schema::KeyVersion;
 
 /// Options for writing keys of a snapshot back into a live cluster (put-back).
 #[derive(Debug, Clone)]
@@ -114,6 +119,8 @@ pub struct PutBackPlanCounts {
 #[derive(Debug)]
 pub struct PutBackPlan {
     store: Arc<SnapshotReader>,
+    /// If set, these keys have their values at other revisions than `snapshot_revision`.
+    selection: Option<Selection>,
     access: ClusterAccess,
     start: Vec<u8>,
     cluster_id: u64,
@@ -162,6 +169,7 @@ impl PutBackPlan {
         let live = open().await?;
         let mut plan = Self {
             store,
+            selection: None,
             snapshot_revision: revision,
             access: options.access.clone(),
             start: first.start().to_vec(),
@@ -198,6 +206,19 @@ impl PutBackPlan {
     /// Returns the snapshot that has the values.
     pub fn snapshot(&self) -> &Arc<SnapshotReader> {
         &self.store
+    }
+
+    /// Returns the versions that `keys` would get. Keys without one are left out.
+    pub fn read<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
+        let (mut found, mut others) = (Vec::new(), Vec::new());
+        for key in keys {
+            match self.selection.as_ref().and_then(|selection| selection.read(key, progress)) {
+                Some(version) => found.extend(version?),
+                None => others.push(key),
+            }
+        }
+        found.extend(self.store.get_keys(others.into_iter(), Some(self.snapshot_revision), progress)?);
+        Ok(found)
     }
 
     /// Opens the cluster for reading, at its newest revision.
@@ -238,17 +259,20 @@ impl PutBackPlan {
                 return;
             }
         };
-        match action {
-            PlannedChangeKind::Create => {
-                self.counts.create += 1;
-                self.counts.leased += u64::from(stored.is_some_and(|stored| stored.lease != 0));
-            }
+        let is_leased = action == PlannedChangeKind::Create && stored.is_some_and(|stored| stored.lease != 0);
+        self.counts.leased += u64::from(is_leased);
+        self.push(PlannedChange { key, action, mod_revision, size, lease });
+    }
+
+    fn push(&mut self, change: PlannedChange) {
+        match change.action {
+            PlannedChangeKind::Create => self.counts.create += 1,
             PlannedChangeKind::Update => self.counts.update += 1,
             PlannedChangeKind::Delete => self.counts.delete += 1,
         }
-        if action != PlannedChangeKind::Delete {
-            self.counts.bytes += key.len() as u64 + size;
+        if change.is_put() {
+            self.counts.bytes += change.key.len() as u64 + change.size;
         }
-        self.changes.push(PlannedChange { key, action, mod_revision, size, lease });
+        self.changes.push(change);
     }
 }

@@ -5,33 +5,47 @@
 //!
 //! `kubectl delete -f` can delete the objects of a namespace before the namespace. Then its deletion begins with them.
 
-mod metadata;
+mod mistakes;
 mod roots;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 use serde::Serialize;
 
-use self::metadata::Metadata;
+pub use self::mistakes::Mistake;
+use self::mistakes::{Act, Mistakes};
 use self::roots::Roots;
 use super::layout::cluster_root;
+use super::metadata::{Metadata, hash};
 use super::{Decoder, Form, ObjectKey};
-use crate::commands::log::{Change, DELETION_PAUSE, Group, Kind, Label, Namer, Stamp, Window};
+use crate::commands::log::{Change, DELETION_PAUSE, Group, Kind, Label, Namer, Stamp, WRITE_PAUSE, Window};
+use crate::snapshot::schema::KeyVersion;
 
 const ROUTINE: [&str; 3] = ["Event", "Lease", "LeaseCandidate"];
 
-/// Kinds that controllers create and delete, unless a value shows that an object has no owner.
-const OWNED: [&str; 3] = ["Pod", "ReplicaSet", "ControllerRevision"];
+/// Kinds that count as the work of controllers if no value of an object can be read.
+const DERIVED: [&str; 8] = [
+    "Pod",
+    "ReplicaSet",
+    "ControllerRevision",
+    "Endpoints",
+    "EndpointSlice",
+    "IPAddress",
+    "VolumeAttachment",
+    "CSINode",
+];
 
-/// Kinds that follow other objects, although they may name no owner.
-const DERIVED: [&str; 5] = ["Endpoints", "EndpointSlice", "IPAddress", "VolumeAttachment", "CSINode"];
+/// Number of changes of one object with short pauses from which they count as the normal work of a program.
+const BUSY_CHANGES: u8 = 5;
 
 /// Seconds by which a `deletionTimestamp` and the time of the recorder can differ.
 const MAX_SKEW: u64 = 5;
 
 /// Limit for each table. Beyond it, further objects are grouped less well.
 const MAX_ENTRIES: usize = 100_000;
+const MAX_STATES: usize = 220_000;
 
 /// The tag of the API server's own keys. 0 is the tag of a sum.
 const INTERNAL: usize = 1;
@@ -76,12 +90,21 @@ pub struct Teardown {
     is_cut: bool,
 }
 
-/// What the last value of an object showed. Most objects have the default of their kind, and are not stored.
+/// What the last value of an object showed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct State {
     /// The revision that set `deletionTimestamp`.
     began: Option<i64>,
-    is_owned: bool,
+    is_derived: bool,
+    /// See [`Metadata::spec`].
+    spec: u64,
+    /// The mistake that has announced its deletion.
+    mistake: Option<usize>,
+    /// The last mistake that has changed it.
+    counted: Option<usize>,
+    /// The last change of `spec`, and the number of those without a long pause.
+    changed: Stamp,
+    changes: u8,
 }
 
 /// Objects that were deleted in one namespace, with neither a pause nor a new object between them.
@@ -95,7 +118,7 @@ struct Series {
 #[derive(Debug, Clone, Copy)]
 enum Phase {
     Active,
-    Terminating { began: i64, tag: usize },
+    Terminating { began: i64, tag: usize, mistake: Option<usize> },
 }
 
 /// The [`Namer`] for Kubernetes.
@@ -112,7 +135,14 @@ pub struct ObjectNamer {
     /// By the key of the namespace.
     phases: HashMap<Vec<u8>, Phase>,
     terminating: usize,
-    states: HashMap<Vec<u8>, State>,
+    /// By the hash of the key.
+    states: HashMap<u64, State>,
+    /// The states from before the changes that were read, by history and hash.
+    seeds: HashMap<(u32, u64), State>,
+    unknown: BTreeMap<u32, Vec<Vec<u8>>>,
+    mistakes: Mistakes,
+    /// True if changes are no mistakes.
+    only_deleted: bool,
     /// The last series of each namespace, by the key of the namespace.
     series: HashMap<Vec<u8>, Series>,
     /// The revisions with a `deletionTimestamp` that may be older than the changes that were read.
@@ -124,7 +154,7 @@ pub struct ObjectNamer {
 
 impl ObjectNamer {
     /// Creates a namer that reads encrypted values with `decoder`.
-    pub fn new(decoder: Arc<Decoder>) -> Self {
+    pub fn new(decoder: Arc<Decoder>, only_deleted: bool) -> Self {
         Self {
             decoder,
             window: Window::ALL,
@@ -135,6 +165,10 @@ impl ObjectNamer {
             phases: HashMap::new(),
             terminating: 0,
             states: HashMap::new(),
+            seeds: HashMap::new(),
+            unknown: BTreeMap::new(),
+            mistakes: Mistakes::default(),
+            only_deleted,
             series: HashMap::new(),
             cuts: Vec::new(),
             has_locked: false,
@@ -158,6 +192,16 @@ impl ObjectNamer {
         };
         subject.names = keys.iter().filter_map(|key| Some(ObjectKey::parse(key)?.name.to_owned())).collect();
         Some(subject)
+    }
+
+    /// Returns the mistakes, and the number of those that are left out.
+    pub fn mistakes(&self) -> (&[Mistake], u64) {
+        self.mistakes.list()
+    }
+
+    /// Returns the subjects, by tag.
+    pub fn subjects(&self) -> &[Subject] {
+        &self.subjects
     }
 
     fn set_label(&mut self, kind: Kind, slot: &[u8], family: usize, tag: usize, began: Option<i64>) -> &Label {
@@ -190,7 +234,7 @@ impl ObjectNamer {
 
     fn read_metadata(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> Option<Metadata> {
         let form = Form::of(change.kv.value)?;
-        let metadata = Metadata::read(&change.kv, key, form, &self.decoder);
+        let metadata = Metadata::read(change.kv.key, change.kv.value, key, form, &self.decoder);
         self.has_locked |= metadata.is_none() && form == Form::Encrypted;
         metadata
     }
@@ -201,7 +245,8 @@ impl ObjectNamer {
     }
 
     /// Follows the phase of a namespace. Returns it if the change belongs to the deletion of the namespace.
-    fn track_namespace(&mut self, change: &Change<'_>, key: &ObjectKey<'_>, resource: usize) -> Option<Phase> {
+    fn track_namespace(&mut self, change: &Change<'_>, act: &Act<'_>) -> Option<Phase> {
+        let (key, resource) = (&act.key, act.tag);
         let Stamp { revision, time, is_late, .. } = change.stamp;
         let known = self.phases.get(change.kv.key).copied();
         let metadata = self.read_metadata(change, key);
@@ -222,7 +267,11 @@ impl ObjectNamer {
                     Some(Teardown { has_start, is_cut, earlier, requested: revision, ..Teardown::default() });
                 let namespace = Some(key.name.to_owned());
                 self.subjects.push(Subject { namespace, teardown, ..self.subjects.get(resource)?.clone() });
-                Phase::Terminating { began, tag: self.subjects.len() - 1 }
+                let (tag, mistake) = (self.subjects.len() - 1, self.mistakes.begin(act, true));
+                if let Some(mistake) = mistake {
+                    self.mistakes.add_teardown(mistake, tag);
+                }
+                Phase::Terminating { began, tag, mistake }
             }
         };
         let was_terminating = matches!(known, Some(Phase::Terminating { .. }));
@@ -236,20 +285,68 @@ impl ObjectNamer {
         Some(phase)
     }
 
-    /// Follows the state of another object, and returns it.
-    fn track_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> State {
-        let usual = State { began: None, is_owned: key.kind.is_some_and(|kind| OWNED.contains(&kind)) };
-        let known = self.states.remove(change.kv.key).unwrap_or(usual);
-        let mut state = known;
-        if let Some(Metadata { requested_at, is_owned }) = self.read_metadata(change, key) {
-            state = State { began: requested_at.map(|_| known.began.unwrap_or(change.stamp.revision)), is_owned };
-            let is_cut = known.began.is_none() && !is_owned && requested_at.is_some_and(|time| self.is_cut(time));
+    /// Follows the state of another object. Returns it from before the change, if that is known, and after it.
+    fn track_object(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) -> (Option<State>, State) {
+        let id = hash(change.kv.key);
+        let is_new = !change.is_deletion && change.kv.version == 1;
+        let known =
+            self.states.remove(&id).or_else(|| self.seeds.get(&(self.history, id)).copied()).filter(|_| !is_new);
+        let usual = State { is_derived: key.kind.is_some_and(|kind| DERIVED.contains(&kind)), ..State::default() };
+        let mut state = known.unwrap_or(usual);
+        if let Some(Metadata { is_marked, requested_at, is_derived, spec }) = self.read_metadata(change, key) {
+            let is_cut = state.began.is_none() && !is_derived && requested_at.is_some_and(|time| self.is_cut(time));
             self.cuts.extend((is_cut && self.cuts.len() < MAX_ENTRIES).then_some(change.stamp.revision));
+            // A pod ends while it is deleted, and must not count as finished for that.
+            if !is_marked || known.is_none() {
+                (state.is_derived, state.spec) = (is_derived, spec);
+            }
+            state.began = is_marked.then(|| state.began.unwrap_or(change.stamp.revision));
         }
-        if !change.is_deletion && state != usual && self.states.len() < MAX_ENTRIES {
-            self.states.insert(change.kv.key.to_vec(), state);
+        let is_ending = change.is_deletion || state.began.is_some();
+        let matters = change.is_deletion || (!state.is_derived && !self.only_deleted && !is_bound(key));
+        if known.is_none() && !is_new && (matters || (is_ending && key.kind == Some("Pod"))) {
+            let unknown = self.unknown.entry(self.history).or_default();
+            unknown.extend((unknown.len() < MAX_ENTRIES).then(|| change.kv.key.to_vec()));
         }
-        state
+        (known, state)
+    }
+
+    /// Adds the change of an object to its mistake. `teardown` is that of its namespace, if this is being deleted.
+    fn track_mistake(
+        &mut self,
+        change: &Change<'_>,
+        act: &Act<'_>,
+        teardown: Option<usize>,
+        known: Option<State>,
+        state: &mut State,
+    ) {
+        let is_ending = change.is_deletion || state.began.is_some();
+        // An object that was put back has lost its mark.
+        if let Some(mistake) = state.mistake.take_if(|_| !is_ending) {
+            self.mistakes.settle(mistake, act, false);
+        }
+        if is_ending && (!state.is_derived || teardown.is_some()) {
+            let Some(mistake) = state.mistake.or(teardown).or_else(|| self.mistakes.begin(act, true)) else { return };
+            if change.is_deletion {
+                self.mistakes.settle(mistake, act, true);
+                if teardown.is_none() {
+                    self.mistakes.count(mistake, act);
+                }
+            } else if state.mistake.replace(mistake).is_none() {
+                self.mistakes.announce(mistake, act);
+            }
+        } else if is_ending || state.is_derived || teardown.is_some() || self.only_deleted {
+            // This is the work of a controller, or is not asked for.
+        } else if change.kv.version == 1 {
+            self.mistakes.extend(act, false);
+        } else if known.is_some_and(|known| known.spec != state.spec && known.began.is_none()) && !is_bound(&act.key) {
+            let is_recent = !WRITE_PAUSE.is_between(state.changed, act.stamp);
+            (state.changed, state.changes) = (act.stamp, if is_recent { state.changes.saturating_add(1) } else { 1 });
+            let mistake = (state.changes < BUSY_CHANGES).then(|| self.mistakes.begin(act, false)).flatten();
+            if let Some(mistake) = mistake.filter(|mistake| state.counted.replace(*mistake) != Some(*mistake)) {
+                self.mistakes.count(mistake, act);
+            }
+        }
     }
 
     /// Adds a deletion to the series of its namespace. A new object ends the series, because an earlier moment lacks it.
@@ -267,7 +364,7 @@ impl ObjectNamer {
 }
 
 impl Namer for ObjectNamer {
-    fn label(&mut self, change: &Change<'_>) -> Option<&Label> {
+    fn label(&mut self, change: &Change<'_>, is_chosen: bool) -> Option<&Label> {
         if std::mem::replace(&mut self.history, change.stamp.history) != change.stamp.history {
             (self.phases, self.terminating, self.states, self.series) = Default::default();
         }
@@ -280,20 +377,34 @@ impl Namer for ObjectNamer {
         let folder = parent.get(..parent.len() - key.namespace.map_or(0, |name| name.len() + 1))?;
         let (kind, tag) = (key.kind.unwrap_or_default(), self.find_resource(change, &key, folder)?);
         let is_routine = ROUTINE.contains(&kind);
+        let act = Act { stamp: change.stamp, key, tag, is_wanted: change.is_wanted, is_listed: is_chosen };
         let owner = (self.terminating > 0).then(|| key.namespace_key()).flatten();
         let (phase, slot) = match &owner {
-            _ if kind == "Namespace" => (self.track_namespace(change, &key, tag), whole),
+            _ if kind == "Namespace" => (self.track_namespace(change, &act), whole),
             Some(owner) if kind != "Event" => (self.phases.get(owner).copied(), &owner[..]),
             _ => (None, whole),
         };
-        let state = if is_routine || kind == "Namespace" { State::default() } else { self.track_object(change, &key) };
-        if let Some(Phase::Terminating { began, tag }) = phase {
+        let mistake = if let Some(Phase::Terminating { mistake, .. }) = phase { mistake } else { None };
+        let mut state = State::default();
+        if kind == "Namespace" {
+            if let Some(mistake) = mistake.filter(|_| change.is_deletion) {
+                self.mistakes.settle(mistake, &act, true);
+            }
+        } else if !is_routine {
+            let known;
+            (known, state) = self.track_object(change, &key);
+            self.track_mistake(change, &act, mistake, known, &mut state);
+            if !change.is_deletion && self.states.len() < MAX_STATES {
+                self.states.insert(hash(whole), state);
+            }
+        }
+        if let Some(Phase::Terminating { began, tag, .. }) = phase {
             let teardown = self.subjects.get_mut(tag)?.teardown.as_mut()?;
             teardown.is_finished |= change.is_deletion && kind == "Namespace";
             teardown.objects += u64::from(change.is_deletion && kind != "Namespace");
             return Some(self.set_label(Kind::Deletion, slot, cluster_root(key.root).len(), tag, Some(began)));
         }
-        let is_derived = state.is_owned || DERIVED.contains(&kind);
+        let is_derived = state.is_derived;
         if !is_routine && !is_derived {
             self.track_series(change, &key);
         }
@@ -307,12 +418,38 @@ impl Namer for ObjectNamer {
         Some(self.set_label(group_kind, slot, folder.len(), tag, state.began))
     }
 
+    fn take_unknown(&mut self) -> BTreeMap<u32, Vec<Vec<u8>>> {
+        std::mem::take(&mut self.unknown)
+    }
+
+    fn learn(&mut self, history: u32, version: &KeyVersion) {
+        let KeyVersion { key, value, .. } = version;
+        let read = |(parts, form)| Metadata::read(key, value, &parts, form, &self.decoder);
+        if let Some(Metadata { is_derived, spec, .. }) = self.roots.split(key).zip(Form::of(value)).and_then(read) {
+            self.seeds.insert((history, hash(&key[..])), State { is_derived, spec, ..State::default() });
+        }
+    }
+
+    fn finish(&mut self, limit: usize) -> Vec<(Stamp, Stamp)> {
+        let inside =
+            |tag: &usize| self.subjects.get(*tag).and_then(|one| one.teardown).map_or(0, |one| one.objects + 1);
+        self.mistakes
+            .finish(limit, |one| one.counts.values().sum::<u64>() + one.teardowns.iter().map(inside).sum::<u64>());
+        self.mistakes.list().0.iter().map(|one| (one.first, one.last)).collect()
+    }
+
     fn misses_start(&self, group: &Group) -> bool {
         let teardown = group.tag.and_then(|tag| self.subjects.get(tag)?.teardown);
         teardown.map_or_else(|| self.cuts.contains(&group.began), |teardown| teardown.is_cut)
     }
 
     fn reset(&mut self, window: Window) {
-        *self = Self { window, ..Self::new(Arc::clone(&self.decoder)) };
+        let seeds = std::mem::take(&mut self.seeds);
+        *self = Self { window, seeds, ..Self::new(Arc::clone(&self.decoder), self.only_deleted) };
     }
+}
+
+/// Returns whether controllers write the spec of such objects in their normal work.
+fn is_bound(key: &ObjectKey<'_>) -> bool {
+    matches!(key.kind, Some("Node" | "Pod" | "PersistentVolume" | "PersistentVolumeClaim"))
 }

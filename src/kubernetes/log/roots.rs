@@ -1,7 +1,7 @@
 //! Tells the keys of Kubernetes from others with the same shape. A deletion has no value that would show it.
 
 use crate::commands::log::Change;
-use crate::kubernetes::layout::{USUAL, is_internal};
+use crate::kubernetes::layout::{USUAL, is_internal_key};
 use crate::kubernetes::{Decoder, Form, Layout, ObjectKey};
 
 const MAX_ROOTS: usize = 64;
@@ -23,9 +23,12 @@ impl Default for Roots {
 impl Roots {
     /// Returns whether a key is the API server's own, and not that of an object.
     pub(super) fn is_internal(&self, key: &[u8]) -> bool {
-        let roots = self.proven.roots.iter().map(String::as_str).chain(self.assumed.iter().copied());
-        let mut rests = roots.filter_map(|root| key.strip_prefix(root.as_bytes())?.strip_prefix(b"/"));
-        key == b"compact_rev_key" || rests.any(|rest| str::from_utf8(rest).is_ok_and(is_internal))
+        is_internal_key(self.proven.roots.iter().map(String::as_str).chain(self.assumed.iter().copied()), key)
+    }
+
+    /// Returns the parts of the key of an object.
+    pub(super) fn split<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
+        self.proven.parse(key)
     }
 
     /// Returns the parts of a key if the change is that of an object.

@@ -17,7 +17,6 @@ mod encryption;
 mod facts;
 mod findings;
 mod guard;
-mod live;
 mod network;
 mod objects;
 mod place;
@@ -25,7 +24,7 @@ mod review;
 
 use std::collections::HashSet;
 use std::mem;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use self::guard::ParentGuard;
 use self::review::Review;
@@ -39,7 +38,7 @@ pub struct CheckOptions {
     /// True if refusals become warnings.
     pub force: bool,
     /// Has the encryption configuration that the API servers use now, if the user has given it.
-    pub decoder: Decoder,
+    pub decoder: Arc<Decoder>,
     /// The roots in the snapshot. [`CheckedPlan::new`] finds them.
     pub layout: Layout,
     /// The prefixes of the put-back.

@@ -252,9 +252,14 @@ fn check_update(review: &mut Review<'_>, item: &Item<'_>, stored: &Facts, live: 
     if stored.state != State::Readable || live.state != State::Readable {
         return;
     }
-    if live.is_being_deleted {
+    let has_disk = item.place.is("", "persistentvolumeclaims") || item.place.is("", "persistentvolumes");
+    if live.is_being_deleted && has_disk {
+        let cause = "it is being deleted in the cluster, and its disk can be deleted with it";
+        let advice = || "this is urgent: put it back before its pod ends".to_owned();
+        review.warnings.add("deletion-stopped", key, cause, advice);
+    } else if live.is_being_deleted {
         let cause = "it is being deleted in the cluster, and what this deletion has already started goes on";
-        let advice = || "it is safer to wait until it is gone, and to put it back then".to_owned();
+        let advice = || "check what its finalizers have already removed".to_owned();
         review.warnings.add("deletion-stopped", key, cause, advice);
     }
     if stored.uid != live.uid {

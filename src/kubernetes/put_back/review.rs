@@ -12,13 +12,12 @@ use super::CheckOptions;
 use super::encryption::EncryptionCheck;
 use super::facts::{Facts, State};
 use super::findings::{Findings, quote};
-use super::live::Live;
 use super::network::{Internal, NetworkCheck};
 use super::objects::ObjectCheck;
 use super::place::Place;
 use crate::base::error::{Error, Refusal, Result};
 use crate::base::progress::Progress;
-use crate::commands::put_back::{PlannedChange, PlannedChangeKind, PutBackPlan};
+use crate::commands::put_back::{Live, PlannedChange, PlannedChangeKind, PutBackPlan};
 use crate::kubernetes::layout::cluster_root;
 use crate::snapshot::read::{KeyCursor, KeyRange};
 use crate::snapshot::schema::KeyVersion;
@@ -262,7 +261,7 @@ impl<'a> Review<'a> {
 
     /// Returns those of `keys` that the snapshot has.
     pub(super) fn stored_facts<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<HashMap<Vec<u8>, Facts>> {
-        let entries = self.plan.snapshot().get_keys(keys, Some(self.plan.snapshot_revision), self.progress)?;
+        let entries = self.plan.read(keys, self.progress)?;
         Ok(entries.into_iter().map(|entry| (entry.key.clone(), self.facts(&entry))).collect())
     }
 
@@ -296,7 +295,8 @@ impl<'a> Review<'a> {
         let config = if is_encrypted { " --encryption-config CONFIG_OF_THAT_TIME" } else { "" };
         let verb = if item.change.action == PlannedChangeKind::Create { "create" } else { "replace" };
         format!(
-            "dcos-etcdctl objects {source} {} {}{namespace} --revision {revision}{config} --manifests | kubectl {verb} -f -",
+            "dcos-etcdctl objects {source} {} {}{namespace} --revision {revision}{config} --manifests | kubectl \
+             {verb} -f -",
             quote(place.full_resource()),
             quote(place.name),
         )

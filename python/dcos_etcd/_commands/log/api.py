@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import time
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import identity_flags
-from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import check_integer, core_path, encode_prefixes, list_identities, read_identities
-from dcos_etcd._calls.moments import check_revisions, choose_time
+from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
-from dcos_etcd._commands.log.groups import Request, build_groups, to_time
-from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import ChangeCounts, ChangeLog, LoggedChange
-from dcos_etcd.models.change_log import list_deletions
+from dcos_etcd._commands.log.groups import build_groups
+from dcos_etcd._commands.log.mistakes import build_mistakes
+from dcos_etcd._commands.log.request import Found, Request, to_time
+from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -43,10 +41,10 @@ def log(
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[ChangeLog]:
-    """List what has changed, in groups such as `8 keys deleted below /team/`. A deletion comes with its undo command.
+    """List what has changed, in groups such as `8 keys deleted below /team/`. Each mistake comes with its `revert`.
 
-    Only the change files of the span are read, and the memory does not grow with the number of changes. Kubernetes
-    objects are named by their kind. No value is returned.
+    The memory does not grow with the number of changes. Kubernetes objects are named by their kind, and judged by their
+    last value, for which the backup before the span is read too. No value is returned.
 
     Args:
         path: A repository with recorded changes. Any other snapshot, and the newest backup of a repository without
@@ -70,17 +68,13 @@ def log(
         SnapshotWarning: Changes of the span are missing, because they were not recorded, were compacted, or their file
             is damaged. `ChangeLog.gaps` and `ChangeLog.damaged` contain the same texts.
     """
-    earliest, latest = choose_time("since", since), choose_time("until", until)
-    start, end = int(time.time()) if earliest.at == _core.LATEST else earliest.at, latest.at
-    if start is not None and end is not None and start > end:
-        raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; exchange them")
-    first, last = (None, None) if revisions is None else check_revisions("revisions", revisions)
+    window, notes = choose_window(since, until, revisions)
     prefixes = encode_prefixes(b"" if prefix is None else prefix)
     key_files = list_identities(identity)
     config = None if encryption_config is None else expand_path(encryption_config)
     core_task = _core.list_changes(
         core_path(path),
-        window=(start, end, first, last),
+        window=window,
         prefixes=prefixes,
         only_deleted=deleted,
         limit=0 if limit is None else check_integer("limit", limit, minimum=1),
@@ -91,7 +85,7 @@ def log(
 
     def build_log(found: dict[str, Any]) -> ChangeLog:
         request = Request(found["path"], prefixes, identity_flags(key_files), config, found["has_locked"])
-        return _build_log(found, request, (*earliest.warnings, *latest.warnings))
+        return _build_log(found, request, notes)
 
     handlers = {"found": None if on_change is None else partial(_pass_changes, on_change)}
     return StartableTask(core_task, build_log, progress, handlers)
@@ -107,12 +101,14 @@ def _build_log(found: dict[str, Any], request: Request, notes: tuple[str, ...]) 
     warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
     issue_warnings(warnings)
     groups, step = build_groups(found["groups"], request), found["step"]
-    deletions = list_deletions(groups)
+    mistakes, hidden = build_mistakes(found, groups, request)
     return ChangeLog(
         path=found["path"],
         has_times=found["has_times"],
         groups=groups,
-        undo=deletions[-1].undo if deletions else None,
+        mistakes=tuple(mistakes),
+        hidden_mistakes=hidden,
+        undo=_find_last_undo(found["groups"], groups, mistakes),
         step=step,
         counts=tuple(
             ChangeCounts(start=number * step, created=created, changed=changed, deleted=deleted)
@@ -123,3 +119,17 @@ def _build_log(found: dict[str, Any], request: Request, notes: tuple[str, ...]) 
         damaged=tuple(found["damaged"]),
         warnings=(*notes, *warnings),
     )
+
+
+def _find_last_undo(found: list[Found], groups: tuple[ChangeGroup, ...], mistakes: list[Mistake]) -> str | None:
+    """Return the command of the deletion that ends last. For objects, it is that of their whole mistake."""
+    deletions = [(one, raw["subject"]) for one, raw in zip(groups, found, strict=True) if one.undo or one.note]
+    if not deletions:
+        return None
+    last, subject = max(deletions, key=lambda pair: (pair[0].ended_at or 0, pair[0].last_revision))
+    if subject is None:
+        return last.undo
+    whole = [
+        one.revert for one in mistakes if one.deleted and one.first_revision <= last.last_revision <= one.last_revision
+    ]
+    return f"{whole[-1]} --yes" if whole and whole[-1] else last.undo

@@ -12,14 +12,15 @@ from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import check_salvage, to_list, to_seconds
+from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.recover import coordinator, loss
 from dcos_etcd._commands.recover.forward import warn_about_left_out
 from dcos_etcd._commands.recover.hosts import Access, Fleet
-from dcos_etcd._commands.recover.job import Job
 from dcos_etcd._commands.recover.pending import find_pending
 from dcos_etcd._commands.recover.planning import Request, make_draft
+from dcos_etcd._commands.recover.progress import open_progress
 from dcos_etcd._commands.recover.run import warn_about_absent
 from dcos_etcd._commands.recover.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -30,8 +31,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
+    from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Revision, Time
-    from dcos_etcd._commands.recover.job import Caller
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd._commands.recover.survey import Survey
     from dcos_etcd._machine.journal import Recovery
@@ -89,7 +90,7 @@ class RecoveryPlan(ReportDisplay):
         Raises:
             RecoveryError: A step has failed, or the members have changed since the plan was made.
         """
-        return Job(self._work, progress)
+        return Job(self._work, open_progress(progress))
 
     def _printable(self, *, is_complete: bool = True) -> PrintableReport:
         """Return the report. The command line prints the messages of the risks itself, as warnings."""
@@ -180,7 +181,7 @@ def plan_recovery(
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
     )
-    return Job(partial(_plan_new, check_access(ssh, remote_command, user, timeout), request), progress)
+    return Job(partial(_plan_new, check_access(ssh, remote_command, user, timeout), request), open_progress(progress))
 
 
 @make_blocking
@@ -205,7 +206,7 @@ def resume_recovery(
             data had not reached all members.
     """
     plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=False)
-    return Job(lambda caller: plan(caller)._work(caller), progress)
+    return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
 
 @make_blocking
@@ -228,7 +229,7 @@ def undo_recovery(
         RecoveryError: A step has failed, or the old data was deleted.
     """
     plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=True)
-    return Job(lambda caller: plan(caller)._work(caller), progress)
+    return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
 
 @make_blocking
@@ -247,9 +248,8 @@ def plan_undo(
     Raises:
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
-    return Job(
-        _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=True), None
-    )
+    access = check_access(ssh, remote_command, user, timeout)
+    return Job(_prepare(hosts, without, recovery_id, access, is_undo=True), open_progress(None))
 
 
 def plan_rest(
@@ -266,7 +266,7 @@ def plan_rest(
 ) -> RecoveryPlan:
     """Return the plan that `resume_recovery` or `undo_recovery` would carry out."""
     access = check_access(ssh, remote_command, user, timeout)
-    return Job(_prepare(hosts, without, recovery_id, access, is_undo=is_undo, unit=unit), None).run()
+    return Job(_prepare(hosts, without, recovery_id, access, is_undo=is_undo, unit=unit), open_progress(None)).run()
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:

@@ -11,8 +11,8 @@ from dcos_etcd._commands.recover.run import Run
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
+    from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.recover.hosts import Access, Host
-    from dcos_etcd._commands.recover.job import Caller
     from dcos_etcd._commands.recover.pending import Pending
     from dcos_etcd._commands.recover.planning import Draft
     from dcos_etcd.models import RecoveryReport

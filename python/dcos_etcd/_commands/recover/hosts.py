@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
-    from dcos_etcd._commands.recover.job import Caller
+    from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.recover.transport import Transport
 
 R = TypeVar("R")

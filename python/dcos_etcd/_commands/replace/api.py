@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.recover.api import TIMEOUT, check_access, check_hosts, planning
-from dcos_etcd._commands.recover.job import Job
+from dcos_etcd._commands.recover.progress import open_progress
 from dcos_etcd._commands.recover.transport import check_host
 from dcos_etcd._commands.replace import checks
 from dcos_etcd._commands.replace.finding import Finder, Request
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from dcos_etcd._calls.arguments import Duration
+    from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.recover.hosts import Access
-    from dcos_etcd._commands.recover.job import Caller
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd.models import RecoveryMember, ReplacementReport
 
@@ -64,7 +65,7 @@ class ReplacementPlan(ReportDisplay):
         Raises:
             RecoveryError: A step has failed. After the outcome `unfinished`, apply a new plan.
         """
-        return Job(self._work, progress)
+        return Job(self._work, open_progress(progress))
 
     def _printable(self) -> PrintableReport:
         stopping = next(one.dependents for one in self.members if one.host == self.host)
@@ -125,7 +126,7 @@ def plan_replacement(
         drop_writes=drop_writes,
         skip_peer_check=skip_peer_check,
     )
-    return Job(partial(_plan, check_access(ssh, remote_command, user, timeout), request), progress)
+    return Job(partial(_plan, check_access(ssh, remote_command, user, timeout), request), open_progress(progress))
 
 
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:

@@ -19,8 +19,8 @@ from dcos_etcd.models._convert import build_model
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.recover.hosts import Access, Step
-    from dcos_etcd._commands.recover.job import Caller
     from dcos_etcd._commands.replace.finding import Request, Scene
     from dcos_etcd.models import HashKv, Member
 

@@ -1,16 +1,15 @@
-"""The command `dcos-etcdctl log`: lists changes, and prints the commands that undo deletions."""
+"""The command `dcos-etcdctl log`: lists changes, and prints the commands that take mistakes back."""
 
 import argparse
-from datetime import datetime
 
-from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line, is_base64, unescape_bytes
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd._base.output.printable import PrintableReport
-from dcos_etcd._calls import times
 from dcos_etcd._calls.arguments import check_integer
 from dcos_etcd._commands.log.api import DEFAULT_LIMIT, log
 from dcos_etcd.cli._objects import add_encryption_flag
 from dcos_etcd.cli._output import DONE, FAILED, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.span import add_span_flags, read_span
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.models import LoggedChange
@@ -22,21 +21,7 @@ _TIME_WIDTH = 22
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="repository to read; a single snapshot has no times")
-    parser.add_argument(
-        "--since",
-        metavar="TIME",
-        type=_parse_time,
-        help="begin at TIME in UTC, such as 2026-12-17T06:00:00, or 30m for half an hour ago",
-    )
-    parser.add_argument("--until", metavar="TIME", type=_parse_time, help="end at TIME")
-    parser.add_argument(
-        "--revisions",
-        metavar="FIRST-LAST",
-        type=shared.parse_revisions,
-        help="list only these revisions; 38- has no end",
-    )
-    shared.add_prefix_flag(parser, "list only keys that start with P")
-    parser.add_argument("--deleted", action="store_true", help="list only deletions")
+    add_span_flags(parser, "list")
     parser.add_argument("--keys", action="store_true", help="print each change of each key, and no groups")
     parser.add_argument(
         "--limit",
@@ -50,7 +35,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         metavar="URL,...",
         action="append",
         default=argparse.SUPPRESS,
-        help="add these client URLs to the printed put-back command, and also --cacert, --cert, --key and --user",
+        help="add these client URLs to the printed commands, and also --cacert, --cert, --key and --user",
     )
     parser.add_argument("--server-name", metavar="NAME", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add_encryption_flag(parser)
@@ -58,23 +43,12 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_output_flags(parser, "table", "json")
 
 
-def _parse_time(text: str) -> datetime | str:
-    try:
-        return times.parse_time(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
-
-
 def _run(flags: argparse.Namespace) -> int:
     as_json, limit = flags.write_out == "json", check_integer("--limit", flags.limit)
     with hide_warnings():
         found = log(
             flags.path,
-            since=flags.since,
-            until=flags.until,
-            revisions=flags.revisions,
-            prefix=flags.prefix and [meaning for typed in flags.prefix for meaning in _read_prefix(typed)],
-            deleted=flags.deleted,
+            **read_span(flags),
             limit=limit or None,
             on_change=_ChangePrinter(as_json=as_json) if flags.keys else None,
             encryption_config=flags.encryption_config,
@@ -86,22 +60,16 @@ def _run(flags: argparse.Namespace) -> int:
         print_stderr("error", message)
     if as_json:
         print(dump_json(found))
-    elif not found.groups:
+    elif not (found.groups or found.mistakes):
         _warn_empty(flags)
     elif flags.quiet:
         print(end=f"{found.undo}\n" if found.undo else "")
     else:
-        if not flags.keys:
+        if found.groups and not flags.keys:
             print_report(PrintableReport("", (found._table(),)))
         for text, command in found._advice():
             print(f"\n{escape_line(text)}", *([f"  {command}"] if command else []), sep="\n")
     return FAILED if found.damaged else DONE
-
-
-def _read_prefix(typed: bytes) -> list[bytes]:
-    """Return what a prefix can mean. It can be given as `keys` prints it."""
-    printed = unescape_bytes(typed)
-    return [typed] if printed is None else [printed] if is_base64(typed) else [typed, printed]
 
 
 def _warn_empty(flags: argparse.Namespace) -> None:

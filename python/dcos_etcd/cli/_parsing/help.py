@@ -18,7 +18,8 @@ COMMANDS = {
     "objects": "print the Kubernetes objects in a snapshot, like kubectl get",
     "serve": "let kubectl, helm and k9s browse the objects in a snapshot",
     "stats": "count keys, versions and bytes in a snapshot by prefix",
-    "log": "list changes by time, and show how to undo a deletion",
+    "log": "list changes by time, with the revert command for each mistake",
+    "revert": "take back the changes of some revisions, also in Kubernetes",
     "diff": "compare two snapshots, or a snapshot and a cluster",
     "put-back": "write keys of a snapshot back to a running cluster",
     "completion": "print a completion script for a shell",
@@ -61,7 +62,7 @@ as --endpoints can also be given before the command.
 exit status:
   0    done (diagnostic, check: healthy, diff: no differences)
   1    failed (diagnostic, check: unhealthy, diff: differences, put-back:
-       conflicts, drill: the backup can't be restored)
+       conflicts, revert: incomplete, drill: the backup can't be restored)
   2    wrong usage (diff: also any other error)
   130  interrupted
 """

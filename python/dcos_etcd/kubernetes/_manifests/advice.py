@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import zlib
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -11,7 +13,7 @@ from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.result import Advice
-from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS, LAST_APPLIED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,6 +21,11 @@ if TYPE_CHECKING:
     from dcos_etcd.kubernetes._resources import Object
     from dcos_etcd.kubernetes._store import Store
 
+RELEASE: Object = {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}}
+"""The patch with which a released volume accepts a new claim of the old name."""
+
+# Helm writes the method near the end of a release, which is compressed.
+_MAX_RELEASE_BYTES = 64 << 20
 # Volumes have advice of their own, and the API server manages the addresses.
 _NOT_SEARCHED = ("persistentvolumes", "ipaddresses.networking.k8s.io", "namespaces", DEFINITIONS)
 
@@ -36,7 +43,7 @@ def _patch(target: str, patch: Object, *flags: str) -> str:
 
 
 def for_claim(store: Store, claim: Field) -> Iterator[Advice]:
-    """Yield the patch with which a released volume accepts a new claim of the old name."""
+    """Yield the patch for the volume of a claim."""
     name, volume_name = claim["metadata.name"].text, claim["spec.volumeName"].text
     if not volume_name:
         return
@@ -50,30 +57,48 @@ def for_claim(store: Store, claim: Field) -> Iterator[Advice]:
         )
     elif not policy:
         text += " This volume is missing or unreadable here, so its data may be gone."
-    patch = {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}}
-    yield Advice(text, _patch(f"persistentvolume/{volume_name}", patch))
+    yield Advice(text, _patch(f"persistentvolume/{volume_name}", RELEASE))
+
+
+def find_settings(account: Field) -> Object:
+    """Return what the account `default` has that a new one lacks."""
+    patch = {name: account[name].value for name in ("automountServiceAccountToken", "imagePullSecrets")}
+    patch = {name: value for name, value in patch.items() if value is not None}
+    annotations = account["metadata.annotations"].mapping
+    annotations.pop(LAST_APPLIED, None)
+    metadata = {"annotations": annotations, "labels": account["metadata.labels"].mapping}
+    if changed := {name: value for name, value in metadata.items() if value}:
+        patch["metadata"] = changed
+    return patch
 
 
 def for_default_account(account: Field) -> Iterator[Advice]:
     """Yield the patch that repeats the changes to the account `default`. Kubernetes creates it before kubectl can."""
-    patch = {name: account[name].value for name in ("automountServiceAccountToken", "imagePullSecrets")}
-    patch = {name: value for name, value in patch.items() if value is not None}
-    annotations = account["metadata.annotations"].mapping
-    annotations.pop("kubectl.kubernetes.io/last-applied-configuration", None)
-    metadata = {"annotations": annotations, "labels": account["metadata.labels"].mapping}
-    if changed := {name: value for name, value in metadata.items() if value}:
-        patch["metadata"] = changed
-    if patch:
+    if patch := find_settings(account):
         text = "The account default had settings of its own. Patch it, and then restart the pods that use it."
         yield Advice(text, _patch("serviceaccount/default", patch, f"--namespace={account['metadata.namespace'].text}"))
+
+
+def is_release(secret: Field) -> bool:
+    return secret["type"].text == "helm.sh/release.v1"
+
+
+def _is_applied_by_server(release: Field) -> bool:
+    """Return whether Helm has used server-side apply. Only Helm 4 does, and only it knows `--force-conflicts`."""
+    try:
+        packed = base64.b64decode(base64.b64decode(release["data.release"].text))
+        return b'"apply_method":"ssa"' in zlib.decompressobj(wbits=31).decompress(packed, _MAX_RELEASE_BYTES)
+    except (ValueError, zlib.error):
+        return False
 
 
 def for_secret(secret: Field) -> Iterator[Advice]:
     """Yield the rollback for a release that `helm uninstall` had marked before it deleted this Secret."""
     labels = secret["metadata.labels"]
-    if secret["type"].text == "helm.sh/release.v1" and labels["status"].text == "uninstalling":
+    if is_release(secret) and labels["status"].text == "uninstalling":
         name, version = labels["name"].text, labels["version"].text
-        words = ["helm", "rollback", f"--namespace={secret['metadata.namespace'].text}", "--", name, version]
+        force = ["--force-conflicts"] * _is_applied_by_server(secret)
+        words = ["helm", "rollback", f"--namespace={secret['metadata.namespace'].text}", *force, "--", name, version]
         text = f"The helm release {name} was being uninstalled, so helm can refuse to upgrade it before a rollback."
         yield Advice(text, str(Command(*words)))
 

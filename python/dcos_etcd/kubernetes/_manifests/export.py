@@ -24,6 +24,7 @@ from dcos_etcd.kubernetes._warnings import warn
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
+    from dcos_etcd import _core
     from dcos_etcd.kubernetes._resources import Object, Resource
     from dcos_etcd.kubernetes._store import Store
     from dcos_etcd.models import Entry
@@ -150,7 +151,7 @@ class _Collector:
         if not is_named and self._is_selected and not self._is_selected(content):
             return
         stored, label = Field(content), f"{resource.name}/{found.name}"
-        reason = self._find_reason(resource, stored)
+        reason = self._find_reason(resource, found)
         if reason and not is_named:
             self._omit(resource, entry, reason)
             if resource.name == "serviceaccounts":
@@ -163,15 +164,18 @@ class _Collector:
                 return
         if reason:
             self._remarks[f"A whole namespace would not include these objects ({reason})"].append(label)
+        elif resource.name == "jobs.batch":
+            self._remarks[_RESTARTED].append(found.name)
         self._advise(resource, stored, label)
         rules.clean(resource, content)
+        rules.drop_last_applied(content)
         self._objects[resource][entry.key] = content
 
-    def _find_reason(self, resource: Resource, stored: Field) -> str | None:
-        namespace, name = stored["metadata.namespace"].text, stored["metadata.name"].text
+    def _find_reason(self, resource: Resource, found: _core.KubernetesObject) -> str | None:
+        namespace, name = found.namespace, found.name
         if resource.name == "endpoints" and advice.read(self._store, "services", namespace, name)["spec.selector"]:
             return "managed by a Service"
-        return rules.find_reason(resource, stored)
+        return found.find_omission(resource.name, is_custom=resource.definition is not None)
 
     def _omit(self, resource: Resource, entry: Entry, reason: str) -> None:
         namespace, name = self._store.split_key(resource, entry.key)
@@ -197,8 +201,6 @@ class _Collector:
             self._remarks[_APPLIED].append(label)
         if rules.is_token(resource, stored):
             self._remarks[_TOKENS].append(stored["metadata.name"].text)
-        if resource.name == "jobs.batch" and rules.find_reason(resource, stored) is None:
-            self._remarks[_RESTARTED].append(stored["metadata.name"].text)
         if resource.name == "secrets":
             self._advice += advice.for_secret(stored)
         if resource.name == "persistentvolumeclaims":

@@ -1,10 +1,9 @@
-"""Decides for one object whether it gets a manifest, what this contains, and when it is created."""
+"""Decides for one object what its manifest contains, and when it is created."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd import _core
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
@@ -16,22 +15,34 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _FIRST = (
     DEFINITIONS,
     "namespaces",
+    "priorityclasses.scheduling.k8s.io",
     "serviceaccounts",
     "limitranges",
     "secrets",
     "configmaps",
     "persistentvolumes",
     "persistentvolumeclaims",
+    "clusterroles.rbac.authorization.k8s.io",
     "roles.rbac.authorization.k8s.io",
     "rolebindings.rbac.authorization.k8s.io",
     "networkpolicies.networking.k8s.io",
     "services",
 )
 
-_SLICE_CONTROLLERS = ("endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io")
-_JOB_ENDS = ("Complete", "Failed", "SuccessCriteriaMet", "FailureTarget")
+# An operator that finds its custom resource without the dependents would create others, with new passwords for example.
+_CUSTOM = "custom resources"
+# A new quota refuses objects until its controller has counted them, and a webhook until its pods run.
+_LAST = (
+    _CUSTOM,
+    "resourcequotas",
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
+    "validatingwebhookconfigurations.admissionregistration.k8s.io",
+)
+
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
 _JOB_LABELS = ("controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")
-_SERVER_METADATA = (
+SERVER_METADATA = (
     "creationTimestamp",
     "deletionGracePeriodSeconds",
     "deletionTimestamp",
@@ -52,36 +63,9 @@ _OLD_FINALIZERS = (
 
 
 def rank(resource: Resource) -> int:
-    """Return the position of a resource in the order of creation.
-
-    An operator that finds its custom resource without the dependents would create others, with new passwords for
-    example. A new quota refuses objects until its controller has counted them. So both come late.
-    """
-    if resource.name in _FIRST:
-        return _FIRST.index(resource.name)
-    return len(_FIRST) + (2 if resource.name == "resourcequotas" else resource.definition is not None)
-
-
-def find_reason(resource: Resource, stored: Field) -> str | None:
-    """Return why an object is left out, or `None`."""
-    for owner in stored["metadata.ownerReferences"]:
-        version, kind = owner["apiVersion"].text, owner["kind"].text
-        is_custom = resource.definition is not None
-        if _core.is_recreated(resource.name, (version, kind, bool(owner["controller"])), is_custom=is_custom):
-            return f"managed by a {kind}"
-    if (resource.name, stored["metadata.name"].text) in (
-        ("serviceaccounts", "default"),
-        ("configmaps", "kube-root-ca.crt"),
-    ):
-        return "created with every namespace"
-    manager = stored["metadata.labels"].mapping.get("endpointslice.kubernetes.io/managed-by")
-    if resource.name == "endpointslices.discovery.k8s.io" and manager in _SLICE_CONTROLLERS:
-        return "managed by a Service"
-    if (resource.name == "jobs.batch" and any(map(stored.has_condition, _JOB_ENDS))) or (
-        resource.name == "pods" and stored["status.phase"].text in ("Succeeded", "Failed")
-    ):
-        return "finished, and would run again"
-    return None
+    """Return the position of a resource in the order of creation."""
+    name = resource.name if resource.definition is None else _CUSTOM
+    return _FIRST.index(name) if name in _FIRST else len(_FIRST) + (_LAST.index(name) + 1 if name in _LAST else 0)
 
 
 def is_token(resource: Resource, stored: Field) -> bool:
@@ -91,7 +75,7 @@ def is_token(resource: Resource, stored: Field) -> bool:
 def clean(resource: Resource, content: Object) -> None:
     """Remove what the API server refuses, and what refers to the old objects."""
     whole = Field(content)
-    _remove(whole, "metadata", *_SERVER_METADATA)
+    _remove(whole, "metadata", *SERVER_METADATA)
     if finalizers := whole["metadata.finalizers"].texts():
         content["metadata"]["finalizers"] = [one for one in finalizers if one not in _OLD_FINALIZERS]
     if not _stores_status(resource, whole):
@@ -112,6 +96,11 @@ def clean(resource: Resource, content: Object) -> None:
     elif is_token(resource, whole):
         _remove(whole, "data", "token", "ca.crt", "namespace")
         _remove(whole, "metadata.annotations", "kubernetes.io/service-account.uid")
+
+
+def drop_last_applied(content: Object) -> None:
+    """`kubectl create` would put all fields into it, and the next apply would remove those that its file lacks."""
+    _remove(Field(content), "metadata.annotations", LAST_APPLIED)
 
 
 def _stores_status(resource: Resource, whole: Field) -> bool:

@@ -1,7 +1,7 @@
-"""Runs a coordinator on its own thread, for blocking functions and for coroutines.
+"""Runs work in Python on its own thread, for blocking functions and for coroutines.
 
-Signals and exceptions of the progress callback reach only the caller's thread. It asks the coordinator to stop, which
-happens at a point of the coordinator's choice: never between the first stop and the last start of etcd.
+Signals and exceptions of the progress callback reach only the caller's thread. It asks the work to stop, which happens
+at a point of its own choice: in a recovery, never between the first stop and the last start of etcd.
 """
 
 from __future__ import annotations
@@ -9,17 +9,14 @@ from __future__ import annotations
 import threading
 from collections import deque
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.tasks import Task
-from dcos_etcd._commands.recover.progress import open_progress
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
-
-    from dcos_etcd._commands.recover.progress import ProgressArgument
-    from dcos_etcd.models import RecoveryProgress
+    from contextlib import AbstractContextManager
 
 R = TypeVar("R")
 
@@ -27,11 +24,11 @@ _POLL_INTERVAL = 0.05
 
 
 class CancelledError(Exception):
-    """The caller has asked the coordinator to stop."""
+    """The caller has asked the work to stop."""
 
 
 class Caller:
-    """What the threads of a coordinator share with its caller.
+    """What the threads of the work share with its caller.
 
     Attributes:
         note: The state of the cluster and the way on, if the work ends now. It is added to the caller's exception.
@@ -39,16 +36,16 @@ class Caller:
 
     def __init__(self) -> None:
         self.note = "nothing was changed"
-        self.events: deque[RecoveryProgress] = deque()
+        self.events: deque[object] = deque()
         self.is_cancelled = False
         self._is_shielded = False
 
     def check(self) -> None:
-        """Raise `CancelledError` if the caller has asked for it, and the coordinator may stop."""
+        """Raise `CancelledError` if the caller has asked for it, and the work may stop."""
         if self.is_cancelled and not self._is_shielded:
             raise CancelledError
 
-    def report(self, progress: RecoveryProgress) -> None:
+    def report(self, progress: object) -> None:
         self.events.append(progress)
         self.check()
 
@@ -63,9 +60,9 @@ class Caller:
 
 
 class Job(Task[R]):
-    """The work of a coordinator, which was not started yet."""
+    """Work that was not started yet. `progress` yields the function that gets what the work reports."""
 
-    def __init__(self, work: Callable[[Caller], R], progress: ProgressArgument) -> None:
+    def __init__(self, work: Callable[[Caller], R], progress: AbstractContextManager[Callable[[Any], object]]) -> None:
         self._work, self._progress = work, progress
         self._caller = Caller()
         self._outcome: list[R] = []
@@ -74,7 +71,7 @@ class Job(Task[R]):
 
     def run(self) -> R:
         """Block until the work has ended. A second Ctrl-C ends the wait."""
-        with open_progress(self._progress) as callback:
+        with self._progress as callback:
             try:
                 self._start()
                 while not self._ended.wait(_POLL_INTERVAL):
@@ -91,7 +88,7 @@ class Job(Task[R]):
     async def run_async(self) -> R:
         import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
 
-        with open_progress(self._progress) as callback:
+        with self._progress as callback:
             try:
                 self._start()
                 while not self._ended.is_set():
@@ -121,7 +118,7 @@ class Job(Task[R]):
         finally:
             self._ended.set()
 
-    def _forward(self, callback: Callable[[RecoveryProgress], object]) -> None:
+    def _forward(self, callback: Callable[[Any], object]) -> None:
         while self._caller.events:
             callback(self._caller.events.popleft())
 

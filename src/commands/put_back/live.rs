@@ -1,11 +1,11 @@
-//! Reads the objects of the running cluster, all at one revision.
+//! Reads single keys of the running cluster, all at one revision.
 
 use std::ops::ControlFlow;
 
+use super::PutBackPlan;
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::client::ClusterKeyReader;
-use crate::commands::put_back::PutBackPlan;
 use crate::snapshot::read::KeyRange;
 use crate::snapshot::schema::KeyVersion;
 
@@ -13,7 +13,7 @@ use crate::snapshot::schema::KeyVersion;
 const MAX_NEIGHBORS: usize = 64;
 
 /// The keys of the running cluster. Memory holds one page of them.
-pub(super) struct Live<'a> {
+pub struct Live<'a> {
     plan: &'a PutBackPlan,
     /// Opened for the first request.
     reader: Option<ClusterKeyReader>,
@@ -22,12 +22,13 @@ pub(super) struct Live<'a> {
 }
 
 impl<'a> Live<'a> {
-    pub(super) fn new(plan: &'a PutBackPlan, progress: &'a dyn Progress) -> Self {
+    /// Sends no request yet.
+    pub fn new(plan: &'a PutBackPlan, progress: &'a dyn Progress) -> Self {
         Self { plan, reader: None, progress, received: 0 }
     }
 
     /// Calls `visit` with the pages of the keys that begin with `prefix`, until it returns `Break`.
-    pub(super) async fn scan(
+    pub async fn scan(
         &mut self,
         prefix: &[u8],
         mut visit: impl FnMut(&[KeyVersion]) -> Result<ControlFlow<()>>,
@@ -46,7 +47,7 @@ impl<'a> Live<'a> {
     ///
     /// Neighbors with the same parent are read with one request. A wider range could have keys that the user may not
     /// read.
-    pub(super) async fn get(&mut self, keys: &[&[u8]], mut visit: impl FnMut(&KeyVersion)) -> Result<()> {
+    pub async fn get(&mut self, keys: &[&[u8]], mut visit: impl FnMut(&KeyVersion)) -> Result<()> {
         for mut rest in keys.chunk_by(|one, next| parent(one) == parent(next)) {
             while let Some(first) = rest.first() {
                 let wanted = rest.get(..MAX_NEIGHBORS).unwrap_or(rest);

@@ -1,0 +1,183 @@
+"""The Kubernetes objects of a span, as the data has them. No request is sent here."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd._base.output.options import option
+from dcos_etcd._commands.read import SnapshotAtRevision
+from dcos_etcd._commands.revert import fields
+from dcos_etcd._commands.revert.kubectl import Ref
+from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
+from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._manifests import advice, rules
+from dcos_etcd.kubernetes._resources import Resource, from_definition
+from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models import RevertStep
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from dcos_etcd import _core
+    from dcos_etcd._commands.revert.request import Request
+    from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.models.revert import Action
+
+Version = tuple[bytes, int]
+"""A stored value and its revision. It takes a tenth of the memory of the decoded object."""
+
+NAMESPACES, CLAIMS, VOLUMES = "namespaces", "persistentvolumeclaims", "persistentvolumes"
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Case:
+    """An object that the span has created, changed or deleted.
+
+    Attributes:
+        revision: The revision at which it had its `old` version.
+        old: `None` if it was created.
+        new: `None` if it was deleted.
+        is_recreated: True if it was created again after its deletion.
+    """
+
+    key: bytes
+    resource: Resource
+    ref: Ref
+    revision: int
+    old: Version | None
+    new: Version | None
+    is_recreated: bool
+    decoder: _core.KubernetesDecoder
+
+    def read(self, version: Version | None) -> Object:
+        """Decode `old` or `new`. A missing version is empty."""
+        return {} if version is None else self.decoder.decode(self.key, *version).to_dict()
+
+    def step(self, action: Action, detail: str = "", changes: tuple[str, ...] = ()) -> RevertStep:
+        _, _, namespace, name = self.ref
+        resource = self.resource.name
+        return RevertStep(
+            key=self.key,
+            action=action,
+            resource=resource,
+            namespace=namespace,
+            name=name,
+            detail=detail,
+            fields=changes,
+        )
+
+    @property
+    def home(self) -> str | None:
+        """The namespace that it is, or is in."""
+        return self.ref.name if self.resource.name == NAMESPACES else self.ref.namespace
+
+    @property
+    def is_default_account(self) -> bool:
+        return (self.resource.name, self.ref.name) == ("serviceaccounts", "default")
+
+
+class Casebook:
+    """The chosen objects of a span.
+
+    Attributes:
+        store: The cluster before the span.
+        cases: The objects that must be compared with the live cluster.
+        settled: The steps of the others.
+    """
+
+    def __init__(self, span: _core.Span, request: Request, open_at: Callable[[int], _core.SnapshotReader]) -> None:
+        self._span, self._request = span, request
+        start = min((one["revision"] for one in self._list() if one["before"]), default=span.properties()["last"])
+        try:
+            self.store = Store(SnapshotAtRevision(open_at(start), start), request.decoder, request.etcd_prefix)
+        except NoKubernetesDataError:
+            start = span.properties()["last"]
+            self.store = Store(SnapshotAtRevision(open_at(start), start), request.decoder, request.etcd_prefix)
+        self._resources = {(one.group, one.plural): one for one in self.store.resources()}
+        found = [(case, one["reason"]) for one in self._list() if (case := self._build(one))]
+        chosen = self._choose([case for case, _ in found])
+        self.cases: list[Case] = []
+        self.settled: list[RevertStep] = []
+        for case, reason in found:
+            if case in chosen:
+                self._add(case, reason)
+
+    def _list(self) -> Iterator[dict[str, Any]]:
+        return filter(None, map(self._span.object, range(self._span.properties()["objects"])))
+
+    def _build(self, found: dict[str, Any]) -> Case | None:
+        parts, key = found["parts"], found["key"]
+        if not self.store.has_root(parts["root"]):
+            return None
+        group, plural, namespace = parts["group"], parts["resource"], parts["namespace"]
+        resource = self._resources.get((group, plural)) or Resource(
+            group=group, version="", kind="", plural=plural, namespaced=bool(namespace), prefix=key[:0], definition={}
+        )
+        ref = Ref(resource.api_version, plural, namespace, parts["name"])
+        old, new, decoder = found["before"], found["after"], self._request.decoder
+        return Case(key, resource, ref, found["revision"], old, new, found["is_recreated"], decoder)
+
+    def _choose(self, cases: list[Case]) -> set[Case]:
+        """Return the wanted objects, with the deleted namespaces and CRDs that they need."""
+        request = self._request
+        kinds = None if request.kind is None else {one.name for one in self.store.select(request.kind)}
+        chosen = {
+            case
+            for case in cases
+            if (kinds is None or case.resource.name in kinds)
+            and (not request.names or case.ref.name in request.names)
+            and (not request.namespaces or (case.home or _find_claim_namespace(case)) in request.namespaces)
+        }
+        needed = {(NAMESPACES, one.ref.namespace) for one in chosen if one.old and not one.new}
+        needed |= {(rules.DEFINITIONS, one.resource.name) for one in chosen if one.old and not one.new}
+        return chosen | {one for one in cases if (one.resource.name, one.ref.name) in needed and not one.new}
+
+    def _add(self, case: Case, reason: str | None) -> None:
+        if reason and not case.is_default_account:
+            return self.settled.append(case.step("skip", reason))
+        try:
+            versions = [
+                case.decoder.decode(case.key, *one, managed_fields=False) for one in (case.old, case.new) if one
+            ]
+        except ObjectDecodeError as error:
+            hint = f"; pass {option('encryption_config')}" * (error.reason == "no-key")
+            return self.settled.append(case.step("blocked", f"{error.message}{hint}"))
+        case = replace(case, ref=case.ref._replace(api_version=versions[0].api_version))
+        if case.old and (unknown := versions[0].unknown):
+            detail = f"this version of dcos-etcd can't decode {list_some(unknown)}; use a newer one"
+            self.settled.append(case.step("blocked", detail))
+        elif case.old and case.new and not fields.find_changes(case.resource, case.read(case.old), case.read(case.new)):
+            self.settled.append(case.step("skip", "only controllers have changed it"))
+        elif reason and not (case.old and (case.new or advice.find_settings(Field(case.read(case.old))))):
+            self.settled.append(case.step("skip", reason))
+        else:
+            self.cases.append(case)
+        return None
+
+    def find_definition(self, name: str) -> Case | None:
+        """Return a CRD of the data, as if the span had deleted it."""
+        resource = self.store.resource(rules.DEFINITIONS)
+        entry = self.store.snapshot.get(self.store.key(resource, None, name))
+        if entry is None or from_definition(b"", self.store.decode(entry).to_dict()) is None:
+            return None
+        ref, old = Ref(resource.api_version, resource.plural, None, name), (entry.value, entry.mod_revision)
+        return Case(entry.key, resource, ref, self.store.revision, old, None, False, self._request.decoder)
+
+    def locate(self, owner: Field, namespace: str | None) -> Ref | None:
+        """Return the address of an item of `ownerReferences`, or `None` if its kind is unknown."""
+        api_version, kind = owner["apiVersion"].text, owner["kind"].text
+        group = api_version.rpartition("/")[0]
+        for one in self._resources.values():
+            if (one.group, one.kind) == (group, kind):
+                return Ref(api_version, one.plural, namespace if one.namespaced else None, owner["name"].text)
+        return None
+
+
+def _find_claim_namespace(case: Case) -> str | None:
+    """Return the namespace to which a volume belongs by its claim."""
+    try:
+        return Field(case.read(case.old))["spec.claimRef.namespace"].text if case.resource.name == VOLUMES else None
+    except ObjectDecodeError:
+        return None

@@ -1,0 +1,93 @@
+"""Compares versions of an object without the work of controllers, and takes a change out of a live version."""
+
+from __future__ import annotations
+
+import copy
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd._commands.revert.kubectl import MANAGER
+from dcos_etcd.kubernetes._diff import ABSENT, BOOKKEEPING, Difference, compare, to_changes
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._managers import list_owners
+from dcos_etcd.kubernetes._manifests.rules import SERVER_METADATA, clean
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from dcos_etcd.kubernetes._diff import Steps
+    from dcos_etcd.kubernetes._resources import Object, Resource
+
+# The managers under which Kubernetes itself writes. k3s has all its parts in one program.
+_CONTROLLERS = (
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kube-apiserver",
+    "kubelet",
+    "clusterrole-aggregation-controller",
+    "k3s",
+)
+_IGNORED = (*BOOKKEEPING, ("metadata", "finalizers"), ("metadata", "annotations", "deployment.kubernetes.io/revision"))
+
+
+def is_controller(entry: Field) -> bool:
+    """Return whether an item of `managedFields` is that of a controller."""
+    return entry["manager"].text in _CONTROLLERS or entry["subresource"].text == "status"
+
+
+def to_manifest(resource: Resource, version: Object) -> Object:
+    metadata = {name: value for name, value in version["metadata"].items() if name != "managedFields"}
+    manifest = copy.deepcopy(version | {"metadata": metadata})
+    clean(resource, manifest)
+    return manifest
+
+
+def split_differences(resource: Resource, old: Object, new: Object) -> tuple[list[Difference], list[Difference]]:
+    """Return the fields that people have changed from `old` to `new`, and those that controllers have changed."""
+    found: tuple[list[Difference], list[Difference]] = [], []
+    has_managers = bool(Field(new)["metadata.managedFields"])
+    for one in compare(to_manifest(resource, old), to_manifest(resource, new), ignore=_IGNORED):
+        owners = list_owners(old, one.old_at) if one.new is ABSENT else list_owners(new, one.new_at)
+        # The API server adds defaults, and leaves out empty fields.
+        is_default = one.old is ABSENT and has_managers and all(owner["manager"].text == MANAGER for owner in owners)
+        if is_default or all(side is ABSENT or side in (None, {}, []) for side in (one.old, one.new)):
+            continue
+        is_other_volume = one.path == "spec.volumeName" and one.old is not ABSENT
+        found[bool(owners) and all(map(is_controller, owners)) and not is_other_volume].append(one)
+    return found
+
+
+def find_changes(resource: Resource, old: Object, new: Object) -> list[Difference]:
+    return split_differences(resource, old, new)[0]
+
+
+def describe(old: Object, new: Object, changes: list[Difference]) -> tuple[str, ...]:
+    """Return the way back from `new` to `old` as text."""
+    back = [Difference(one.path, one.new, one.old, one.new_at, one.old_at) for one in changes]
+    return tuple(map(str, to_changes(new, old, back, show_secrets=False)))
+
+
+def take_back(resource: Resource, before: Object, after: Object, live: Object) -> Object:
+    """Return `live` without what people have changed from `before` to `after`. A list is taken back as a whole."""
+    people, controllers = (
+        {tuple(takewhile(lambda step: isinstance(step, str), one.new_at)) for one in side}
+        for side in split_differences(resource, before, after)
+    )
+    own = {("metadata", name) for name in (*SERVER_METADATA, "finalizers")}
+    status = set() if "status" in to_manifest(resource, before) else {("status",)}
+    result: Object = _merge(before, after, live, (), (controllers - people) | own | status)
+    return result
+
+
+def _merge(before: Any, after: Any, live: Any, at: Steps, kept: Collection[Steps]) -> Any:  # noqa: ANN401 - JSON values
+    if at in kept or (before == after and repr(before) == repr(after)):
+        return live
+    if not (isinstance(after, dict) and isinstance(live, dict) and (before is ABSENT or isinstance(before, dict))):
+        return before
+    old: Object = before if isinstance(before, dict) else {}
+    merged = {
+        name: _merge(old.get(name, ABSENT), after.get(name, ABSENT), live.get(name, ABSENT), (*at, name), kept)
+        for name in live | old
+    }
+    rest = {name: value for name, value in merged.items() if value is not ABSENT}
+    return rest if rest or before is not ABSENT else ABSENT

@@ -1,0 +1,125 @@
+"""Decides what one object needs, from its stored versions and its live one: for the plan, the work and the proof."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._commands.revert import fields
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
+from dcos_etcd._commands.revert.kubectl import MANAGER, RefusedError
+from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._manifests import advice, rules
+
+if TYPE_CHECKING:
+    from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.models import RevertStep
+
+
+def describe_later_deletion() -> str:
+    return f"it was deleted later; to take that back too, give {option('revisions')} no end"
+
+
+def describe_creation() -> str:
+    return f"it was created; {switch('delete_created')} deletes it"
+
+
+def judge(case: Case, live: Object | RefusedError | None, *, delete_created: bool) -> RevertStep:
+    """Return the next step. It is `wait` for each object whose deletion has not ended."""
+    if isinstance(live, RefusedError):
+        return case.step("blocked", f"it can't be read: {live}")
+    if case.old is None:
+        return _judge_created(case, live, delete_created=delete_created)
+    old = case.read(case.old)
+    if live is None:
+        # A StatefulSet makes a new claim by itself, which must go before the old one can come back.
+        is_later = case.new or (case.is_recreated and not case.is_default_account and case.resource.name != CLAIMS)
+        return case.step("conflict", describe_later_deletion()) if is_later else case.step("create", _warn(case, old))
+    if Field(live)["metadata.deletionTimestamp"]:
+        is_later = case.new or uid(live) != uid(old)
+        return (
+            case.step("conflict", describe_later_deletion())
+            if is_later
+            else case.step("wait", _describe_blockers(Field(live)))
+        )
+    changes = fields.find_changes(case.resource, old, live)
+    if not changes:
+        return case.step("link" if _is_loose(case, Field(old), Field(live)) else "unchanged")
+    return _judge_different(case, old, live, fields.describe(old, live, changes))
+
+
+def _judge_created(case: Case, live: Object | None, *, delete_created: bool) -> RevertStep:
+    if live is None or Field(live)["metadata.deletionTimestamp"]:
+        return case.step("unchanged")
+    if case.resource.name in (NAMESPACES, rules.DEFINITIONS):
+        return case.step("keep", "it was created; delete it with kubectl, if all objects in it may go")
+    if not delete_created:
+        return case.step("keep", describe_creation())
+    new = case.read(case.new)
+    if uid(live) != uid(new) or fields.find_changes(case.resource, new, live):
+        return case.step("conflict", "it was created, and changed later")
+    return case.step("delete")
+
+
+def _judge_different(case: Case, old: Object, live: Object, changes: tuple[str, ...]) -> RevertStep:
+    if case.new:
+        new = case.read(case.new)
+        if uid(live) == uid(new) and not fields.find_changes(case.resource, new, live):
+            return case.step("update", "", changes)
+        return case.step("conflict", "it was changed again later", changes)
+    if uid(live) == uid(old):
+        # Helm only marks a release if it keeps the history. Any other object has survived the deletion of its parent.
+        return case.step("update", "", changes) if advice.is_release(Field(live)) else case.step("unchanged")
+    if case.is_default_account and not advice.find_settings(Field(live)):
+        return case.step("update", "", changes)
+    if case.resource.name == "leases.coordination.k8s.io":
+        return case.step("skip", "created again by its holder")
+    way = "; for the old volume, delete it and repeat this" * (case.resource.name == CLAIMS)
+    return case.step("conflict", f"it was created again, with other content{way}", changes)
+
+
+def uid(version: Object) -> str:
+    return Field(version)["metadata.uid"].text
+
+
+def needs_volume(case: Case, old: Field) -> bool:
+    return case.resource.name == CLAIMS and old["status.phase"].text == "Bound"
+
+
+def needs_managers(old: Field, live: Field) -> bool:
+    was_ours, is_ours = (MANAGER in one["metadata.managedFields"].texts("manager") for one in (old, live))
+    return bool(old["metadata.managedFields"]) and is_ours and not was_ours
+
+
+def list_lost_owners(case: Case, old: Field, live: Field) -> list[Field]:
+    """Return the old owners that an object lacks, if it was created again."""
+    if case.new or uid(old.value) == uid(live.value):
+        return []
+    present = {(one["kind"].text, one["name"].text) for one in live["metadata.ownerReferences"]}
+    return [one for one in old["metadata.ownerReferences"] if (one["kind"].text, one["name"].text) not in present]
+
+
+def _is_loose(case: Case, old: Field, live: Field) -> bool:
+    is_unbound = needs_volume(case, old) and live["status.phase"].text != "Bound"
+    return is_unbound or needs_managers(old, live) or bool(list_lost_owners(case, old, live))
+
+
+def _warn(case: Case, old: Object) -> str:
+    """Say what a new object has other than the old one, apart from its UID and its status."""
+    if rules.is_token(case.resource, Field(old)):
+        return "it gets a new token"
+    return {"jobs.batch": "it starts from the beginning", "pods": "it starts again"}.get(case.resource.name, "")
+
+
+def _describe_blockers(live: Field) -> str:
+    messages = [
+        one["message"].text
+        for one in live["status.conditions"]
+        if one["type"].text.startswith("Namespace") and one["status"].text == "True"
+    ]
+    finalizers = live["metadata.finalizers"].texts()
+    return "; ".join(
+        ["it is still being deleted", *[f"finalizers: {list_some(finalizers)}"] * bool(finalizers), *messages]
+    )

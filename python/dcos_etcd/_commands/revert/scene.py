@@ -1,0 +1,140 @@
+"""Compares the objects of a span with the live cluster, and makes their plan."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._commands.revert import volumes
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.judge import judge, uid
+from dcos_etcd._commands.revert.keys import plan_keys
+from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._manifests import advice, rules
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from dcos_etcd import _core
+    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._commands.put_back import PutBackPlan
+    from dcos_etcd._commands.revert.cases import Case, Casebook
+    from dcos_etcd._commands.revert.kubectl import Api
+    from dcos_etcd._commands.revert.request import Request
+    from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.models import RevertStep
+
+_URGENT = "URGENT: its disk can be deleted as soon as its pod ends"
+
+
+@dataclass(frozen=True)
+class Scene:
+    """The data and the live cluster."""
+
+    span: _core.Span
+    request: Request
+    book: Casebook
+    api: Api
+    caller: Caller
+
+    def identify(self) -> tuple[str, list[str]]:
+        """Return the UID of the live `kube-system`, and a warning if the data has another one and that is allowed."""
+        stored = advice.read(self.book.store, NAMESPACES, None, "kube-system")["metadata.uid"].text
+        try:
+            live = uid(self.api.get(Ref("v1", NAMESPACES, None, "kube-system")) or {})
+            fault = (
+                f"kubectl reaches another cluster: its kube-system has the UID {live}, and that of the data {stored}"
+            )
+        except RefusedError as error:
+            live, fault = "", f"nothing proves that kubectl reaches the cluster of the data: {error}"
+        if not stored:
+            fault = "nothing proves that kubectl reaches the cluster of the data, which has no readable kube-system"
+        if stored and stored == live:
+            return live, []
+        if self.request.allow_other_cluster:
+            return live, [fault]
+        raise InvalidArgumentError(
+            f"{fault}. Nothing was changed. Choose the cluster with {option('kubeconfig')} or {option('context')}, or "
+            f"pass {switch('allow_other_cluster')} if you mean it"
+        )
+
+    def survey(self, cases: Iterable[Case]) -> Iterator[tuple[Case, RevertStep, Object]]:
+        """Yield each object with its next step, and its live version, which is empty if there is none."""
+        by_ref = {case.ref: case for case in cases}
+        for ref, live in self.api.read(by_ref):
+            step = judge(by_ref[ref], live, delete_created=self.request.delete_created)
+            yield by_ref[ref], step, live if isinstance(live, dict) else {}
+
+    def find_dead(self, namespaces: Iterable[str | None]) -> set[str | None]:
+        """Return the namespaces that accept no objects. One that the user may not read counts as alive."""
+        found = self.api.read(Ref("v1", NAMESPACES, None, name) for name in set(namespaces) if name)
+        return {
+            ref.name
+            for ref, live in found
+            if live is None or (isinstance(live, dict) and Field(live)["metadata.deletionTimestamp"])
+        }
+
+    def plan_rescue(self, dying: dict[Case, int]) -> tuple[PutBackPlan | None, set[bytes], str]:
+        """Plan to stop the deletions of objects, each with its live revision. Also return the keys, or why not.
+
+        A pod has lost its containers, and the garbage collector would again delete an object whose owner is gone.
+        """
+        owners = {case: set(Field(case.read(case.old))["metadata.ownerReferences"].texts("uid")) for case in dying}
+        gone: set[str] = set()
+        if any(owners.values()):
+            gone = {uid(one.read(one.old)) for one in self.book.cases if not one.new and one not in dying}
+        chosen = [one for one in dying if one.resource.name != "pods" and not owners[one] & gone]
+        if not chosen:
+            return None, set(), ""
+        rescued = [(one.key, one.revision, dying[one]) for one in chosen]
+        try:
+            plan, steps = plan_keys(self.span, self.request, self.caller, rescued)
+        except (EtcdError, OSError) as error:
+            way = f"With access to etcd ({option('endpoints')}), revert stops the deletion instead"
+            return None, set(), f"{way}, but {getattr(error, 'message', error)}"
+        if plan.refusals:
+            return None, set(), f"The deletion can't be stopped: {steps[0].detail}"
+        return plan, {one.key for one in chosen}, ""
+
+    def plan(self) -> tuple[dict[Case, RevertStep], list[RevertStep], list[str]]:
+        """Return the step of each object, the steps that protect volumes, and warnings."""
+        steps, dying = {}, {}
+        for case, step, live in self.survey([*self.book.cases, *self._find_definitions()]):
+            steps[case] = step
+            if step.action == "wait":
+                dying[case] = int(live["metadata"]["resourceVersion"])
+        _, rescued, obstacle = self.plan_rescue(dying)
+        for case in dying:
+            is_urgent = case.resource.name in (CLAIMS, VOLUMES)
+            detail = "; ".join([*[_URGENT] * is_urgent, steps[case].detail])
+            if case.key in rescued:
+                steps[case] = case.step("rescue", f"{detail}; its stored value is put back into etcd")
+            else:
+                steps[case] = case.step("wait", f"{detail}; it is created when it is gone")
+        self._check_namespaces(steps)
+        volumes.warn_about_lost(self.api, steps)
+        waiting = [case for case in dying if case.key not in rescued]
+        protected = [step for step, _ in volumes.list_endangered(self.api, self.book.store, steps, waiting)]
+        return steps, protected, [*filter(None, [obstacle])]
+
+    def _find_definitions(self) -> list[Case]:
+        """Return the CRDs that deleted objects need, if the span does not have them and they are missing."""
+        known = {one.ref.name for one in self.book.cases if one.resource.name == rules.DEFINITIONS}
+        needed = {one.resource.name for one in self.book.cases if one.resource.definition and one.old and not one.new}
+        found = filter(None, map(self.book.find_definition, sorted(needed - known)))
+        return [case for case, step, _ in self.survey(found) if step.action in ("create", "wait")]
+
+    def _check_namespaces(self, steps: dict[Case, RevertStep]) -> None:
+        coming = {one.home for one, step in steps.items() if one.resource.name == NAMESPACES and step.action in _COMING}
+        created = [case for case, step in steps.items() if step.action == "create" and case.ref.namespace not in coming]
+        dead = self.find_dead(case.ref.namespace for case in created)
+        for case in created:
+            if case.ref.namespace in dead:
+                detail = "its namespace is missing or being deleted; choose revisions that include that deletion"
+                steps[case] = replace(steps[case], action="blocked", detail=detail)
+
+
+_COMING: Collection[str] = ("create", "rescue", "wait")

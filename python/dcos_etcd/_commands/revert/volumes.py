@@ -1,0 +1,95 @@
+"""Keeps the volumes of deleted claims, and binds them again."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.judge import needs_volume, uid
+from dcos_etcd._commands.revert.kubectl import Ref
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._manifests import advice
+from dcos_etcd.models import RevertStep
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.kubectl import Api
+    from dcos_etcd.kubernetes._resources import Object
+    from dcos_etcd.kubernetes._store import Store
+
+_RETAIN = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+
+
+def _locate(claim: Object) -> Ref:
+    return Ref("v1", VOLUMES, None, Field(claim)["spec.volumeName"].text)
+
+
+def _list_bound(cases: Iterable[Case]) -> dict[Ref, Case]:
+    claims = ((case, case.read(case.old)) for case in cases if case.resource.name == CLAIMS and not case.new)
+    return {_locate(old): case for case, old in claims if needs_volume(case, Field(old))}
+
+
+def describe_loss(volume: str | None) -> str:
+    return (
+        f"its volume {volume} no longer exists, so ITS DATA IS PROBABLY GONE. The claim stays Pending until you "
+        "restore the disk and its PersistentVolume"
+    )
+
+
+def warn_about_lost(api: Api, steps: dict[Case, RevertStep]) -> None:
+    """Name its volume in the step of each claim that is created."""
+    coming = {case.ref for case, step in steps.items() if step.action == "create"}
+    claims = _list_bound(case for case, step in steps.items() if step.action in ("create", "link"))
+    for ref, live in api.read(claims):
+        detail = describe_loss(ref.name) if live is None and ref not in coming else f"it gets its volume {ref.name}"
+        steps[claims[ref]] = replace(steps[claims[ref]], detail=detail)
+
+
+def list_endangered(
+    api: Api, store: Store, cases: Iterable[Case], waiting: Collection[Case]
+) -> Iterator[tuple[RevertStep, Ref]]:
+    """Yield the volumes that would be deleted with a claim whose deletion, or that of its namespace, goes on."""
+    dying = {case.home for case in waiting if case.resource.name == NAMESPACES}
+    claims = _list_bound(case for case in cases if case in waiting or case.home in dying)
+    for ref, live in api.read(claims):
+        policy = Field(live)["spec.persistentVolumeReclaimPolicy"].text
+        if policy in ("Delete", "Recycle"):
+            detail = f"URGENT: its policy {policy} becomes Retain, so that the disk outlives the claim. It stays so"
+            key = store.key(store.resource(VOLUMES), None, ref.name or "")
+            yield RevertStep(key=key, action="protect", resource=VOLUMES, name=ref.name, detail=detail), ref
+
+
+def protect(api: Api, volume: Ref) -> None:
+    api.send("PATCH", volume, _RETAIN)
+
+
+def release(api: Api, old_claim: Object) -> None:
+    """Let the volume of a deleted claim accept a new claim of the same name, unless it has another one now."""
+    ref = _locate(old_claim)
+    volume = Field(api.get(ref) if ref.name else None)
+    if volume and volume["spec.claimRef.uid"].text == uid(old_claim):
+        api.send(
+            "PATCH", ref, advice.RELEASE | {"metadata": {"resourceVersion": volume["metadata.resourceVersion"].text}}
+        )
+
+
+def keep_claim(api: Api, old: Object, manifest: Object) -> None:
+    """Give the manifest of a volume the UID of its claim, if that has survived. It accepts no other volume."""
+    claim = Field(old)["spec.claimRef"]
+    ref = Ref("v1", CLAIMS, claim["namespace"].text, claim["name"].text)
+    if claim["uid"] and uid(api.get(ref) or {}) == claim["uid"].text:
+        manifest["spec"]["claimRef"]["uid"] = claim["uid"].text
+
+
+def explain_unbound(api: Api, old_claim: Object) -> tuple[str, bool]:
+    """Return why a claim is not bound, and whether that can still change."""
+    ref = _locate(old_claim)
+    if (volume := api.get(ref)) is None:
+        return describe_loss(ref.name), False
+    holder, claim = Field(volume)["spec.claimRef"], Field(old_claim)["metadata"]
+    if holder and any(holder[name].text != claim[name].text for name in ("namespace", "name")):
+        return f"its volume {ref.name} now belongs to the claim {holder['namespace'].text}/{holder['name'].text}", False
+    return f"it is not bound to its volume {ref.name} yet; 'kubectl describe pvc' shows why", True

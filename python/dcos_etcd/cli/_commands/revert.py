@@ -1,0 +1,127 @@
+"""The command `dcos-etcdctl revert`: takes back the changes of some revisions, and reads the result back."""
+
+import argparse
+import functools
+import os
+
+from dcos_etcd._base.output.formats import dump_json, format_large_count
+from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
+from dcos_etcd._commands.revert.api import TIMEOUT, RevertPlan, plan_revert
+from dcos_etcd._commands.revert.request import ETCD_FINDER
+from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.connection import read_connection
+from dcos_etcd.cli._parsing.span import add_span_flags, read_span
+from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._question import can_ask, confirm
+from dcos_etcd.cli._report import print_report
+from dcos_etcd.models.revert import FAULTS, WRITES, name_step
+
+
+def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="PATH", help="repository or snapshot that has the changes")
+    parser.add_argument(
+        "words", metavar="KIND [NAME]", nargs="*", help="take back only such Kubernetes objects, as in 'deploy,svc web'"
+    )
+    add_span_flags(parser, "take back")
+    parser.add_argument(
+        "-n", "--namespace", metavar="NAME", action="append", help="take back only this namespace; can be repeated"
+    )
+    parser.add_argument("--delete-created", action="store_true", help="also delete what these changes have created")
+    parser.add_argument("--dry-run", action="store_true", help="print the plan and write nothing")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--kubeconfig", metavar="FILE", help="the configuration for kubectl (default: its own choice)")
+    parser.add_argument("--context", metavar="NAME", help="the context in this configuration")
+    parser.add_argument(
+        "--allow-other-cluster", action="store_true", help="write to a cluster that is not the one of the data"
+    )
+    parser.add_argument(
+        "--timeout",
+        metavar="DURATION",
+        type=shared.parse_duration,
+        default=TIMEOUT,
+        help=f"how long to wait for deletions to end, and for volumes (default {TIMEOUT}s)",
+    )
+    add_encryption_flag(parser)
+    add_etcd_prefix_flag(parser)
+    shared.add_identity_flag(parser)
+    shared.add_output_flags(parser, "table", "json")
+    shared.add_cluster_flags(parser)
+
+
+def _run(flags: argparse.Namespace) -> int:
+    connection = read_connection(flags, os.environ)
+
+    @functools.cache
+    def find_etcd(_default: object) -> ClusterAccess:
+        return ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **complete_connection(connection)})
+
+    ETCD_FINDER.set(find_etcd)
+    kind, names = _read_words(flags.words)
+    plan = plan_revert(
+        flags.path,
+        **read_span(flags),
+        namespace=flags.namespace,
+        kind=kind,
+        name=names or None,
+        delete_created=flags.delete_created,
+        kubeconfig=flags.kubeconfig,
+        context=flags.context,
+        allow_other_cluster=flags.allow_other_cluster,
+        encryption_config=flags.encryption_config,
+        etcd_prefix=flags.etcd_prefix,
+        timeout=flags.timeout,
+        identity=flags.identity,
+        progress=flags.progress,
+    )
+    as_json = flags.write_out == "json"
+    print_warnings(plan.warnings)
+    if not as_json:
+        print_report(plan._printable())
+    if flags.dry_run or not _is_confirmed(flags, plan):
+        if as_json:
+            print(dump_json({"plan": plan, "result": None}))
+        return DONE if flags.dry_run and not any(one.action in FAULTS for one in plan.steps) else FAILED
+    print(end="", flush=True)
+    report = plan.apply(progress=flags.progress)
+    print_warnings(report.warnings)
+    if as_json:
+        print(dump_json({"plan": plan, "result": report}))
+    elif not flags.quiet:
+        print()
+        print_report(report._printable())
+    if not report.complete and (as_json or flags.quiet):
+        first = f"{name_step(report.left[0])}: {report.left[0].detail}"
+        print_stderr("error", f"{format_large_count(len(report.left), 'step')} left; the first is {first}")
+    return DONE if report.complete else FAILED
+
+
+def _read_words(words: list[str]) -> tuple[str | None, list[str]]:
+    """Return the kinds and the names of `KIND [NAME...]`, or of `KIND/NAME...` with one kind."""
+    if not any("/" in word for word in words):
+        return (words[0], words[1:]) if words else (None, [])
+    kinds, _, names = zip(*(word.partition("/") for word in words), strict=True)
+    if len(set(kinds)) > 1 or not all(names):
+        raise UsageError("all names must be of the same kinds", "write KIND,KIND NAME NAME, or run one revert for each")
+    return kinds[0], list(names)
+
+
+def _is_confirmed(flags: argparse.Namespace, plan: RevertPlan) -> bool:
+    count = sum(one.action in WRITES for one in plan.steps)
+    if flags.yes or not count:
+        return True
+    if not can_ask(flags):
+        print(end="", flush=True)
+        raise UsageError(
+            "nothing was written: revert cannot ask for confirmation without a terminal or with -w json",
+            "use --yes to write, or --dry-run for only the plan",
+        )
+    if confirm(f"Make {format_large_count(count, 'change')}?"):
+        return True
+    print("nothing was written")
+    return False
+
+
+SPEC = Spec(_add_args, _run, rest="words", ignores_endpoints=None)

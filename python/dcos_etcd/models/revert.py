@@ -1,0 +1,136 @@
+"""The steps and the result of `revert`, which takes back a mistake."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, fields
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from dcos_etcd._base.output.formats import escape_bytes, format_large_count
+from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
+from dcos_etcd._base.output.report import ReportDisplay
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+Action: TypeAlias = Literal[
+    "rescue",
+    "protect",
+    "wait",
+    "create",
+    "update",
+    "link",
+    "delete",
+    "conflict",
+    "blocked",
+    "keep",
+    "skip",
+    "unchanged",
+]
+
+WRITES = ("rescue", "protect", "wait", "create", "update", "link", "delete")
+"""The actions that change the cluster."""
+FAULTS = ("conflict", "blocked")
+"""The actions of what can't be taken back."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RevertStep:
+    """What `revert` does with one key or Kubernetes object.
+
+    Attributes:
+        key: The key in etcd.
+        action: `create`, `update` or `delete`. `rescue` stops a deletion in progress. `wait` creates an object when its
+            deletion has ended, and `protect` keeps its disk meanwhile. `link` connects an object that is back to its
+            owners and its volume. The others write nothing: a `conflict` was changed again later, `blocked` can't be
+            taken back, `keep` was created, `skip` is the work of a controller or had a lease, and `unchanged` is right.
+        resource: The type of an object, such as `deployments.apps`, or `None` for a plain key.
+        namespace: The namespace of an object, or `None`.
+        name: The name of an object, or `None`.
+        detail: The reason, or what will be different from before.
+        fields: For an update, each field as `path  now -> afterwards`. The values of Secrets are hidden.
+    """
+
+    key: bytes
+    action: Action
+    resource: str | None = None
+    namespace: str | None = None
+    name: str | None = None
+    detail: str = ""
+    fields: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RevertReport(ReportDisplay):
+    """The result of `RevertPlan.apply`. It is true if it is `complete`.
+
+    Attributes:
+        complete: True if everything was read back from the cluster, and nothing is `left`.
+        done: The steps that have changed the cluster, and were read back.
+        left: What is not as it was before, each with the reason as its `detail`.
+        warnings: What is different although the result is complete, such as a lost owner.
+    """
+
+    complete: bool
+    done: tuple[RevertStep, ...]
+    left: tuple[RevertStep, ...]
+    warnings: tuple[str, ...]
+
+    def __bool__(self) -> bool:
+        return self.complete
+
+    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return `done` and `left` as a `pandas.DataFrame`.
+
+        Raises:
+            MissingDependencyError: pandas is not installed.
+        """
+        return steps_frame((*self.done, *self.left))
+
+    def _printable(self) -> PrintableReport:
+        done = ("done", count_actions(self.done) or "nothing")
+        if self.complete:
+            summary = FieldList([done, ("result", "complete; it was read back from the cluster")], highlight="good")
+            return PrintableReport("Revert result", (summary,), self.warnings)
+        rest = f"INCOMPLETE: {len(self.left):,} left. After a repair, the same command does the rest"
+        summary = FieldList([done, ("result", rest)], highlight="critical")
+        return PrintableReport("Revert result", (steps_table("Left", self.left), summary), self.warnings)
+
+
+def name_step(step: RevertStep) -> str:
+    """Return the key, or a text such as `secrets shop/db`."""
+    return (
+        f"{step.resource} {'/'.join(filter(None, (step.namespace, step.name)))}"
+        if step.resource
+        else escape_bytes(step.key)
+    )
+
+
+def count_actions(steps: Iterable[RevertStep]) -> str:
+    """Return a text such as `3 create, 1 conflict`."""
+    return ", ".join(f"{count:,} {action}" for action, count in Counter(one.action for one in steps).items())
+
+
+def steps_table(title: str, steps: Iterable[RevertStep]) -> ReportTable:
+    """Return a row for each step. Skipped ones are counted by their type and reason."""
+    return ReportTable(title, ("ACTION", "KEY OR OBJECT", "DETAIL"), _rows(steps))
+
+
+def _rows(steps: Iterable[RevertStep]) -> Iterator[tuple[str, str, str]]:
+    skipped: Counter[tuple[str, str]] = Counter()
+    for one in steps:
+        if one.action == "skip" and one.resource:
+            skipped[one.resource, one.detail] += 1
+        elif one.action != "unchanged":
+            first, *rest = (*filter(None, [one.detail]), *one.fields) or ("",)
+            yield one.action, name_step(one), first
+            yield from (("", "", line) for line in rest)
+    for (resource, detail), count in skipped.items():
+        yield "skip", f"{resource}: {format_large_count(count, 'object')}", detail
+
+
+def steps_frame(steps: tuple[RevertStep, ...]) -> Any:  # noqa: ANN401 - pandas has no types
+    """Return a `pandas.DataFrame` with the keys as text."""
+    columns = {field.name: [getattr(one, field.name) for one in steps] for field in fields(RevertStep)}
+    return import_pandas().DataFrame(columns | {"key": [escape_bytes(one.key) for one in steps]})

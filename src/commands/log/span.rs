@@ -1,0 +1,193 @@
+//! Finds the keys that a span of revisions has touched, for `revert`. Only a span whose changes are all known is used.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::source::{Change, Source, Stamp};
+use super::{Versions, Window};
+use crate::base::clock::format_rfc3339;
+use crate::base::error::{Error, Result};
+use crate::base::option::{REVISIONS, SINCE, UNTIL};
+use crate::base::progress::Progress;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
+/// The revision of the first write of a cluster.
+const FIRST_WRITE: i64 = 2;
+
+/// What a span has done to one key.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Touch {
+    /// The revision of the last change.
+    pub last: i64,
+    /// The revision of the last deletion.
+    pub deletion: Option<i64>,
+    /// True if that revision has deleted other keys too.
+    pub is_bulk: bool,
+    /// True if the key was created again after the span.
+    pub is_recreated: bool,
+}
+
+impl Touch {
+    /// Returns whether the key does not exist at the end of the span.
+    pub fn is_deleted(&self) -> bool {
+        self.deletion == Some(self.last)
+    }
+}
+
+/// Revisions of one history, without a gap.
+#[derive(Debug)]
+pub struct Span {
+    /// The repository, or the snapshot that was read.
+    pub path: PathBuf,
+    /// The first revision.
+    pub first: i64,
+    /// The last revision.
+    pub last: i64,
+    /// Only keys with one of these prefixes count.
+    pub prefixes: Vec<Vec<u8>>,
+    /// The keys that were created, changed or deleted.
+    pub keys: BTreeMap<Vec<u8>, Touch>,
+    /// Their values.
+    pub versions: Arc<Versions>,
+    /// Why the span may be another one than the window.
+    pub warnings: Vec<String>,
+}
+
+/// The changes of the last history that a scan has met.
+#[derive(Default)]
+struct Collector {
+    bounds: Option<(Stamp, Stamp)>,
+    /// The last change of the history before.
+    earlier: Option<Stamp>,
+    /// The first and the last revision that are missing.
+    hole: Option<(i64, i64)>,
+    keys: BTreeMap<Vec<u8>, Touch>,
+    /// The last deletion, with its key.
+    deletion: (i64, Vec<u8>),
+    has_late: bool,
+}
+
+impl Collector {
+    fn add(&mut self, change: &Change<'_>, prefixes: &[Vec<u8>]) {
+        let (stamp, key) = (change.stamp, change.kv.key);
+        if let Some((_, last)) = self.bounds.filter(|(_, last)| last.history != stamp.history) {
+            *self = Self { earlier: Some(last), ..Self::default() };
+        }
+        let (first, last) = self.bounds.unwrap_or((stamp, stamp));
+        // A snapshot has no hole: a restore with a filter or a bump has only skipped revisions.
+        if stamp.time.is_some() && stamp.revision > last.revision + 1 {
+            self.hole.get_or_insert((last.revision + 1, stamp.revision - 1));
+        }
+        self.bounds = Some((first, stamp));
+        self.has_late |= stamp.is_late;
+        let mut is_bulk = false;
+        if change.is_deletion {
+            let (revision, before) = std::mem::replace(&mut self.deletion, (stamp.revision, key.to_vec()));
+            is_bulk = revision == stamp.revision;
+            self.keys.get_mut(&before).into_iter().for_each(|touch| touch.is_bulk |= is_bulk);
+        }
+        if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            return;
+        }
+        let touch = match self.keys.get_mut(key) {
+            Some(touch) => touch,
+            None => self.keys.entry(key.to_vec()).or_default(),
+        };
+        touch.last = stamp.revision;
+        if change.is_deletion {
+            (touch.deletion, touch.is_bulk) = (Some(stamp.revision), is_bulk);
+        }
+    }
+
+    /// Returns the first and the last change, if they are those that the window asks for.
+    fn check(&self, window: Window, source: &Source<'_>, causes: &[String]) -> Result<(Stamp, Stamp)> {
+        let refuse = |text: String| Error::invalid_argument([&[text], causes].concat().join("; "));
+        let (has_first, has_last) = (window.first > Window::ALL.first, window.last < Window::ALL.last);
+        if let Some(reader) = source.snapshot() {
+            reader.resolve_revision(Some(window.first.max(FIRST_WRITE) - 1))?;
+            reader.resolve_revision(has_last.then_some(window.last))?;
+        }
+        let (first, last) = self.bounds.ok_or_else(|| refuse("no change was found in this span".to_owned()))?;
+        // Revisions with an end in time name the last history before it, as in a restore.
+        if let Some(earlier) = self.earlier.filter(|_| !has_first || window.until == Window::ALL.until) {
+            let [end, start] = [earlier, first].map(|one| format_rfc3339(one.time.unwrap_or_default() / 1000));
+            return Err(refuse(format!(
+                "this span has changes from before and after a restore or a gap: choose one side with {} or {}",
+                UNTIL.text(&end),
+                SINCE.text(&start)
+            )));
+        }
+        let (asked, is_recorded) = (window.first.max(FIRST_WRITE), source.snapshot().is_none());
+        let before = (has_first && window.since == 0 && asked < first.revision).then(|| (asked, first.revision - 1));
+        let after = (has_last && window.until == Window::ALL.until && last.revision < window.last)
+            .then(|| (last.revision + 1, window.last));
+        match before.or(self.hole).or(after).filter(|_| is_recorded) {
+            Some((from, to)) => Err(refuse(format!(
+                "the changes of the revisions {from}-{to} are not recorded, so they can't be taken back: choose other \
+                 {REVISIONS}, or a backup that has them"
+            ))),
+            None => Ok((first, last)),
+        }
+    }
+}
+
+impl Span {
+    /// Reads the changes of a window, and those after it.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the window is empty, has a gap, or has several histories. [`Error::Compacted`].
+    pub fn find(
+        location: &Location,
+        window: Window,
+        prefixes: Vec<Vec<u8>>,
+        identities: &Identities,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let mut source = Source::open(location, window, identities, progress)?;
+        let mut found = Collector::default();
+        source.scan(window, window, progress, &mut |change| {
+            if change.is_wanted {
+                found.add(change, &prefixes);
+            }
+            Ok(())
+        })?;
+        let (mut warnings, damaged) = source.list_flaws(window);
+        let (first, last) = found.check(window, &source, &[&warnings[..], &damaged[..]].concat())?;
+        // At the edge of a window of time, only the name of a damaged file shows that changes are missing.
+        if !damaged.is_empty() {
+            return Err(Error::invalid_argument(format!("{}; choose other {REVISIONS}", damaged.join("; "))));
+        }
+        if found.has_late && window.first == 0 {
+            warnings.push("the recorder has received some of these changes late, so they can be older".to_owned());
+        }
+        let mut keys = found.keys;
+        if keys.values().any(|touch| touch.deletion.is_some()) {
+            mark_recreated(&mut source, last, &mut keys, progress)?;
+        }
+        let versions = Arc::new(source.versions(location, first.revision - 1, last));
+        let (first, last) = (first.revision, last.revision);
+        warnings.extend_from_slice(versions.open(last, progress)?.warnings());
+        Ok(Self { path: source.path(location), first, last, prefixes, keys, versions, warnings })
+    }
+}
+
+/// Follows the history after `last`. A key that is missing now may have been deleted a second time, on purpose.
+fn mark_recreated(
+    source: &mut Source<'_>,
+    last: Stamp,
+    keys: &mut BTreeMap<Vec<u8>, Touch>,
+    progress: &dyn Progress,
+) -> Result<()> {
+    let rest = Window { since: last.time.unwrap_or_default() / 1000, first: last.revision, ..Window::ALL };
+    let mut history = None;
+    source.scan(rest, rest, progress, &mut |change| {
+        let is_later = *history.get_or_insert(change.stamp.history) == change.stamp.history
+            && change.stamp.revision > last.revision;
+        if is_later && !change.is_deletion && change.kv.version == 1 {
+            keys.get_mut(change.kv.key).into_iter().for_each(|touch| touch.is_recreated = true);
+        }
+        Ok(())
+    })
+}

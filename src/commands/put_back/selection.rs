@@ -1,0 +1,207 @@
+//! Plans a put-back of single keys, each from its own revision, for `revert`.
+//!
+//! A key is written only if the cluster still has the version that the mistake has left.
+
+use std::sync::Arc;
+
+use super::{Live, PlannedChange, PlannedChangeKind, PutBackPlan, PutBackPlanCounts};
+use crate::base::error::{Error, Result};
+use crate::base::option::ALLOW_OTHER_CLUSTER;
+use crate::base::progress::Progress;
+use crate::client::{ClusterAccess, ClusterKeyReader};
+use crate::commands::log::{Span, Touch, Versions};
+use crate::snapshot::read::{SnapshotReader, VersionDigest};
+use crate::snapshot::schema::KeyVersion;
+
+/// The state in which a key must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Expected {
+    /// It does not exist.
+    Absent,
+    /// It has the stored version of this revision.
+    Stored(i64),
+    /// It has this `mod_revision`.
+    Written(i64),
+    /// None: the data shows a later change.
+    Nothing,
+}
+
+/// A key that should get an earlier value.
+#[derive(Debug, Clone)]
+pub struct Wanted {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The revision with the value. If the key did not exist then, it was created.
+    pub revision: i64,
+    /// Any other state is a conflict.
+    pub expected: Expected,
+}
+
+impl Wanted {
+    /// Returns what takes back the changes of a key, or only its last deletion.
+    pub fn of(span: &Span, key: Vec<u8>, touch: Touch, only_deleted: bool) -> Option<Self> {
+        let revision = if only_deleted { touch.deletion? } else { span.first } - 1;
+        let expected = match (touch.is_deleted(), touch.is_recreated) {
+            (true, false) => Expected::Absent,
+            (false, _) if !only_deleted => Expected::Stored(touch.last),
+            _ => Expected::Nothing,
+        };
+        Some(Self { key, revision, expected })
+    }
+}
+
+/// Why a wanted key is not written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Exemption {
+    /// It has its earlier value.
+    Unchanged,
+    /// It was changed again later.
+    Changed,
+    /// It was deleted later.
+    Deleted,
+    /// It was created, and is kept.
+    Created,
+    /// It is missing and had a lease. Without it, a lock or a registration would stay for ever.
+    Leased,
+}
+
+/// The keys of a put-back.
+#[derive(Debug)]
+pub struct Selection {
+    /// Has their values.
+    pub versions: Arc<Versions>,
+    /// Sorted by key.
+    pub keys: Vec<Wanted>,
+    /// True if created keys are deleted.
+    pub delete_created: bool,
+    /// True if the cluster may be another one than that of the data.
+    pub allow_other_cluster: bool,
+}
+
+impl Selection {
+    /// Returns the earlier version of a key, or `None` if the key is not selected.
+    pub(super) fn read(&self, key: &[u8], progress: &dyn Progress) -> Option<Result<Option<KeyVersion>>> {
+        let position = self.keys.binary_search_by(|one| one.key.as_slice().cmp(key)).ok()?;
+        Some(self.versions.get(key, self.keys.get(position)?.revision, progress))
+    }
+
+    /// Returns the change that a key needs. Returns `None` for a key that neither existed before nor is left.
+    fn decide(
+        &self,
+        wanted: &Wanted,
+        live: Option<VersionDigest>,
+        progress: &dyn Progress,
+    ) -> Result<Option<std::result::Result<PlannedChange, Exemption>>> {
+        let read = |revision| self.versions.get(&wanted.key, revision, progress);
+        let old = read(wanted.revision)?.as_ref().map(VersionDigest::from);
+        let is_expected = match (wanted.expected, live) {
+            (Expected::Absent, None) => true,
+            (Expected::Written(revision), Some(live)) => live.mod_revision == revision,
+            (Expected::Stored(revision), Some(live)) => read(revision)?.is_some_and(|left| {
+                (left.mod_revision, VersionDigest::from(&left).hash) == (live.mod_revision, live.hash)
+            }),
+            _ => false,
+        };
+        let change = |action, lease| {
+            let (mod_revision, size) = (live.map_or(0, |live| live.mod_revision), old.map_or(0, |old| old.size));
+            Ok(PlannedChange { key: wanted.key.clone(), action, mod_revision, size, lease })
+        };
+        Ok(Some(match (old, live) {
+            (None, _) if !matches!(wanted.expected, Expected::Stored(_)) => return Ok(None),
+            (None, None) => Err(Exemption::Unchanged),
+            (None, Some(_)) if !self.delete_created => Err(Exemption::Created),
+            (Some(old), Some(live)) if old.hash == live.hash && (old.lease != 0 || live.lease == 0) => {
+                Err(Exemption::Unchanged)
+            }
+            (Some(old), None) if old.lease != 0 => Err(Exemption::Leased),
+            (_, Some(_)) if !is_expected => Err(Exemption::Changed),
+            (_, None) if !is_expected => Err(Exemption::Deleted),
+            (None, Some(_)) => change(PlannedChangeKind::Delete, 0),
+            (Some(_), None) => change(PlannedChangeKind::Create, 0),
+            // A lease that came with the mistake would delete the key.
+            (Some(old), Some(live)) => change(PlannedChangeKind::Update, if old.lease == 0 { 0 } else { live.lease }),
+        }))
+    }
+}
+
+impl PutBackPlan {
+    /// Compares the selected keys with the cluster. Also returns those that are not written. Nothing is written.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] for another cluster, and the errors of reading both sides.
+    pub async fn of_selection(
+        selection: Selection,
+        access: &ClusterAccess,
+        progress: &dyn Progress,
+    ) -> Result<(Self, Vec<(Vec<u8>, Exemption)>)> {
+        let start = selection.keys.first().map(|one| one.key.clone()).unwrap_or_default();
+        let cluster = ClusterKeyReader::open(access, &start, None, None).await?;
+        selection.versions.prepare(selection.keys.iter().map(|one| one.revision), progress)?;
+        let snapshot_revision = selection.keys.iter().map(|one| one.revision).min().unwrap_or(1);
+        let store = selection.versions.open(snapshot_revision, progress)?;
+        for reader in selection.versions.readers() {
+            reader.check_trailer(progress)?;
+        }
+        let warning = check_members(&selection.versions.readers(), &cluster, selection.allow_other_cluster).await?;
+        let mut plan = Self {
+            store,
+            selection: None,
+            snapshot_revision,
+            access: access.clone(),
+            start,
+            cluster_id: cluster.cluster_id(),
+            cluster_revision: cluster.revision(),
+            endpoint: cluster.endpoint().to_string(),
+            changes: Vec::new(),
+            counts: PutBackPlanCounts::default(),
+            warnings: Vec::from_iter(warning),
+        };
+        let keys: Vec<_> = selection.keys.iter().map(|one| one.key.as_slice()).collect();
+        let mut digests = vec![None; keys.len()];
+        let keep = |entry: &KeyVersion| {
+            if let Some(digest) =
+                keys.binary_search(&entry.key.as_slice()).ok().and_then(|place| digests.get_mut(place))
+            {
+                *digest = Some(VersionDigest::from(entry));
+            }
+        };
+        Live::new(&plan, progress).get(&keys, keep).await?;
+        let mut exempt = Vec::new();
+        for (wanted, live) in selection.keys.iter().zip(digests) {
+            match selection.decide(wanted, live, progress)? {
+                Some(Ok(change)) => plan.push(change),
+                Some(Err(exemption)) => exempt.push((wanted.key.clone(), exemption)),
+                None => {}
+            }
+        }
+        plan.selection = Some(selection);
+        Ok((plan, exempt))
+    }
+}
+
+/// Refuses a cluster that has no member id in common with the data. Returns a warning if this is unknown or allowed.
+async fn check_members(
+    readers: &[Arc<SnapshotReader>],
+    cluster: &ClusterKeyReader,
+    is_allowed: bool,
+) -> Result<Option<String>> {
+    let mut stored = Vec::new();
+    for reader in readers {
+        stored.extend(reader.members()?.into_iter().map(|member| member.id));
+    }
+    let (live, endpoint) = (cluster.member_ids().await, cluster.endpoint());
+    if stored.is_empty() || live.is_empty() {
+        return Ok(Some(format!(
+            "it was not checked that {endpoint} is the cluster of the data: no members are known"
+        )));
+    }
+    if live.iter().any(|id| stored.contains(id)) {
+        return Ok(None);
+    }
+    let fault = format!("{endpoint} is not the cluster of the data: they have no member id in common");
+    if is_allowed {
+        return Ok(Some(fault));
+    }
+    Err(Error::invalid_argument(format!("{fault}. If you mean it, as after a restore, pass {ALLOW_OTHER_CLUSTER}")))
+}

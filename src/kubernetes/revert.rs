@@ -1,0 +1,193 @@
+//! Finds the objects among the keys of a span, each with its value from before, and leaves out the work of controllers.
+//!
+//! A deletion belongs to the revision that has announced it. So a namespace or a CRD brings all objects that it had
+//! then, even if they went after the span.
+
+use std::collections::BTreeMap;
+
+use super::layout::cluster_root;
+use super::lifecycle::{find_maker, find_whole};
+use super::metadata::Metadata;
+use super::{Decoder, Form, Layout, ObjectKey};
+use crate::base::error::{Error, Result};
+use crate::base::progress::Progress;
+use crate::commands::log::{Span, Touch};
+use crate::commands::put_back::Wanted;
+use crate::snapshot::read::{KeyCursor, KeyRange};
+use crate::snapshot::schema::KeyVersion;
+
+/// What a span has done to an object.
+#[derive(Debug, Clone)]
+pub struct Mishap {
+    /// Its key.
+    pub key: Vec<u8>,
+    /// The revision at which `before` was read.
+    pub revision: i64,
+    /// `None` if it was created, or is left out.
+    pub before: Option<KeyVersion>,
+    /// The version at the end of the span. `None` if it was deleted, or is left out.
+    pub after: Option<KeyVersion>,
+    /// True if it was created again after its deletion.
+    pub is_recreated: bool,
+    /// Why it is left out.
+    pub reason: Option<String>,
+}
+
+/// The keys of a span, by the way back.
+#[derive(Debug, Default)]
+pub struct Division {
+    /// The keys that are written into etcd, sorted.
+    pub keys: Vec<Wanted>,
+    /// The objects that go through the API server, sorted by key.
+    pub objects: Vec<Mishap>,
+    /// The roots of the objects.
+    pub layout: Layout,
+    /// Number of Events, renewed Leases and keys of the API server itself.
+    pub routine: u64,
+}
+
+/// An object of the span. `judged` is the revision of its last version that was not being deleted.
+#[derive(Clone, Copy)]
+struct Candidate {
+    touch: Touch,
+    judged: i64,
+    is_deleted: bool,
+}
+
+struct Divider<'a> {
+    span: &'a Span,
+    only_deleted: bool,
+    decoder: &'a Decoder,
+    layout: &'a Layout,
+    progress: &'a dyn Progress,
+}
+
+impl Division {
+    /// Divides the keys of a span, or only its deletions.
+    pub fn new(span: &mut Span, only_deleted: bool, decoder: &Decoder, progress: &dyn Progress) -> Result<Self> {
+        let mut touched = Vec::from_iter(std::mem::take(&mut span.keys));
+        let (mut found, mut candidates) = (Self::default(), BTreeMap::new());
+        if touched.iter().any(|(key, _)| ObjectKey::parse(key).is_some()) {
+            found.layout = Layout::find(&span.versions.open(span.last, progress)?, span.last, decoder, progress)?;
+        }
+        // The mistake can have deleted every object.
+        if found.layout.roots.is_empty() && touched.iter().any(|(key, _)| ObjectKey::parse(key).is_some()) {
+            let before = span.first - 1;
+            found.layout = Layout::find(&span.versions.open(before, progress)?, before, decoder, progress)?;
+        }
+        let divider = Divider { span, only_deleted, decoder, layout: &found.layout, progress };
+        span.versions.open(span.last, progress)?.expect_reads(touched.len() as u64, progress)?;
+        touched.sort_unstable_by_key(|(_, touch)| -touch.last);
+        for (key, touch) in touched {
+            // The API server deletes one key at a time. What was deleted behind its back returns the same way.
+            let parts = divider.parse(&key).filter(|_| !touch.is_bulk);
+            let is_routine =
+                parts.is_some_and(|parts| matches!(parts.kind, Some("Event" | "Lease" | "LeaseCandidate")));
+            if is_routine || (found.layout.is_internal(&key) && !touch.is_bulk) {
+                found.routine += u64::from(!only_deleted || touch.deletion.is_some());
+            } else if let Some(examined) =
+                parts.map(|parts| divider.examine(&key, &parts, touch)).transpose()?.flatten()
+            {
+                candidates.extend(examined.map(|candidate| (key, candidate)));
+            } else {
+                found.keys.extend(Wanted::of(span, key, touch, only_deleted));
+            }
+        }
+        found.keys.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        divider.add_contents(&mut candidates)?;
+        for (key, candidate) in candidates {
+            found.objects.extend(divider.describe(key, candidate)?);
+        }
+        Ok(found)
+    }
+}
+
+impl Divider<'_> {
+    fn parse<'k>(&self, key: &'k [u8]) -> Option<ObjectKey<'k>> {
+        self.layout.parse(key).filter(|parts| self.layout.roots.iter().any(|root| *root == cluster_root(parts.root)))
+    }
+
+    fn get(&self, key: &[u8], revision: i64) -> Result<Option<KeyVersion>> {
+        self.span.versions.get(key, revision, self.progress)
+    }
+
+    /// Returns the revision before the deletion of a version began, or `revision` if no such version is left.
+    fn find_whole(&self, key: &[u8], revision: i64) -> Result<i64> {
+        let read = |revision| match self.get(key, revision) {
+            Err(Error::Interrupted) => Err(Error::Interrupted),
+            result => Ok(result.ok().flatten()),
+        };
+        Ok(find_whole(revision, self.decoder, read)?.unwrap_or(revision))
+    }
+
+    /// Returns `None` if the value is no object, and `Some(None)` if its changes are not chosen.
+    #[expect(clippy::option_option, reason = "see above")]
+    fn examine(&self, key: &[u8], parts: &ObjectKey<'_>, touch: Touch) -> Result<Option<Option<Candidate>>> {
+        let deletion = touch.deletion.filter(|_| self.only_deleted || touch.is_deleted());
+        let revision = deletion.map_or(touch.last, |deletion| deletion - 1);
+        let Some(last) = self.get(key, revision)? else { return Ok(Some(None)) };
+        let Some(form) = Form::of(&last.value) else { return Ok(None) };
+        let is_marked = Metadata::read(key, &last.value, parts, form, self.decoder).is_some_and(|one| one.is_marked);
+        let judged = if is_marked { self.find_whole(key, revision)? } else { revision };
+        let is_deleted = deletion.is_some() || (is_marked && judged >= self.span.first - 1);
+        let is_chosen = is_deleted || (!self.only_deleted && !is_marked);
+        Ok(Some(is_chosen.then_some(Candidate { touch, judged, is_deleted })))
+    }
+
+    /// Adds the objects that the deleted namespaces and CRDs had.
+    fn add_contents(&self, candidates: &mut BTreeMap<Vec<u8>, Candidate>) -> Result<()> {
+        let deleted = candidates.iter().filter(|(_, candidate)| candidate.is_deleted);
+        let mut parents: Vec<_> = deleted.map(|(key, candidate)| (candidate.judged, key.clone())).collect();
+        // The earliest deletion comes last, and so counts for an object with two parents.
+        parents.sort_unstable_by_key(|(revision, _)| -revision);
+        for (revision, parent_key) in parents {
+            let Some(parent) = self.parse(&parent_key) else { continue };
+            let (prefix, folder) = match (parent.kind, parent.name.split_once('.')) {
+                (Some("Namespace"), _) => (String::new(), format!("/{}/", parent.name)),
+                (Some("CustomResourceDefinition"), Some((plural, group))) => {
+                    (format!("{}/{group}/{plural}/", parent.root), String::new())
+                }
+                _ => continue,
+            };
+            let (reader, range) =
+                (self.span.versions.open(revision, self.progress)?, KeyRange::with_prefix(prefix.as_bytes()));
+            let mut cursor = KeyCursor::new(reader, &range, Some(revision), None, true, self.progress)?;
+            for key in std::iter::from_fn(|| Some(cursor.next_keys()).filter(|keys| !keys.is_empty())).flatten() {
+                let is_inside = |parts: ObjectKey<'_>| {
+                    parts.kind != Some("Event")
+                        && (folder.is_empty() || parts.namespace_key().as_ref() == Some(&parent_key))
+                };
+                let is_content = str::from_utf8(&key).is_ok_and(|key| key.contains(&folder))
+                    && self.span.prefixes.iter().any(|prefix| key.starts_with(prefix))
+                    && self.parse(&key).is_some_and(is_inside);
+                if is_content {
+                    let touch = candidates.get(&key).map(|known| known.touch).unwrap_or_default();
+                    let judged = self.find_whole(&key, revision)?;
+                    candidates.insert(key, Candidate { touch, judged, is_deleted: true });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self, key: Vec<u8>, Candidate { touch, judged, is_deleted }: Candidate) -> Result<Option<Mishap>> {
+        let revision = if self.only_deleted { judged } else { judged.min(self.span.first - 1) };
+        let (Some(parts), Some(last)) = (self.parse(&key), self.get(&key, judged)?) else { return Ok(None) };
+        let before = if revision == judged { Some(last.clone()) } else { self.get(&key, revision)? };
+        if before.is_none() && is_deleted {
+            return Ok(None);
+        }
+        let object = self.decoder.decode_parts(&key, &last.value, 0, false).ok();
+        let reason = object.and_then(|object| find_maker(&parts, &object.value));
+        // The account `default` can have settings of its own.
+        let has_values = reason.is_none() || parts.kind == Some("ServiceAccount");
+        Ok(Some(Mishap {
+            revision,
+            before: before.filter(|_| has_values),
+            after: (has_values && !is_deleted).then_some(last),
+            is_recreated: touch.is_recreated || (touch.deletion.is_some() && !touch.is_deleted()),
+            reason,
+            key,
+        }))
+    }
+}

@@ -1,0 +1,127 @@
+//! The Python function `find_span`, and the class `Span`, from which `revert` makes its plan.
+
+use std::sync::Arc;
+
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+use pythonize::pythonize;
+
+use super::access::{PyAccess, PyIdentities};
+use super::kubernetes::PyDecoder;
+use super::location::PySource;
+use super::log::{PyWindow, to_window};
+use super::put_back::{CLEANUP_TIME, PyPutBackPlan};
+use super::read::PySnapshotReader;
+use super::results::dict;
+use super::work::PyStartableTask;
+use crate::commands::log::Span;
+use crate::commands::put_back::{Exemption, Expected, PutBackPlan, Selection, Wanted};
+use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
+use crate::kubernetes::{Decoder, Division, Layout};
+use crate::snapshot::schema::KeyVersion;
+
+/// The keys and the objects that some revisions have touched.
+#[pyclass(name = "Span", module = "dcos_etcd._core", frozen)]
+pub(super) struct PySpan {
+    span: Span,
+    division: Division,
+    decoder: Arc<Decoder>,
+}
+
+/// Creates a task that returns a `Span`.
+#[pyfunction]
+#[pyo3(signature = (path, *, window, prefixes, only_deleted, decoder, identities))]
+pub(super) fn find_span(
+    path: PySource,
+    window: PyWindow,
+    prefixes: Vec<Vec<u8>>,
+    only_deleted: bool,
+    decoder: &PyDecoder,
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let decoder = Arc::clone(&decoder.0);
+    PyStartableTask::blocking(move |reporter| {
+        let location = path.locate(&identities.0, reporter)?;
+        let mut span = Span::find(&location, to_window(window), prefixes, &identities.0, reporter)?;
+        let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
+        Ok(PySpan { span, division, decoder })
+    })
+}
+
+#[pymethods]
+impl PySpan {
+    fn properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let Self { span, division, .. } = self;
+        Ok(dict!(
+            py,
+            path: span.path.as_os_str(),
+            first: span.first,
+            last: span.last,
+            keys: division.keys.len(),
+            objects: division.objects.len(),
+            routine: division.routine,
+            warnings: &span.warnings,
+        ))
+    }
+
+    /// Returns one of the objects. A version is its value and its `mod_revision`.
+    fn object<'py>(&self, py: Python<'py>, position: usize) -> PyResult<Option<Bound<'py, PyDict>>> {
+        let Some(one) = self.division.objects.get(position) else { return Ok(None) };
+        let version = |one: &Option<KeyVersion>| one.as_ref().map(|one| (one.value.clone(), one.mod_revision));
+        Ok(Some(dict!(
+            py,
+            key: &one.key[..],
+            parts: pythonize(py, &self.division.layout.parse(&one.key))?,
+            revision: one.revision,
+            before: version(&one.before),
+            after: version(&one.after),
+            is_recreated: one.is_recreated,
+            reason: &one.reason,
+        )))
+    }
+
+    /// Creates a task that returns data which can be read at `revision`.
+    fn open(&self, revision: i64) -> PyStartableTask {
+        let versions = Arc::clone(&self.span.versions);
+        PyStartableTask::blocking(move |reporter| Ok(PySnapshotReader::new(versions.open(revision, reporter)?, None)))
+    }
+
+    /// Creates a task that returns a `PutBackPlan`, and the keys that it does not write, each with the reason.
+    ///
+    /// The plan is that of the plain keys, or else of `rescued`: keys with the revision of their value, and the
+    /// `mod_revision` that they must have.
+    #[pyo3(signature = (*, access, rescued, delete_created, allow_other_cluster, shown_path))]
+    fn plan_keys(
+        &self,
+        access: PyAccess,
+        rescued: Option<Vec<(Vec<u8>, i64, i64)>>,
+        delete_created: bool,
+        allow_other_cluster: bool,
+        shown_path: String,
+    ) -> PyResult<PyStartableTask> {
+        let rescue = |(key, revision, live)| Wanted { key, revision, expected: Expected::Written(live) };
+        let mut keys =
+            rescued.map_or_else(|| self.division.keys.clone(), |keys| keys.into_iter().map(rescue).collect());
+        keys.sort_by(|a, b| a.key.cmp(&b.key));
+        let selection =
+            Selection { versions: Arc::clone(&self.span.versions), keys, delete_created, allow_other_cluster };
+        let (access, decoder) = (access.into_access()?, Arc::clone(&self.decoder));
+        let options =
+            CheckOptions { layout: Layout::default(), force: false, decoder, prefixes: Vec::new(), source: shown_path };
+        Ok(PyStartableTask::with_runtime(CLEANUP_TIME, move |reporter| async move {
+            let (plan, exempt) = PutBackPlan::of_selection(selection, &access, &*reporter).await?;
+            let checked = CheckedPlan::new(plan, options, &*reporter).await?;
+            Ok((PyPutBackPlan::new(checked, None), exempt))
+        }))
+    }
+}
+
+impl<'py> IntoPyObject<'py> for Exemption {
+    type Target = PyAny;
+    type Output = Bound<'py, PyAny>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        Ok(pythonize(py, &self)?)
+    }
+}

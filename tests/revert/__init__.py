@@ -1,0 +1,1 @@
+"""Tests of `revert` for plain keys."""
