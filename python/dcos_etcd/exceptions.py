@@ -368,8 +368,9 @@ class ObjectDecodeError(EtcdError, ValueError):
     Attributes:
         key: The etcd key.
         reason: The cause. `no-key`: the encryption configuration or its key is missing. `wrong-key`: the key of this
-            name has another secret. `kms`: only a key management service can decrypt the value. `damaged`: the value
-            is malformed or exceeds a limit. `not-kubernetes`: it belongs to another program.
+            name has another secret. `kms`: the plugin of a key management service is missing or fails, or the value
+            has KMS v1. `damaged`: the value is malformed or exceeds a limit. `not-kubernetes`: it belongs to another
+            program.
     """
 
     key: bytes

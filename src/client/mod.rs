@@ -10,6 +10,7 @@ pub mod certificate;
 mod connect;
 mod failure;
 mod keys;
+pub(crate) mod kms;
 mod membership;
 mod peer;
 mod probe;

@@ -21,7 +21,7 @@ mod resources;
 #[cfg(feature = "client")]
 mod revert;
 
-pub use self::decode::{Decoder, Encrypted, Failure, Form, Keys, MAX_LEN, Object, Style};
+pub use self::decode::{Decoder, Encrypted, Failure, Form, Keys, KmsFailure, MAX_LEN, Object, Style};
 pub use self::layout::{Layout, ObjectKey, all_roots, is_usual_root};
 pub use self::lifecycle::{find_omission, revision_before_deletion};
 pub use self::log::{Mistake, ObjectNamer, Subject, Teardown};

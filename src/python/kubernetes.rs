@@ -40,10 +40,9 @@ impl PyDecoder {
         revision: i64,
         managed_fields: bool,
     ) -> PyResult<PyObject> {
-        self.0
-            .decode_parts(key, value, revision, managed_fields)
-            .map(PyObject)
-            .map_err(|failure| object_error(py, key, &failure))
+        let decode = || self.0.decode_parts(key, value, revision, managed_fields);
+        let decoded = if self.0.may_wait(value) { py.detach(decode) } else { decode() };
+        decoded.map(PyObject).map_err(|failure| object_error(py, key, &failure))
     }
 
     /// Decodes entries on several threads, and formats them as the items of a `List`. The result has `None` for an

@@ -7,6 +7,7 @@
 //! | `aescbc` | IV of 16 bytes, AES-CBC with PKCS#7. Nothing authenticates it, so a key is right if the result decodes |
 //! | `aesgcm` | nonce of 12 bytes, AES-GCM with the etcd key as associated data |
 //! | `secretbox` | nonce of 24 bytes, XSalsa20-Poly1305 |
+//! | `kms` | see [`kms`](super::kms) |
 
 use std::ops::Range;
 use std::path::Path;
@@ -18,7 +19,8 @@ use crypto_secretbox::XSalsa20Poly1305;
 use crypto_secretbox::aead::{Aead, KeyInit};
 use serde_json::Value;
 
-use super::Failure;
+use super::kms::Plugin;
+use super::{Failure, KmsFailure};
 use crate::base::error::{Error, Result};
 use crate::base::option::ENCRYPTION_CONFIG;
 use crate::base::{text, yaml};
@@ -69,9 +71,6 @@ impl<'a> Encrypted<'a> {
         decode: impl Fn(&[u8]) -> std::result::Result<T, Failure>,
     ) -> std::result::Result<T, Failure> {
         let (provider, name) = (self.provider.to_owned(), self.name.to_owned());
-        if provider == "kms" {
-            return Err(Failure::Kms { name });
-        }
         if self.version != "v1" || !PROVIDERS.iter().any(|(known, _)| *known == provider) {
             let whole = format!("{provider}:{}", self.version);
             return Err(Failure::Damaged(format!("it is encrypted by the unknown provider {whole:?}")));
@@ -89,6 +88,24 @@ impl<'a> Encrypted<'a> {
             }
         }
         Err(if is_named { Failure::WrongKey { provider, name } } else { Failure::NoKey { provider, name } })
+    }
+
+    /// Decrypts a value of the provider `kms`. If several plugins have its name, all are tried.
+    pub(super) fn open_kms(&self, keys: Option<&Keys>, etcd_key: &[u8]) -> std::result::Result<Vec<u8>, Failure> {
+        let fail = |cause| Failure::Kms { name: self.name.to_owned(), cause: Box::new(cause) };
+        if self.version != "v2" {
+            return Err(fail(KmsFailure::Version(self.version.to_owned())));
+        }
+        let keys = keys.ok_or_else(|| fail(KmsFailure::NoConfig))?;
+        let content = self.rest.get(self.name.len() + 1..).unwrap_or_default();
+        let mut first = None;
+        for plugin in keys.plugins.iter().filter(|plugin| plugin.name == self.name) {
+            match plugin.decrypt(content, etcd_key) {
+                Ok(plain) => return Ok(plain),
+                Err(failure) => first = first.or(Some(failure)),
+            }
+        }
+        Err(first.unwrap_or_else(|| fail(KmsFailure::NoProvider)))
     }
 }
 
@@ -111,6 +128,7 @@ fn find_name<'a>(provider: &str, version: &str, rest: &'a [u8]) -> Option<&'a st
 #[derive(Debug, Default)]
 pub struct Keys {
     pub(super) all: Vec<Key>,
+    plugins: Vec<Plugin>,
     rules: Vec<Rule>,
 }
 
@@ -177,6 +195,7 @@ impl Keys {
             let first = keys.all.len();
             for item in list(rule, "providers") {
                 keys.all.extend(parse_provider(item)?);
+                keys.plugins.extend(Plugin::parse(item));
             }
             keys.rules.push(Rule::new(rule, first..keys.all.len()));
         }

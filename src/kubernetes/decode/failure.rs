@@ -1,5 +1,7 @@
 //! Why a value can't be decoded.
 
+use std::time::Duration;
+
 use crate::base::budget::OverBudget;
 use crate::base::option::ENCRYPTION_CONFIG;
 
@@ -43,18 +45,88 @@ pub enum Failure {
         /// The name of the key.
         name: String,
     },
-    /// Only the plugin of a key management service can decrypt the value.
-    #[error(
-        "is encrypted by the KMS provider {name:?}, whose key is only in that service; restore the backup, and read it \
-         through an API server with that plugin"
-    )]
+    /// The value needs the plugin of a key management service, which has not decrypted it.
+    #[error("is encrypted by the KMS provider {name:?}, {cause}")]
     Kms {
         /// The name of the provider in the configuration.
         name: String,
+        /// What is missing, or what the plugin has done. It is boxed, because each frame of the recursive readers
+        /// holds many results.
+        cause: Box<KmsFailure>,
     },
     /// The value is malformed, or exceeds a limit.
     #[error("can't be decoded: {0}")]
     Damaged(String),
+}
+
+/// Why a value of a KMS provider is not decrypted. The message follows the name of the provider.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum KmsFailure {
+    /// The value has this version of the provider, and not `v2`.
+    #[error(
+        "with KMS {}, but only KMS v2 is supported; restore the backup, and read it through an API server with that \
+         plugin",
+        .0.escape_debug()
+    )]
+    Version(String),
+    /// No configuration was given.
+    #[error(
+        "so its plugin is needed; on a machine where the plugin runs, pass the API server's \
+         --encryption-provider-config file as {}",
+        ENCRYPTION_CONFIG
+    )]
+    NoConfig,
+    /// The configuration names no plugin for this provider.
+    #[error(
+        "which is not in the encryption configuration with `apiVersion: v2` and a unix socket as `endpoint`; use the \
+         file from the time of the backup, or add the old provider to a copy"
+    )]
+    NoProvider,
+    /// No plugin works at the socket.
+    #[error(
+        "whose plugin at {socket:?} can't be used: {cause}; run this on a machine where the plugin works, as a user \
+         who may open its socket, or correct `endpoint` in a copy of the encryption configuration"
+    )]
+    Unreachable {
+        /// The path of the socket.
+        socket: String,
+        /// Such as the error of the operating system.
+        cause: String,
+    },
+    /// The plugin is too slow, or hangs.
+    #[error(
+        "whose plugin at {socket:?} has not answered within {} s; look into the log of the plugin, or raise `timeout` \
+         up to 30s in a copy of the encryption configuration",
+        timeout.as_secs_f64()
+    )]
+    TimedOut {
+        /// The path of the socket.
+        socket: String,
+        /// The time limit of the call.
+        timeout: Duration,
+    },
+    /// The plugin has answered with an error.
+    #[error(
+        "whose plugin at {socket:?} answers {answer:?}; make sure that the KMS still has the key id {key_id:?}, and \
+         that the plugin may use it"
+    )]
+    Refused {
+        /// The path of the socket.
+        socket: String,
+        /// The key in the service.
+        key_id: String,
+        /// The message of the plugin.
+        answer: String,
+    },
+    /// The plugin has answered, but not with the seed of this value.
+    #[error(
+        "whose plugin at {socket:?} returns a key that does not fit; use the plugin of the cluster that has written \
+         the value, or another backup if the value is damaged or was copied from another etcd key"
+    )]
+    WrongSeed {
+        /// The path of the socket.
+        socket: String,
+    },
 }
 
 impl From<OverBudget> for Failure {

@@ -6,6 +6,7 @@
 mod cbor;
 mod encryption;
 mod failure;
+mod kms;
 mod print;
 mod protobuf;
 mod table;
@@ -18,7 +19,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 pub use self::encryption::{Encrypted, Keys};
-pub use self::failure::Failure;
+pub use self::failure::{Failure, KmsFailure};
 pub use self::print::Style;
 use crate::base::budget::Budget;
 
@@ -103,6 +104,11 @@ impl Decoder {
         self.keys.as_ref()
     }
 
+    /// Returns whether decoding a value can wait for another program, which is the plugin of a KMS.
+    pub fn may_wait(&self, value: &[u8]) -> bool {
+        self.keys.is_some() && value.starts_with(kms::PREFIX.as_bytes())
+    }
+
     /// Decodes the value of the etcd key `key`. `revision` is its `mod_revision`, which becomes `resourceVersion`.
     pub fn decode(&self, key: &[u8], value: &[u8], revision: i64) -> Result<Object, Failure> {
         self.decode_parts(key, value, revision, true)
@@ -122,6 +128,7 @@ impl Decoder {
         }
         let (mut fields, unknown, mut budget) = match Encrypted::parse(value)? {
             None => parse(value)?,
+            Some(encrypted) if encrypted.provider == "kms" => parse(&encrypted.open_kms(self.keys(), key)?)?,
             Some(encrypted) => encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)?,
         };
         versions::convert(&mut fields, &mut budget)?;

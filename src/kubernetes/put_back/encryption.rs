@@ -1,8 +1,8 @@
 //! Checks that the API server can read each value. A single unreadable value breaks every list of its resource, and an
 //! API server that restarts then stays unready.
 //!
-//! The encryption configuration of the API servers gives an exact answer, except for the key ids of a KMS. Without it,
-//! the live values of the same resource are the evidence, because the API server can read these.
+//! The encryption configuration of the API servers gives an exact answer, for a KMS only if its plugin answers.
+//! Otherwise the live values of the same resource are the evidence, because the API server can read these.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use super::place::Place;
 use super::review::{Item, Review};
 use crate::base::error::Result;
 use crate::base::option::{ENCRYPTION_CONFIG, FORCE};
-use crate::kubernetes::{Encrypted, Form};
+use crate::kubernetes::{Encrypted, Form, KmsFailure};
 use crate::snapshot::schema::KeyVersion;
 
 const CODE: &str = "encryption";
@@ -143,7 +143,17 @@ impl EncryptionCheck {
             }
             None if has_config => None,
             None => self.judge_plain(review, item).await?,
-            Some(seal) => self.judge_sealed(review, item, seal).await?,
+            // It was decrypted with the configuration, which may be through the plugin of a KMS.
+            Some(_) if facts.state == State::Readable => None,
+            Some(seal) => match &facts.kms_failure {
+                Some(KmsFailure::Refused { socket, answer, .. }) => {
+                    Some(format!("the plugin at {socket:?} answers {answer:?} for {seal}"))
+                }
+                Some(KmsFailure::WrongSeed { socket }) => {
+                    Some(format!("the plugin at {socket:?} can't decrypt it with {seal}"))
+                }
+                _ => self.judge_sealed(review, item, seal).await?,
+            },
         };
         let Some(problem) = problem else {
             self.warn(review, item, facts);
@@ -247,13 +257,13 @@ impl EncryptionCheck {
         }
         if facts.state == State::Encrypted {
             let cause = "it is encrypted, so its deletionTimestamp and its owners were not checked";
-            let is_kms = facts.seal.as_ref().is_some_and(|seal| seal.provider == "kms");
-            let advice = || {
-                if is_kms {
-                    "check with kubectl that it stays".to_owned()
-                } else {
-                    format!("for that, {PROOF} {ENCRYPTION_CONFIG}")
+            let advice = || match &facts.kms_failure {
+                None => format!("for that, {PROOF} {ENCRYPTION_CONFIG}"),
+                Some(KmsFailure::NoConfig) => {
+                    format!("for that, {PROOF} {ENCRYPTION_CONFIG}, on a machine where the plugin of the KMS runs")
                 }
+                Some(KmsFailure::Version(_)) => "check with kubectl that it stays".to_owned(),
+                Some(failure) => format!("it needs a KMS provider, {failure}"),
             };
             review.warnings.add("unchecked", key, cause, advice);
         }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::CheckOptions;
 use super::encryption::Seal;
 use super::findings::escape;
-use crate::kubernetes::{Failure, Form, Object};
+use crate::kubernetes::{Failure, Form, KmsFailure, Object};
 use crate::snapshot::schema::KeyVersion;
 
 /// How much of a value can be read.
@@ -59,6 +59,8 @@ pub(super) struct Facts {
     pub(super) state: State,
     /// True if the value begins with bytes that only Kubernetes writes.
     pub(super) has_mark: bool,
+    /// Why the plugin of a KMS has not decrypted the value.
+    pub(super) kms_failure: Option<KmsFailure>,
     /// `None` for a plain value.
     pub(super) seal: Option<Seal>,
     /// True if the encryption configuration does not let the API server read the value.
@@ -85,6 +87,9 @@ impl Facts {
             // JSON that is invalid or very deep may be another program's.
             Err(Failure::NotKubernetes | Failure::Damaged(_)) if !has_mark => return Self::default(),
             Err(Failure::NotKubernetes | Failure::Damaged(_)) => Self { state: State::Damaged, ..Self::default() },
+            Err(Failure::Kms { cause, .. }) => {
+                Self { state: State::Encrypted, kms_failure: Some(*cause), ..Self::default() }
+            }
             Err(_) => Self { state: State::Encrypted, ..Self::default() },
         };
         let is_locked_out = decoder.keys().is_some_and(|keys| !keys.lets_server_read(layout, &entry.key, &entry.value));
