@@ -10,6 +10,11 @@ from typing import Any
 
 from dcos_etcd import _core
 
+RESHAPED = {
+    "EndpointSlice", "Ingress", "PriorityLevelConfiguration", "ResourceClaim", "ResourceClaimTemplate", "ResourceSlice",
+}  # fmt: skip
+"""Kinds whose fields change in the conversion to `v1`. The tests compare these with a real API server."""
+
 
 def normalize(value: Any) -> Any:  # noqa: ANN401 - JSON
     """Remove what the decoder changes on purpose: the served versions, and the fields that are null."""
@@ -31,6 +36,8 @@ def compare(module: Path) -> bool:
         if "managedFields" not in expected.get("metadata", {}):
             continue  # a request, such as ListOptions
         decoded = decoder.decode(b"", path.read_bytes(), 1)
+        if decoded.kind in RESHAPED and decoded.api_version != expected["apiVersion"] and not decoded.unknown:
+            continue
         expected["metadata"]["resourceVersion"], expected["apiVersion"] = "1", decoded.api_version
         compared += 1
         if decoded.unknown or normalize(decoded.to_dict()) != normalize(expected):

@@ -46,7 +46,7 @@ impl PyDecoder {
     }
 
     /// Decodes entries on several threads, and formats them as the items of a `List`. The result has `None` for an
-    /// object that has unknown fields or can't be decoded.
+    /// object that needs a warning or can't be decoded.
     #[pyo3(signature = (entries, style, *, managed_fields))]
     fn format_items(
         &self,
@@ -57,7 +57,8 @@ impl PyDecoder {
     ) -> Vec<Option<String>> {
         let format = |(key, value, revision): &(PyBackedBytes, PyBackedBytes, i64)| {
             let found = self.0.decode_parts(key, value, *revision, managed_fields).ok()?;
-            found.unknown.is_empty().then(|| print(&found.view(managed_fields), style, true).ok())?
+            let is_quiet = found.unknown.is_empty() && found.version_warning().is_none();
+            is_quiet.then(|| print(&found.view(managed_fields), style, true).ok())?
         };
         py.detach(|| map_in_halves(&entries, format))
     }
@@ -120,6 +121,11 @@ impl PyObject {
     #[pyo3(signature = (resource, *, is_custom))]
     fn find_omission(&self, resource: &str, is_custom: bool) -> Option<String> {
         kubernetes::find_omission(resource, is_custom, &self.0.value)
+    }
+
+    #[getter]
+    fn version_warning(&self) -> Option<String> {
+        self.0.version_warning()
     }
 
     #[pyo3(signature = (*, managed_fields = true))]

@@ -105,6 +105,8 @@ class ValuePrinter:
             self._warn(f"{error.message}{hint}; values with this problem are not decoded", cause=error.reason)
         for what in value.unknown:
             self._warn(f"this version of dcos-etcd can't decode {what}, so it is left out")
+        if value.version_warning:
+            self._warn(value.version_warning)
         if self._values.show(value.content) != value.content if value.content else self._values.is_hidden(value):
             self._warn(secret_warning)
         return value

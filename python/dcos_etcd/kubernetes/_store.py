@@ -39,6 +39,7 @@ class Store:
     def __init__(self, snapshot: Keys, decoder: _core.KubernetesDecoder, etcd_prefix: Key | None) -> None:
         self.snapshot, self.revision = snapshot, snapshot.revision
         self.decoder = decoder
+        self._warned: set[str] = set()
         self._clusters = _layout.find_roots(snapshot, self.decoder)
         self._roots = _layout.choose_roots(self._clusters, etcd_prefix, snapshot.revision)
         self._root = self._roots[0]
@@ -155,8 +156,13 @@ class Store:
         self.snapshot._expect_reads(sum(counts.values()))
         return [(one, self.entries(one, namespace)) for one, count in counts.items() if count]
 
-    def decode(self, entry: Entry) -> _core.KubernetesObject:
-        return self.decoder.decode(entry.key, entry.value, entry.mod_revision)
+    def decode(self, entry: Entry, *, managed_fields: bool = True) -> _core.KubernetesObject:
+        """Decode an object, and warn once about each version that API servers would refuse."""
+        found = self.decoder.decode(entry.key, entry.value, entry.mod_revision, managed_fields=managed_fields)
+        if (warning := found.version_warning) and warning not in self._warned:
+            self._warned.add(warning)
+            warn(warning)
+        return found
 
     def namespaces(self, resource: Resource, name: str | None = None) -> list[str]:
         """Return the namespaces that have an object of a resource, or one with this name."""

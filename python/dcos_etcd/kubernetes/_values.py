@@ -28,12 +28,14 @@ class Value(NamedTuple):
         content: The object, or `None` if the value can't be decoded.
         error: The reason for this.
         unknown: The fields that can't be decoded.
+        version_warning: The warning for a version that API servers would refuse.
     """
 
     entry: Entry
     content: Object | None = None
     error: ObjectDecodeError | None = None
     unknown: tuple[str, ...] = ()
+    version_warning: str | None = None
 
     @property
     def title(self) -> str:
@@ -69,7 +71,7 @@ class Values:
         has_managers = _diff.look_up(content, ("metadata", "managedFields")) is not _diff.ABSENT
         if key is not None and not (key["has_usual_root"] or has_managers or _secrets.is_secret(content)):
             return None
-        return Value(entry, content, unknown=tuple(found.unknown))
+        return Value(entry, content, unknown=tuple(found.unknown), version_warning=found.version_warning)
 
     def show(self, content: Object) -> Object:
         return content if self._show_secrets else _secrets.hide(content)

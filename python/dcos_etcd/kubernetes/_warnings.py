@@ -7,7 +7,7 @@ from dcos_etcd._base.output.formats import escape_line, format_count
 
 
 class KubernetesWarning(UserWarning):
-    """Objects have fields or kinds that this version can't decode, or the name of a kind fits only partly."""
+    """Objects have fields, kinds or versions that can't be decoded or converted, or a kind's name fits only partly."""
 
 
 def warn(message: str) -> None:

@@ -80,6 +80,17 @@ impl Object {
         self.value.get("metadata")?.get(field)?.as_str().filter(|text| !text.is_empty())
     }
 
+    /// Returns a warning if the object is still in a version that an API server would probably refuse.
+    pub fn version_warning(&self) -> Option<String> {
+        let (version, kind) = (self.api_version(), self.kind());
+        versions::is_unserved(version, kind).then(|| {
+            format!(
+                "{kind} is stored as {version}, which is not converted, and which current API servers do not serve by \
+                 default; before you create such an object, look for this version in 'kubectl api-versions'"
+            )
+        })
+    }
+
     /// Returns the object for printing. Like kubectl, it can leave out `metadata.managedFields`.
     pub fn view(&self, managed_fields: bool) -> impl serde::Serialize {
         print::Without { value: &self.value, path: if managed_fields { &[] } else { &["metadata", "managedFields"] } }

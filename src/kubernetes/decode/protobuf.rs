@@ -193,7 +193,7 @@ fn time(message: &[u8], format: SecondsFormat) -> Result<Value, Failure> {
     Ok(moment.ok_or_else(|| invalid("a time is out of range"))?.to_rfc3339_opts(format, true).into())
 }
 
-fn is_zero(value: &Value) -> bool {
+pub(super) fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(flag) => !flag,

@@ -90,12 +90,10 @@ class Listing:
 
     def _read(self, resource: Resource, entries: Iterable[Entry]) -> Iterator[tuple[Entry, KubernetesObject | str]]:
         """Yield the selected objects. In place of one that can't be read, a table gets a word that says why."""
-        decode, tests = self._store.decoder.decode, self._tests(resource)
+        decode, tests = self._store.decode, self._tests(resource)
         for entry in entries:
             try:
-                found = decode(
-                    entry.key, entry.value, entry.mod_revision, managed_fields=self._flags.show_managed_fields
-                )
+                found = decode(entry, managed_fields=self._flags.show_managed_fields)
             except ObjectDecodeError as error:
                 self._add_unread(resource, error)
                 if self._lists_unread:
