@@ -1,4 +1,8 @@
 //! Lists a repository once, and reads the files that the answers of its [`Timeline`] depend on.
+//!
+//! A read that fails ends the command, and never counts as damage. Only a restore goes on, with a warning, without the
+//! results of drills. Without a key, only an empty change file shows as damaged, and the cluster of a recording is
+//! guessed from its backups.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -3,6 +3,11 @@
 An entry there names a manager, the fields that it owns, and the time of its last write. The owner of a changed field is
 not always its author: an admission webhook takes no fields, and `put-back` writes old entries again. So an entry counts
 only if it has changed together with the object. In any doubt, the answer is `None`.
+
+So these have no manager: a deletion, the binding of a pod, a version from `put-back`, and a write that only removes
+fields, unless it is an apply. Without a recorded time, `kubectl scale` has no time, and a manager's second write in one
+second may have neither. A version that was put back can then show its first write, if that is compacted. Across missing
+versions, the manager is the only owner of the field, if it has written in between.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@
 //! all other rules. Unlike those of webpki, they also apply to the trusted certificate.
 //!
 //! A certificate that is itself in the CA file is *pinned*, and needs no issuer.
+//!
+//! A negative serial number is accepted, as in etcdctl 3.5. Unlike etcdctl, a malformed certificate in the CA file is
+//! skipped if the chain does not need it.
 
 use std::cell::OnceCell;
 

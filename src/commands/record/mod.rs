@@ -10,6 +10,9 @@
 //!
 //! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
 //! again later. So the servers never keep changes for the recorder.
+//!
+//! A revision with more than 256 MiB of changes begins a new recording too. So does each start with encryption, and the
+//! first one without it, because the recorder can't decrypt its last changes.
 
 mod background_work;
 mod backup_schedule;

@@ -1,4 +1,7 @@
 //! Derives a suffix of the cluster token (`--initial-cluster-token`) from the snapshot and the restore options.
+//!
+//! A fixed token keeps the cluster id. If such a restore also leaves out keys, and the backups of the old cluster are
+//! gone, the old changes can be added to a backup of the new cluster. The restore warns about this.
 
 use aws_lc_rs::digest::{SHA256, digest};
 

@@ -1,4 +1,7 @@
 //! Warns if the restored cluster starts at a revision that clients have already seen.
+//!
+//! The evidence is the old data directory, the data that `restore` and `recover` have kept, and the repository. An old
+//! WAL outside of the data directory is not seen.
 
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,9 @@
 //! Leaves out the files that an operator has excluded from Gardener's restores, and warns about a single `Full` file.
 //!
 //! Nothing can be deleted in an immutable bucket, so a bad file gets a mark instead.
+//!
+//! The mark is metadata in Google Cloud Storage, and a tag in Azure. So each command sends one `HEAD` request for each
+//! file. A copy on a disk has no marks. The warning ends when a later `Full` file exists.
 
 use super::names::is_backup_dir;
 use super::{find, split};

@@ -10,6 +10,10 @@
 //! A file with the name of a known tool is a backup, whatever it contains. Other files are grouped by their names without
 //! the digits, and the start of one file decides for its group. So a damaged backup is listed like a good one, and an
 //! older backup never takes its place unnoticed.
+//!
+//! Backups are found in the directory, in subdirectories with a date in their name, in Gardener's `v1` and `v2`, and in
+//! a tool's directories of one backup. In a bucket, all objects below the prefix are listed. Most names have no
+//! revision, so it is 0 until the file is read.
 
 mod content;
 mod gardener;

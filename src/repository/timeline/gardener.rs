@@ -1,4 +1,7 @@
 //! Ranks Gardener's `Full` files as Gardener does, and explains why a later one has a lower revision.
+//!
+//! If the earlier files no longer have the revision of the `Full`, a restore can count as a reset. A reset to a
+//! revision above that of the oldest `Full` is treated like a restore, but has the alarm.
 
 use std::cmp::Reverse;
 

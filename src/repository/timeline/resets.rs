@@ -2,6 +2,9 @@
 //!
 //! The backups after a reset are newer, but begin a new history that may be worthless. So a reset is reported, and the
 //! last backup before it is kept, until an operator accepts it.
+//!
+//! The backups of several machines can be out of order. So a fall by less than half within ten minutes counts only if
+//! `backup`, a recorder or the raft index has confirmed it. `backup` and `verify` read no recorded changes for this.
 
 use super::bases::Fit;
 use super::recording::Recording;

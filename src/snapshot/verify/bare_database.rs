@@ -1,5 +1,8 @@
 //! Detects two problems of a database file: it is a member's database instead of a snapshot, or one of its meta pages
 //! is damaged.
+//!
+//! The writes that such a file lacks are counted only if the WAL is in `member/wal`. With etcd 3.4, the count can
+//! include requests that changed no key.
 
 use std::path::Path;
 

@@ -2,6 +2,9 @@
 //!
 //! The database is checked again as if it had no such list, like most databases of etcd. A page that is neither used nor
 //! free needs one more check, because it may have been cut off from the tree together with its keys.
+//!
+//! That check can't notice a lost page whose revisions are all older than the last compaction. Only `--compact`
+//! restores such a database, and never as the base of recorded changes.
 
 use std::path::Path;
 

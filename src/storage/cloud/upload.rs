@@ -1,4 +1,7 @@
 //! Uploads an object while it is written.
+//!
+//! S3 takes 10,000 parts of 8 MiB, so a larger object fails only after 78 GiB. Of a backup, only the size, the last
+//! bytes and the manifest are read back. If the store refuses this read, the backup fails, but its archive stays.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};

@@ -1,6 +1,8 @@
 """Tries, on one member, what etcd does at its start: listen, and connect to the other members. Changes nothing.
 
 Open connections outlive their certificates and addresses, so a cluster that works may be unable to start again.
+
+Whether a certificate has the address from which its member connects is checked only against members that run.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 //!
 //! `links` gives each file a [`ChangeFileName`], and `events` converts its content. All other code then treats it like a
 //! file of our recorder that has no cluster id, leases, compactions or hashes. `order` finds where the revisions fall.
+//!
+//! Users, roles and compactions come from the `Full` file. Each change must follow from the version of its key before
+//! it, which exposes the changes of another cluster. Gardener drops its unwritten changes at a `Full` file. The
+//! revisions of this gap come from that file, its times are refused, and `log` only names the file.
 
 mod events;
 mod links;

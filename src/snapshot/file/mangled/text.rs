@@ -1,4 +1,6 @@
 //! Finds text before and after a snapshot, such as the messages of `kubectl`, `etcdctl` or `ssh`.
+//!
+//! Text is not found before zlib, lzma or LZW data, before an entry of a tar or zip file, or inside a snapshot.
 
 use std::io;
 use std::path::Path;

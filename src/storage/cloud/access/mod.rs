@@ -2,6 +2,10 @@
 //!
 //! Credentials that these tools would use either work, or are refused by name. They are never passed over for those of
 //! the machine. The variables of the crate `object_store` come first, because existing setups rely on them.
+//!
+//! The options of this crate for timeouts, proxies and TLS have no effect. Three sources are not read, and give no
+//! warning: `.azure/config` in the working directory, the properties of the installation of `gcloud`, and the hosts and
+//! proxies in `~/.boto`.
 
 mod aws;
 mod aws_keys;

@@ -2,6 +2,9 @@
 //!
 //! The metadata service of a cloud machine is asked without knowing whether there is one. So a service that has never
 //! answered gets few and short attempts, and one that has answered gets more.
+//!
+//! A service that accepts connections but never answers delays the error by up to 8 seconds. In a pod of Kubernetes the
+//! service can be late, so the wait is longer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
