@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import dcos_etcd
-from dcos_etcd import aio, dcos, kubernetes, testing
+from dcos_etcd import aio, dcos, kubernetes, recovering, testing
 from dcos_etcd.cli._parsing.parser import build_command_parser
 from support.paths import ROOT
 
@@ -257,6 +257,7 @@ def link_classes(text: str, page: str, homes: dict[str, str]) -> str:
         return f"[{found[0]}]({'' if home == page else f'{home}.md'}#{found[1].lower()})" if home else found[0]
 
     text = text.replace("`dcos_etcd.api`", "[Functions](functions.md#functions)")
+    text = text.replace("`dcos_etcd.recovering`", "[Recovering a cluster](functions.md#recovering-a-cluster)")
     return re.sub(r"(?ms)^```.*?^```|^#[^\n]*|`([A-Z]\w+)`", link, text)
 
 
@@ -269,7 +270,9 @@ def generate_pages() -> dict[Path, str]:
         parts = [f"# {title}", NOTICE, format_docstring(import_module(f"dcos_etcd.{module}").__doc__)]
         for section, items in groups.get(page, {}).items():
             functions_first = dict(sorted(items.items(), key=lambda item: inspect.isclass(item[1])))
-            parts += [f"## {section}", *format_entries(functions_first)]
+            # The functions of this section refer to their module for the arguments that they share.
+            shared = format_docstring(recovering.__doc__) if section == SECTIONS["functions"]["recovering"] else ""
+            parts += [f"## {section}", shared, *format_entries(functions_first)]
         if page == "aio":
             methods = [f"Repository.{name}" for name in list_members(aio.Repository)]
             parts += ["## Coroutines", "\n".join(f"- `{one}`" for one in aio.__all__[1:] + methods)]
