@@ -104,9 +104,9 @@ def test_readme_links_to_every_page() -> None:
     assert {*DOCS.glob("*.md"), *DOCS.glob("guide/*.md")} - linked == {DOCS / "index.md"}
 
 
-def read_values(heading: str, column: int = 0) -> list[str]:
-    """Returns the code in one column of the tables below a heading of the page of values."""
-    section = (DOCS / "values.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+def read_values(heading: str, column: int = 0, page: str = "errors.md") -> list[str]:
+    """Returns the code in one column of the tables below a heading."""
+    section = (DOCS / page).read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
     cells = [line.split("|")[column + 1] for line in section.splitlines() if line.startswith("|")]
     values = re.findall(r"`(.+?)`", " ".join(cells))
     assert values
@@ -128,3 +128,9 @@ def test_every_alarm_is_listed() -> None:
     ids = search_sources(r'Alarm \{\s*id: "(.+?)"', ROOT / "src/commands/check.rs")
 
     assert sorted(read_values("Alarms of `check`")) == sorted(ids)
+
+
+def test_every_metric_is_listed() -> None:
+    names = search_sources(r'\("(\w+)", "[A-Z].+?\.", ', ROOT / "python/dcos_etcd/cli/_commands/check.py")
+
+    assert sorted(read_values("Metrics", page="scripts.md")) == sorted(names)

@@ -18,8 +18,8 @@ GUIDE = ROOT / "docs" / "guide"
 EMERGENCY = group_code_blocks(GUIDE / "emergency.md")
 KUBERNETES = group_code_blocks(GUIDE / "kubernetes.md")
 RESTORE = group_code_blocks(GUIDE / "restore.md")
-SCHEDULE = group_code_blocks(GUIDE / "schedule.md")
-RECORD = group_code_blocks(GUIDE / "record.md")
+SYSTEMD = group_code_blocks(GUIDE / "systemd.md")
+RECOVER = group_code_blocks(GUIDE / "recover.md")
 
 [DIAGNOSTIC] = EMERGENCY["etcd is down: what now?"]
 BY_HAND = group_code_blocks(GUIDE / "replace-member.md")["Without SSH"]
@@ -75,9 +75,21 @@ def adapt_command(machine: ManagedMachine, text: str) -> str:
     return re.sub(r"--name \w+", f"--name {machine.name}", text)
 
 
+def read_restore_steps(machines: str) -> list[CodeBlock]:
+    """Returns the blocks of the restore by hand for one platform: stop, restore and start."""
+    places = (f"# on every {machines}\n", "# on m1, ")
+    return [block for block in RESTORE["Restore three members"] if block.text.startswith(places)]
+
+
+def adapt_to_kubeadm(block: CodeBlock) -> CodeBlock:
+    """Returns a block with the names and the backup of the nodes. The guide says to leave out `--owner`."""
+    text = re.sub(r"\bm(\d)\b", r"cp\1", block.text)
+    return replace(block, text=text.replace(" --owner etcd", "").replace("/var/backups/etcd/", BACKUP))
+
+
 def restore_all_machines(machines: ManagedMachines, backup: str = BACKUP, flags: str = "") -> None:
     machines.copy_to_all(backup)
-    for block in RESTORE["Restore three members"]:
+    for block in read_restore_steps("member"):
         run_step(machines, block, backup=f"{backup} {flags}")
 
 
@@ -145,7 +157,7 @@ def test_recover_from_a_repository(cluster: ManagedMachines) -> None:
     first = cluster.machines[0]
     repository = "/var/backups/etcd/"
     first.run(f"dcos-etcdctl backup {repository}")
-    [plans] = RECORD["Restore the cluster"]
+    [plans] = RECOVER["Recover a whole cluster"]
     first.run(plans.text.replace("s3://backups/etcd/", repository).replace("2026-12-17T05:59:59Z", "now"))
     reinstall(cluster, cluster.machines)
 
@@ -162,7 +174,7 @@ def test_units_in_deploy_back_up_and_record_through_a_reboot_and_a_recovery(clus
     first.run(f"cd {ROOT}/deploy; cp *.service *.timer /etc/systemd/system; cp backup-etcd.env /etc")
     first.run("mkdir /var/lib/node_exporter")
     assert first.machine.run("sh", "-c", "systemd-analyze verify /etc/systemd/system/*-etcd.* 2>&1").stdout == ""
-    first.run(SCHEDULE["Back up every hour"][-1].text)
+    first.run(SYSTEMD["Back up every hour"][-1].text)
     assert "backup-etcd.timer" in first.systemctl("list-timers")
     assert "dcos_etcd" in first.host_path("/var/lib/node_exporter/etcd.prom").read_text()
     first.run("systemctl enable etcd record-etcd; rm /etc/systemd/system/backup-etcd.*")
@@ -241,15 +253,16 @@ def nodes(tmp_path: Path) -> Iterator[ManagedMachines]:
 
 def test_recover_kubernetes(nodes: ManagedMachines) -> None:
     nodes.enable_ssh()
-    [recover] = KUBERNETES["Restore the cluster"]
-    run_step(nodes, recover)
+    [recover] = EMERGENCY["Restore from a backup"]
+    run_step(nodes, adapt_to_kubeadm(recover))
     read_key_on(nodes.machines, KUBERNETES_EXPORTS, KEY)
 
     lost = nodes.machines[1:]
-    stop, recover = KUBERNETES["Two control-plane nodes are lost"]
+    [stop] = EMERGENCY["What differs on your platform"]
+    [recover] = EMERGENCY["The quorum is lost"]
     run_step(nodes, stop, lost=lost)
     nodes.run("while pgrep -x etcd; do sleep 0.1; done; rm -r /var/lib/etcd", lost)
-    run_step(nodes, recover)
+    run_step(nodes, adapt_to_kubeadm(recover))
 
     read_key_on(nodes.machines, KUBERNETES_EXPORTS, KEY)
     run_step(nodes, DIAGNOSTIC)
@@ -257,7 +270,7 @@ def test_recover_kubernetes(nodes: ManagedMachines) -> None:
 
 def test_restore_kubernetes_by_hand(nodes: ManagedMachines) -> None:
     first = nodes.machines[0]
-    stop, restore, start = KUBERNETES["Restore without SSH"]
+    stop, restore, start = map(adapt_to_kubeadm, read_restore_steps("control-plane node"))
     nodes.copy_to_all(BACKUP)
     for block in (stop, restore, start):
         run_step(nodes, block)
@@ -277,8 +290,7 @@ def test_restore_kubernetes_by_hand(nodes: ManagedMachines) -> None:
     [find] = KUBERNETES["Find an object in a backup"]
     run_step(nodes, find)
     first.run(f"{KUBERNETES_EXPORTS} etcdctl del {KEY}")
-    _, put_back = KUBERNETES["Bring back a deleted object"]
-    run_step(nodes, put_back)
-    first.run(put_back.text.replace("--dry-run", "--yes"))
+    for flag in ("--dry-run", "--yes"):
+        first.run(f"dcos-etcdctl put-back {BACKUP} --prefix {KEY} {flag}")
 
     read_key_on([first], KUBERNETES_EXPORTS, KEY)

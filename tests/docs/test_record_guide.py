@@ -1,4 +1,4 @@
-"""Runs the commands of the page "Go back to any moment" with a real cluster and a real S3 server."""
+"""Runs the commands of the guides for recorded changes with a real cluster and a real S3 server."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from support.paths import ROOT
 from support.stores.object_stores import ObjectStore
 from support.waiting import wait_for_time_between_changes, wait_until
 
-GUIDE = group_code_blocks(ROOT / "docs" / "guide" / "record.md")
+GUIDE = ROOT / "docs" / "guide"
 
 
-def read_commands(heading: str, replacements: dict[str, str]) -> list[list[str]]:
+def read_commands(page: str, heading: str, replacements: dict[str, str]) -> list[list[str]]:
     """Returns the arguments of each `dcos-etcdctl` command below a heading, after the replacements."""
-    [block] = GUIDE[heading]
+    [block] = group_code_blocks(GUIDE / page)[heading]
     text = block.text.replace("\\\n", "")
     for documented, real in replacements.items():
         text = text.replace(documented, real)
@@ -44,7 +44,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
             listed = repository.list()
             return bool(listed.snapshots) and any(recorded.last_revision >= revision for recorded in listed.spans)
 
-        [record] = read_commands("Record all changes", real)
+        [record] = read_commands("record.md", "Record all changes", real)
         with subprocess.Popen([sys.executable, "-m", "dcos_etcd", *record]) as recorder:
             try:
                 first = gateway.put(b"/app/owner", b"bob")
@@ -65,15 +65,16 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
             assert snapshot["/app/owner"].value == b"alice"
         assert repository.restore(at=before_mistake, data_dir=scratch / "data").revision == written
 
-        [drill] = read_commands("Test a random moment", real)
+        [drill] = read_commands("record.md", "Test a random moment", real)
         assert call_main(*drill).returncode == 0
 
-        diff, put_back = read_commands("Put back the keys of a moment", real)
+        [diff] = read_commands("look-inside.md", "Compare a backup with the cluster", real)
         assert "/app/owner" in call_main(*diff).stdout
+        put_back = ["put-back", repository.path, "--at", at, "--prefix", "/app/", "--endpoints", cluster.endpoints[0]]
         assert call_main(*put_back, "--yes").returncode == 0
         assert cluster.get("/app/owner") == "alice"
 
-    restores = read_commands("Restore without SSH", {**real, "--data-dir /var/lib/etcd": ""})
+    restores = read_commands("restore.md", "Restore an earlier moment", {**real, "--data-dir /var/lib/etcd": ""})
     for restore, owner in zip(restores, (None, "alice"), strict=True):
         with closing(Cluster(3)) as cluster:
             for member in cluster.members:

@@ -1,6 +1,6 @@
 """The names of earlier releases. Each works as before, and warns with today's name.
 
-`docs/upgrade.md` lists them for users, and `tests/public_api.txt` records them. Only the methods `archive` and
+`CHANGELOG.md` lists them for users, and `tests/public_api.txt` records them. Only the methods `archive` and
 `archive_in_background` stand in the classes `Repository`, because they issue no warning.
 """
 

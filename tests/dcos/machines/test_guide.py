@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 import shutil
 import sys
 from collections.abc import Callable
 from functools import partial
 
 from dcos.machines.procedures import SavedCluster, check_cluster, list_old_data_dirs, run_command
-from support.docs.documents import read_code_blocks
+from support.docs.documents import group_code_blocks, read_code_blocks
 from support.machines.bed import BACKUPS, COMMAND, DCOS_SHELL, OWN_TOOL_OUTPUT, PROGRAMS, DcosTestBed, Master
 from support.machines.hosts import BUNDLE
 from support.paths import ROOT
@@ -26,16 +27,26 @@ MASTERS_BY_COMMENT: dict[str, Callable[[DcosTestBed], list[Master]]] = {
 }
 
 
-def read_steps(*, with_ssh: bool) -> list[tuple[str, str]]:
-    """Return the first line and the commands of the blocks of the guide that run `recover`, or of all others.
+def read_steps() -> list[tuple[str, str]]:
+    """Return the first line and the commands of each block of the guide, with the restore by hand after the backup.
 
     The first line says on which masters to run it. The masters can't reach an object store, so a file replaces the
     bucket. `fake_master/test_live.py` tests the bucket.
     """
-    texts = [
-        block.text for block in read_code_blocks(GUIDE) if block.is_remote and (" recover " in block.text) == with_ssh
-    ]
-    return [(text.partition("\n")[0], text.replace("s3://backups/etcd/", ARCHIVE)) for text in texts]
+    remote = [block for block in read_code_blocks(GUIDE) if block.is_remote]
+    install, backup, other_restore, diagnostic, script, uninstall = remote
+    by_hand = group_code_blocks(GUIDE.with_name("restore.md"))["Restore three members"]
+    stop, restore, start = (block for block in by_hand if block.text.startswith("# on every master\n"))
+    blocks = (install, backup, stop, restore, start, diagnostic, other_restore, script, uninstall)
+    texts = [re.sub("s3://backups/etcd/|/root/etcd.tar.zst", ARCHIVE, block.text) for block in blocks]
+    return [(text.partition("\n")[0], text) for text in texts]
+
+
+def read_emergency_step(heading: str) -> str:
+    """Return the commands below a heading of the emergency page, changed as that page says for DC/OS."""
+    [block] = group_code_blocks(GUIDE.with_name("emergency.md"))[heading]
+    text = block.text.replace("dcos-etcdctl", f"{DCOS_SHELL} dcos-etcdctl")
+    return text.replace("m1", "172.16.0.11").replace("/var/backups/etcd/", ARCHIVE)
 
 
 def prepare_installation(master: Master) -> None:
@@ -56,7 +67,7 @@ def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
     # No Python starts with the libraries of this shell. Our command must not use them.
     assert bed.leader.machine.run(DCOS_SHELL, sys.executable, "-c", "").returncode != 0
 
-    for where, text in read_steps(with_ssh=False):
+    for where, text in read_steps():
         is_alternative = "--masters" in text  # the guide shows this as another way to restore the stopped masters
         if is_alternative:
             bed.stop()
@@ -84,7 +95,7 @@ def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
 def test_recover_steps_of_the_guide(bed: DcosTestBed, saved: SavedCluster) -> None:
     bed.enable_ssh()
     bed.start()
-    (_, from_backup), (_, from_survivor) = read_steps(with_ssh=True)
+    from_backup, from_survivor = map(read_emergency_step, ("Restore from a backup", "The quorum is lost"))
     shutil.copyfile(saved.archive(), bed.leader.path(ARCHIVE))
 
     run_command(from_backup, bed.leader)
