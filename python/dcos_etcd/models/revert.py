@@ -100,11 +100,8 @@ class RevertReport(ReportDisplay):
 
 def name_step(step: RevertStep) -> str:
     """Return the key, or a text such as `secrets shop/db`."""
-    return (
-        f"{step.resource} {'/'.join(filter(None, (step.namespace, step.name)))}"
-        if step.resource
-        else escape_bytes(step.key)
-    )
+    name = "/".join(filter(None, (step.namespace, step.name)))
+    return f"{step.resource} {name}" if step.resource else escape_bytes(step.key)
 
 
 def count_actions(steps: Iterable[RevertStep]) -> str:

@@ -349,7 +349,7 @@ impl ObjectNamer {
         }
     }
 
-    /// Adds a deletion to the series of its namespace. A new object ends the series, because an earlier moment lacks it.
+    /// Adds a deletion to the series of its namespace. A new object ends the series.
     fn track_series(&mut self, change: &Change<'_>, key: &ObjectKey<'_>) {
         if !change.is_deletion && (change.kv.version != 1 || self.series.is_empty()) {
             return;

@@ -270,9 +270,8 @@ class Run:
 
     def _note(self, case: Case, step: RevertStep) -> None:
         self._written[case] = step
-        self._scene.caller.note = (
-            f"{format_large_count(len(self._written), 'object')} written so far; the same command does the rest"
-        )
+        count = format_large_count(len(self._written), "object")
+        self._scene.caller.note = f"{count} written so far; the same command does the rest"
 
     def _sleep(self, seconds: float) -> None:
         deadline = time.monotonic() + seconds
