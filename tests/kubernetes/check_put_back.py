@@ -30,7 +30,7 @@ def test_the_steps_of_the_guide_keep_all_uids(plane: ControlPlane, tmp_path: Pat
     refused = call_main("put-back", backup, "--prefix=/registry/deployments/back/", "--yes", *plane.flags)
     assert (refused.returncode, "its namespace back does not exist" in refused.stderr) == (1, True)
 
-    guide = (ROOT / "docs/guide/kubernetes-undo.md").read_text(encoding="utf-8")
+    guide = (ROOT / "docs/guide/undo.md").read_text(encoding="utf-8")
     [steps] = re.findall(r"^ +dcos-etcdctl keys .*?--dry-run", guide, re.DOTALL | re.MULTILINE)
     steps = textwrap.dedent(steps).replace("dcos-etcdctl", PROGRAM).replace("/shop", "/back")
     steps = steps.replace("/var/backups/etcd --at 2h", str(backup)).replace("--dry-run", " ".join(plane.flags))

@@ -162,6 +162,11 @@ def list_situations(cluster, directory):
     master = FakeMaster(directory / "master", "127.0.0.1")
     master.restore_old_data(archive, "127.0.0.1")
     yield "stopped master", "diagnostic", "--root", master.root, "--masters=127.0.0.1"
+    deletion = gateway.transact([delete_op(b"/", b"0")])
+    late = dcos_etcd.backup(directory / "late.db", **cluster.access).path
+    yield "listed", "log", late
+    yield "not confirmed", "revert", late, f"--revisions={deletion}", *access
+    yield "written", "revert", late, f"--revisions={deletion}", "--yes", *access
     gateway.transact([delete_op(b"/", b"0")])
     yield "written", "put-back", archive, "--prefix=/", "--yes", *access
     yield "not confirmed", "put-back", archive, "--prefix=/", *access

@@ -28,7 +28,7 @@ from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.put_back import format_source
-from dcos_etcd._commands.revert.cases import Casebook
+from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES, Casebook
 from dcos_etcd._commands.revert.keys import apply_keys, plan_keys
 from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
@@ -292,4 +292,5 @@ def _plan(task: _core.StartableTask, request: Request, notes: tuple[str, ...], c
 
 
 def _urgency(step: RevertStep) -> int:
-    return 0 if step.detail.startswith("URGENT") else 1 if step.action in WRITES else 2 if step.action in FAULTS else 3
+    is_urgent = step.resource in (CLAIMS, VOLUMES) and step.action in ("rescue", "protect", "wait")
+    return 0 if is_urgent else 1 if step.action in WRITES else 2 if step.action in FAULTS else 3

@@ -59,7 +59,7 @@ def apply_keys(
             plan.apply(progress=caller.report)
     except EtcdError as error:
         failure = error.message
-    warnings = [one for one in (plan.report.warnings if plan.report else ()) if one not in plan.warnings]
+    warnings = [*plan.report.warnings[len(plan.warnings) :]] if plan.report else []
     try:
         now = plan_keys(span, request, caller)[1]
     except EtcdError as error:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -45,6 +46,9 @@ _PAGE_OBJECTS = 250
 _MAX_REQUESTS = 8
 _MAX_SOCKET_FOLDER = 60
 _MAX_MESSAGE = 600
+_PASSING_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
+# These have the same status as a missing right.
+_PASSING_TEXTS = re.compile(r"being terminated|is terminating|serviceaccount .* not found|status unknown for quota")
 
 
 class Ref(NamedTuple):
@@ -63,11 +67,13 @@ class Ref(NamedTuple):
 
 
 class RefusedError(Exception):
-    """The API server has answered with an error."""
+    """The API server has answered with an error. It `is_passing` if the same request may succeed soon."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(escape_line(message[:_MAX_MESSAGE]))
         self.status = status
+        is_temporary = status in _PASSING_STATUSES or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        self.is_passing = is_temporary or bool(_PASSING_TEXTS.search(message))
 
 
 class _Connection(HTTPConnection):

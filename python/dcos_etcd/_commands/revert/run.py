@@ -5,11 +5,9 @@ Each write follows a fresh reading, and names the version that it has read. So a
 
 from __future__ import annotations
 
-import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from http import HTTPStatus
 from itertools import groupby
 from typing import TYPE_CHECKING
 
@@ -39,8 +37,6 @@ _MIN_TRIES = 3
 # The controller of namespaces can be in the middle of a pass, and delete what has just come back.
 _SETTLE_SECONDS = 5
 _MAX_PASSES = 3
-_PASSING_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
-_PASSING_TEXTS = re.compile(r"being terminated|is terminating|serviceaccount .* not found|status unknown for quota")
 _WRITES = ("create", "update", "delete")
 
 
@@ -193,8 +189,7 @@ class Run:
                 self._api.send("DELETE", case.ref, {"preconditions": seen, "propagationPolicy": "Background"})
         except RefusedError as error:
             self._failures[case] = f"the API server refuses it: {error}"
-            is_passing = error.status in _PASSING_STATUSES or error.status >= HTTPStatus.INTERNAL_SERVER_ERROR
-            return is_passing or bool(_PASSING_TEXTS.search(str(error)))
+            return error.is_passing
         self._note(case, step)
         return False
 
