@@ -118,9 +118,11 @@ def test_a_wrong_owner_is_repaired_in_place(site):
 def test_a_failed_unit_shows_the_fatal_line_of_its_log(site):
     member = site.members[2]
     member.configure({"heartbeat-interval": "5000"})
+    member.systemctl("reset-failed", member.unit)  # the starts of earlier tests count for systemd's limit
     member.machine.run("systemctl", "restart", member.unit)
+    wait_until(lambda: member.machine.run("systemctl", "is-failed", member.unit).returncode == 0)
 
-    wait_until(lambda: "should be at least" in find(member, "local-etcd-silent")["evidence"])
+    repeat_until(lambda: find(member, "local-etcd-silent")["evidence"], lambda text: "should be at least" in text)
     stop(member)
     member.configure({"heartbeat-interval": None})
     follow(member, "local-etcd-silent", "Start it")

@@ -39,7 +39,10 @@ def examine(setup: MemberSetup, connection: Mapping[str, Any]) -> Diagnosis:
 class _Examination:
     def __init__(self, setup: MemberSetup, connection: Mapping[str, Any]) -> None:
         self._setup, self._connection = setup, connection
-        self._start = str(find_service(setup).start_command())
+        service = find_service(setup)
+        # After too many starts in a row, systemd ignores the next ones.
+        reset = [Command("systemctl", "reset-failed", setup.unit)] if setup.unit and _has_failed(service) else []
+        self._start = " && ".join(map(str, [*reset, service.start_command()]))
 
     def run(self) -> Diagnosis:
         setup = self._setup
