@@ -55,6 +55,10 @@ impl Owner<'_> {
             || DEPENDENTS.iter().any(|(group, kind, all)| (*group, *kind) == owner && all.contains(&resource));
         if is_custom { owner == ("", "Pod") } else { self.is_controller && is_listed() }
     }
+
+    pub(super) fn reason(self) -> String {
+        format!("managed by a {}", self.kind)
+    }
 }
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
@@ -70,8 +74,9 @@ pub fn find_omission(resource: &str, is_custom: bool, object: &Value) -> Option<
     for owner in items(object, "/metadata/ownerReferences") {
         let (api_version, kind) = (text(owner, "/apiVersion"), text(owner, "/kind"));
         let is_controller = owner.get("controller") == Some(&Value::Bool(true));
-        if (Owner { api_version, kind, is_controller }).recreates(resource, is_custom) {
-            return Some(format!("managed by a {kind}"));
+        let owner = Owner { api_version, kind, is_controller };
+        if owner.recreates(resource, is_custom) {
+            return Some(owner.reason());
         }
     }
     let has_ended = |one: &Value| JOB_ENDS.contains(&text(one, "/type")) && text(one, "/status") == "True";

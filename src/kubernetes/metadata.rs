@@ -22,7 +22,16 @@ const OWNER_VERSION: u32 = 5;
 const CONTROLLER: u32 = 6;
 
 /// The kinds that have a status, but may have no generation.
-const WITH_STATUS: [&str; 4] = ["Service", "ResourceQuota", "HorizontalPodAutoscaler", "Pod"];
+const WITH_STATUS: [&str; 8] = [
+    "Node",
+    "Namespace",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "Service",
+    "ResourceQuota",
+    "HorizontalPodAutoscaler",
+    "Pod",
+];
 
 /// What a value says about the life of its object.
 #[derive(Debug, Clone, Copy, Default)]
@@ -54,6 +63,16 @@ impl Metadata {
         }
     }
 
+    /// Returns the reason of [`lifecycle::find_omission`] if an owner in a protobuf value creates the object again.
+    #[cfg(feature = "client")]
+    pub(super) fn find_owner(value: &[u8], parts: &ObjectKey<'_>) -> Option<String> {
+        Form::of(value).filter(|form| *form == Form::Protobuf)?;
+        parse_fields(bytes(bytes(value.get(4..)?, 2)?, METADATA)?).map_while(Result::ok).find_map(|field| match field {
+            (OWNER_REFERENCES, FieldValue::Bytes(owner)) => read_owner(owner, parts).map(Owner::reason),
+            _ => None,
+        })
+    }
+
     fn from_protobuf(value: &[u8], parts: &ObjectKey<'_>) -> Option<Self> {
         let (mut found, mut grace, mut generation) = (Self::default(), 0, 0);
         let (object, mut spec) = (bytes(value.get(4..)?, 2)?, DefaultHasher::new());
@@ -63,13 +82,7 @@ impl Metadata {
                 (LABELS, FieldValue::Bytes(label)) => label.hash(&mut spec),
                 (DELETION_TIMESTAMP, FieldValue::Bytes(time)) => found.requested_at = number(time, 1),
                 (GRACE_PERIOD, FieldValue::Varint(seconds)) => grace = seconds.cast_signed(),
-                (OWNER_REFERENCES, FieldValue::Bytes(owner)) => {
-                    let text =
-                        |field| bytes(owner, field).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default();
-                    let is_controller = number(owner, CONTROLLER) == Some(1);
-                    let owner = Owner { api_version: text(OWNER_VERSION), kind: text(OWNER_KIND), is_controller };
-                    found.is_derived |= owner.recreates(&parts.full_resource(), parts.kind.is_none());
-                }
+                (OWNER_REFERENCES, FieldValue::Bytes(owner)) => found.is_derived |= read_owner(owner, parts).is_some(),
                 _ => {}
             }
         }
@@ -100,6 +113,14 @@ impl Metadata {
             spec: hash((field("generation"), field("labels"), field("generation").is_none().then(|| content(&object)))),
         })
     }
+}
+
+/// Returns an `OwnerReference` if it creates the object again.
+fn read_owner<'a>(owner: &'a [u8], parts: &ObjectKey<'_>) -> Option<Owner<'a>> {
+    let text = |field| bytes(owner, field).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default();
+    let is_controller = number(owner, CONTROLLER) == Some(1);
+    Some(Owner { api_version: text(OWNER_VERSION), kind: text(OWNER_KIND), is_controller })
+        .filter(|owner| owner.recreates(&parts.full_resource(), parts.kind.is_none()))
 }
 
 fn content(object: &Object) -> Vec<(&String, &Value)> {

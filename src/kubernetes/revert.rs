@@ -44,6 +44,8 @@ pub struct Division {
     pub layout: Layout,
     /// Number of Events, renewed Leases and keys of the API server itself.
     pub routine: u64,
+    /// Number of keys that the span has both created and deleted, without the work of controllers.
+    pub short_lived: u64,
 }
 
 /// An object of the span. `judged` is the revision of its last version that was not being deleted.
@@ -89,6 +91,8 @@ impl Division {
                 parts.map(|parts| divider.examine(&key, &parts, touch)).transpose()?.flatten()
             {
                 candidates.extend(examined.map(|candidate| (key, candidate)));
+            } else if !only_deleted && touch.is_new && touch.is_deleted() {
+                found.short_lived += 1;
             } else {
                 found.keys.extend(Wanted::of(span, key, touch, only_deleted));
             }
@@ -96,7 +100,10 @@ impl Division {
         found.keys.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         divider.add_contents(&mut candidates)?;
         for (key, candidate) in candidates {
-            found.objects.extend(divider.describe(key, candidate)?);
+            match divider.describe(key, candidate)? {
+                Some(Mishap { before: None, after: None, reason: None, .. }) => found.short_lived += 1,
+                mishap => found.objects.extend(mishap),
+            }
         }
         Ok(found)
     }
@@ -128,7 +135,9 @@ impl Divider<'_> {
         let Some(last) = self.get(key, revision)? else { return Ok(Some(None)) };
         let Some(form) = Form::of(&last.value) else { return Ok(None) };
         let is_marked = Metadata::read(key, &last.value, parts, form, self.decoder).is_some_and(|one| one.is_marked);
-        let judged = if is_marked { self.find_whole(key, revision)? } else { revision };
+        // Most deleted objects are the pods of an owner, which are left out in any version.
+        let is_owned = deletion.is_some() && Metadata::find_owner(&last.value, parts).is_some();
+        let judged = if is_marked && !is_owned { self.find_whole(key, revision)? } else { revision };
         let is_deleted = deletion.is_some() || (is_marked && judged >= self.span.first - 1);
         let is_chosen = is_deleted || (!self.only_deleted && !is_marked);
         Ok(Some(is_chosen.then_some(Candidate { touch, judged, is_deleted })))
@@ -173,17 +182,17 @@ impl Divider<'_> {
     fn describe(&self, key: Vec<u8>, Candidate { touch, judged, is_deleted }: Candidate) -> Result<Option<Mishap>> {
         let revision = if self.only_deleted { judged } else { judged.min(self.span.first - 1) };
         let (Some(parts), Some(last)) = (self.parse(&key), self.get(&key, judged)?) else { return Ok(None) };
-        let before = if revision == judged { Some(last.clone()) } else { self.get(&key, revision)? };
-        if before.is_none() && is_deleted {
+        let decode = || self.decoder.decode_parts(&key, &last.value, 0, false).ok();
+        let reason = Metadata::find_owner(&last.value, &parts).or_else(|| find_maker(&parts, &decode()?.value));
+        if reason.is_some() && is_deleted && touch.is_new && !self.only_deleted {
             return Ok(None);
         }
-        let object = self.decoder.decode_parts(&key, &last.value, 0, false).ok();
-        let reason = object.and_then(|object| find_maker(&parts, &object.value));
         // The account `default` can have settings of its own.
         let has_values = reason.is_none() || parts.kind == Some("ServiceAccount");
+        let before = if has_values { self.get(&key, revision)? } else { None };
         Ok(Some(Mishap {
             revision,
-            before: before.filter(|_| has_values),
+            before,
             after: (has_values && !is_deleted).then_some(last),
             is_recreated: touch.is_recreated || (touch.deletion.is_some() && !touch.is_deleted()),
             reason,

@@ -60,6 +60,8 @@ impl PySpan {
             keys: division.keys.len(),
             objects: division.objects.len(),
             routine: division.routine,
+            short_lived: division.short_lived,
+            start: division.objects.iter().filter(|one| one.before.is_some()).map(|one| one.revision).min().unwrap_or(span.last),
             warnings: &span.warnings,
         ))
     }

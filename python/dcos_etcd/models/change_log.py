@@ -10,6 +10,7 @@ from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     escape_bytes,
     format_age,
+    format_large_count,
     format_time,
 )
 from dcos_etcd._base.output.frames import import_pandas
@@ -222,17 +223,17 @@ def _text(group: ChangeGroup) -> str:
 
 def _explain_others(log: ChangeLog) -> Iterator[str]:
     reasons = {
-        "leased": "had a lease, and get no command: they would come back without it, and never expire",
-        "transient": "look like the normal work of a program, and get no command",
+        "leased": "a lease; without it, a key would never expire",
+        "transient": "what looks like the normal work of a program",
     }
     for kind, reason in reasons.items():
         if count := sum(one.deleted for one in log.groups if one.kind == kind):
-            yield f"{count:,} of the deleted keys {reason}."
+            yield f"No command is printed for {format_large_count(count, 'deleted key')}, because of {reason}."
     if log.hidden_mistakes:
         filters = f"{option('prefix')}, {option('since')} or {option('revisions')}"
         yield f"For the commands of {log.hidden_mistakes:,} more mistakes, narrow the log with {filters}."
-    if any(one.kind == "write" and one.changed for one in log.groups) and not any(one.changed for one in log.mistakes):
-        yield f"To take back changed values, pass their revisions and keys to {either('revert', '`plan_revert`')}."
+    if any(one.kind == "write" and one.changed for one in log.groups):
+        yield f"To take back any other change, pass its revisions to {either('revert', '`plan_revert`')}."
 
 
 def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:

@@ -114,6 +114,13 @@ impl<'a> Source<'a> {
         }
     }
 
+    pub(super) fn highest_revision(&self) -> Option<i64> {
+        match self {
+            Self::Recorded { survey, .. } => survey.timeline().highest_revision(),
+            Self::Snapshot(reader) => Some(reader.current_revision()),
+        }
+    }
+
     /// Returns the value of `--at` that `before` and the revision of `last` need, or why they can't be read.
     pub(super) fn address(&mut self, before: i64, last: Stamp) -> Result<std::result::Result<Option<u64>, String>> {
         let survey = match self {

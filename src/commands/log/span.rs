@@ -23,7 +23,9 @@ pub struct Touch {
     pub last: i64,
     /// The revision of the last deletion.
     pub deletion: Option<i64>,
-    /// True if that revision has deleted other keys too.
+    /// True if the key did not exist before the span.
+    pub is_new: bool,
+    /// True if the last deletion's revision has deleted other keys too.
     pub is_bulk: bool,
     /// True if the key was created again after the span.
     pub is_recreated: bool,
@@ -93,7 +95,9 @@ impl Collector {
         }
         let touch = match self.keys.get_mut(key) {
             Some(touch) => touch,
-            None => self.keys.entry(key.to_vec()).or_default(),
+            None => {
+                self.keys.entry(key.to_vec()).or_insert(Touch { is_new: change.kv.version == 1, ..Touch::default() })
+            }
         };
         touch.last = stamp.revision;
         if change.is_deletion {
@@ -109,7 +113,10 @@ impl Collector {
             reader.resolve_revision(Some(window.first.max(FIRST_WRITE) - 1))?;
             reader.resolve_revision(has_last.then_some(window.last))?;
         }
-        let (first, last) = self.bounds.ok_or_else(|| refuse("no change was found in this span".to_owned()))?;
+        let (first, last) = self.bounds.ok_or_else(|| {
+            let end = source.highest_revision().map(|last| format!(", and the highest known revision is {last}"));
+            refuse(format!("no change was found in this span{}", end.unwrap_or_default()))
+        })?;
         // Revisions with an end in time name the last history before it, as in a restore.
         if let Some(earlier) = self.earlier.filter(|_| !has_first || window.until == Window::ALL.until) {
             let [end, start] = [earlier, first].map(|one| format_rfc3339(one.time.unwrap_or_default() / 1000));

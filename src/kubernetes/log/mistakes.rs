@@ -114,11 +114,19 @@ impl Mistakes {
         Some(position)
     }
 
-    /// Lets an open mistake include a change that would not begin one.
-    pub(super) fn extend(&mut self, act: &Act<'_>, is_deletion: bool) {
-        if let Some(mistake) = self.find_open(act, is_deletion).and_then(|position| self.all.get_mut(position)) {
+    /// Lets the revisions of an open mistake include the creation of an object.
+    pub(super) fn extend(&mut self, act: &Act<'_>) {
+        if let Some(mistake) = self.find_open(act, false).and_then(|position| self.all.get_mut(position)) {
             mistake.last = act.stamp;
         }
+    }
+
+    /// Adds a change to an open mistake, and returns its position. It does not keep the mistake open.
+    pub(super) fn join(&mut self, act: &Act<'_>) -> Option<usize> {
+        let active = self.all.get(self.find_open(act, false)?)?.active;
+        let position = self.begin(act, false)?;
+        self.all.get_mut(position)?.active = active;
+        Some(position)
     }
 
     pub(super) fn add_teardown(&mut self, position: usize, tag: usize) {

@@ -303,7 +303,7 @@ impl ObjectNamer {
             state.began = is_marked.then(|| state.began.unwrap_or(change.stamp.revision));
         }
         let is_ending = change.is_deletion || state.began.is_some();
-        let matters = change.is_deletion || (!state.is_derived && !self.only_deleted && !is_bound(key));
+        let matters = change.is_deletion || (!state.is_derived && !self.only_deleted);
         if known.is_none() && !is_new && (matters || (is_ending && key.kind == Some("Pod"))) {
             let unknown = self.unknown.entry(self.history).or_default();
             unknown.extend((unknown.len() < MAX_ENTRIES).then(|| change.kv.key.to_vec()));
@@ -338,11 +338,15 @@ impl ObjectNamer {
         } else if is_ending || state.is_derived || teardown.is_some() || self.only_deleted {
             // This is the work of a controller, or is not asked for.
         } else if change.kv.version == 1 {
-            self.mistakes.extend(act, false);
-        } else if known.is_some_and(|known| known.spec != state.spec && known.began.is_none()) && !is_bound(&act.key) {
+            self.mistakes.extend(act);
+        } else if known.is_some_and(|known| known.spec != state.spec && known.began.is_none()) {
             let is_recent = !WRITE_PAUSE.is_between(state.changed, act.stamp);
             (state.changed, state.changes) = (act.stamp, if is_recent { state.changes.saturating_add(1) } else { 1 });
-            let mistake = (state.changes < BUSY_CHANGES).then(|| self.mistakes.begin(act, false)).flatten();
+            let mistake = match state.changes {
+                BUSY_CHANGES.. => None,
+                _ if is_bound(&act.key) => self.mistakes.join(act),
+                _ => self.mistakes.begin(act, false),
+            };
             if let Some(mistake) = mistake.filter(|mistake| state.counted.replace(*mistake) != Some(*mistake)) {
                 self.mistakes.count(mistake, act);
             }
@@ -386,11 +390,10 @@ impl Namer for ObjectNamer {
         };
         let mistake = if let Some(Phase::Terminating { mistake, .. }) = phase { mistake } else { None };
         let mut state = State::default();
-        if kind == "Namespace" {
-            if let Some(mistake) = mistake.filter(|_| change.is_deletion) {
-                self.mistakes.settle(mistake, &act, true);
-            }
-        } else if !is_routine {
+        if let Some(mistake) = mistake.filter(|_| change.is_deletion && kind == "Namespace") {
+            self.mistakes.settle(mistake, &act, true);
+        }
+        if !is_routine && (kind != "Namespace" || matches!(phase, Some(Phase::Active))) {
             let known;
             (known, state) = self.track_object(change, &key);
             self.track_mistake(change, &act, mistake, known, &mut state);
@@ -449,7 +452,7 @@ impl Namer for ObjectNamer {
     }
 }
 
-/// Returns whether controllers write the spec of such objects in their normal work.
+/// Returns whether controllers write the spec of such objects in their normal work, which must begin no mistake.
 fn is_bound(key: &ObjectKey<'_>) -> bool {
     matches!(key.kind, Some("Node" | "Pod" | "PersistentVolume" | "PersistentVolumeClaim"))
 }

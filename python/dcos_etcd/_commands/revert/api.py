@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_large_count
-from dcos_etcd._base.output.options import option
+from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._base.paths import expand_path
@@ -35,6 +35,7 @@ from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectNotFoundError
+from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import rank
 from dcos_etcd.models import RevertReport
 from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, steps_frame, steps_table
@@ -274,11 +275,15 @@ def _plan(task: _core.StartableTask, request: Request, notes: tuple[str, ...], c
         work.keys = plan_keys(span, request, caller)
         steps += sorted(work.keys[1], key=lambda one: one.key)
         warnings += work.keys[0].warnings
+    if found["short_lived"]:
+        warnings.append(_describe_short_lived(found["short_lived"]))
     routine = 0 if is_only_objects else found["routine"]
     if not steps and not routine:
+        others = sorted(work.book.namespaces) if work.book and request.namespaces else []
+        way = f"their objects are in: {list_some(others)}" if others else "'log' shows what they have changed"
+        way = _describe_short_lived(found["short_lived"]) if found["short_lived"] else way
         raise ObjectNotFoundError(
-            f"the revisions {found['first']}-{found['last']} have left no change that these arguments choose; 'log' "
-            "shows what they have changed"
+            f"the revisions {found['first']}-{found['last']} have left no change that these arguments choose; {way}"
         )
     return RevertPlan(
         path=found["path"],
@@ -289,6 +294,11 @@ def _plan(task: _core.StartableTask, request: Request, notes: tuple[str, ...], c
         warnings=tuple(dict.fromkeys(warnings)),
         _work=work,
     )
+
+
+def _describe_short_lived(count: int) -> str:
+    keys = format_large_count(count, "key")
+    return f"the span has both created and deleted {keys}, which only {switch('deleted')} brings back"
 
 
 def _urgency(step: RevertStep) -> int:

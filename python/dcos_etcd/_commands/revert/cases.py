@@ -5,12 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields
 from dcos_etcd._commands.revert.kubectl import Ref
-from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
-from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.exceptions import InvalidArgumentError, NoKubernetesDataError, ObjectDecodeError
+from dcos_etcd.kubernetes._errors import list_some, with_hints
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.kubernetes._resources import Resource, from_definition
@@ -18,7 +17,7 @@ from dcos_etcd.kubernetes._store import Store
 from dcos_etcd.models import RevertStep
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from dcos_etcd import _core
     from dcos_etcd._commands.revert.request import Request
@@ -85,27 +84,45 @@ class Casebook:
         store: The cluster before the span.
         cases: The objects that must be compared with the live cluster.
         settled: The steps of the others.
+        namespaces: Those of all objects of the span, also if they are not chosen.
     """
 
     def __init__(self, span: _core.Span, request: Request, open_at: Callable[[int], _core.SnapshotReader]) -> None:
-        self._span, self._request = span, request
-        start = min((one["revision"] for one in self._list() if one["before"]), default=span.properties()["last"])
+        self._request, properties = request, span.properties()
         try:
+            start = properties["start"]
             self.store = Store(SnapshotAtRevision(open_at(start), start), request.decoder, request.etcd_prefix)
         except NoKubernetesDataError:
-            start = span.properties()["last"]
+            start = properties["last"]
             self.store = Store(SnapshotAtRevision(open_at(start), start), request.decoder, request.etcd_prefix)
         self._resources = {(one.group, one.plural): one for one in self.store.resources()}
-        found = [(case, one["reason"]) for one in self._list() if (case := self._build(one))]
-        chosen = self._choose([case for case, _ in found])
+        self._kinds = None if request.kind is None else self._select(request.kind)
         self.cases: list[Case] = []
         self.settled: list[RevertStep] = []
-        for case, reason in found:
-            if case in chosen:
-                self._add(case, reason)
+        self.namespaces: set[str] = set()
+        parents: list[Case] = []
+        needed: set[tuple[str, str | None]] = set()
+        for found in filter(None, map(span.object, range(properties["objects"]))):
+            if (case := self._build(found)) is None:
+                continue
+            self.namespaces.update(filter(None, [case.home]))
+            if self._is_chosen(case):
+                self._add(case, found["reason"])
+                if case.old and not case.new:
+                    needed |= {(NAMESPACES, case.ref.namespace), (rules.DEFINITIONS, case.resource.name)}
+            elif case.resource.name in (NAMESPACES, rules.DEFINITIONS) and not case.new:
+                parents.append(case)
+        # A chosen object brings its deleted namespace and CRD.
+        for case in parents:
+            if (case.resource.name, case.ref.name) in needed:
+                self._add(case, None)
 
-    def _list(self) -> Iterator[dict[str, Any]]:
-        return filter(None, map(self._span.object, range(self._span.properties()["objects"])))
+    def _select(self, kind: str) -> set[str]:
+        try:
+            return {one.name for one in self.store.select(kind)}
+        except InvalidArgumentError as error:
+            hint = "the plan without a kind shows the kinds that these revisions have changed"
+            raise with_hints(error, hint, f"with --dry-run, {hint}") from None
 
     def _build(self, found: dict[str, Any]) -> Case | None:
         parts, key = found["parts"], found["key"]
@@ -113,26 +130,19 @@ class Casebook:
             return None
         group, plural, namespace = parts["group"], parts["resource"], parts["namespace"]
         resource = self._resources.get((group, plural)) or Resource(
-            group=group, version="", kind="", plural=plural, namespaced=bool(namespace), prefix=key[:0], definition={}
+            group=group, version="", kind="", plural=plural, namespaced=bool(namespace), prefix=b"", definition={}
         )
         ref = Ref(resource.api_version, plural, namespace, parts["name"])
         old, new, decoder = found["before"], found["after"], self._request.decoder
         return Case(key, resource, ref, found["revision"], old, new, found["is_recreated"], decoder)
 
-    def _choose(self, cases: list[Case]) -> set[Case]:
-        """Return the wanted objects, with the deleted namespaces and CRDs that they need."""
-        request = self._request
-        kinds = None if request.kind is None else {one.name for one in self.store.select(request.kind)}
-        chosen = {
-            case
-            for case in cases
-            if (kinds is None or case.resource.name in kinds)
-            and (not request.names or case.ref.name in request.names)
-            and (not request.namespaces or (case.home or _find_claim_namespace(case)) in request.namespaces)
-        }
-        needed = {(NAMESPACES, one.ref.namespace) for one in chosen if one.old and not one.new}
-        needed |= {(rules.DEFINITIONS, one.resource.name) for one in chosen if one.old and not one.new}
-        return chosen | {one for one in cases if (one.resource.name, one.ref.name) in needed and not one.new}
+    def _is_chosen(self, case: Case) -> bool:
+        names, namespaces = self._request.names, self._request.namespaces
+        return (
+            (self._kinds is None or case.resource.name in self._kinds)
+            and (not names or case.ref.name in names)
+            and (not namespaces or (case.home or _find_claim_namespace(case)) in namespaces)
+        )
 
     def _add(self, case: Case, reason: str | None) -> None:
         if reason and not case.is_default_account:
@@ -142,8 +152,7 @@ class Casebook:
                 case.decoder.decode(case.key, *one, managed_fields=False) for one in (case.old, case.new) if one
             ]
         except ObjectDecodeError as error:
-            hint = f"; pass {option('encryption_config')}" * (error.reason == "no-key")
-            return self.settled.append(case.step("blocked", f"{error.message}{hint}"))
+            return self.settled.append(case.step("blocked", error.message))
         case = replace(case, ref=case.ref._replace(api_version=versions[0].api_version))
         if case.old and (unknown := versions[0].unknown):
             detail = f"this version of dcos-etcd can't decode {list_some(unknown)}; use a newer one"

@@ -27,7 +27,8 @@ _CONTROLLERS = (
     "clusterrole-aggregation-controller",
     "k3s",
 )
-_IGNORED = (*BOOKKEEPING, ("metadata", "finalizers"), ("metadata", "annotations", "deployment.kubernetes.io/revision"))
+_FINALIZERS = ("metadata", "finalizers")
+_IGNORED = (*BOOKKEEPING, ("metadata", "annotations", "deployment.kubernetes.io/revision"))
 
 
 def is_controller(entry: Field) -> bool:
@@ -52,6 +53,9 @@ def split_differences(resource: Resource, old: Object, new: Object) -> tuple[lis
         is_default = one.old is ABSENT and has_managers and all(owner["manager"].text == MANAGER for owner in owners)
         if is_default or all(side is ABSENT or side in (None, {}, []) for side in (one.old, one.new)):
             continue
+        if one.new_at == _FINALIZERS and set(Field(one.old).texts()) <= set(Field(one.new).texts()):
+            found[True].append(one)  # a controller that has added one needs it
+            continue
         is_other_volume = one.path == "spec.volumeName" and one.old is not ABSENT
         found[bool(owners) and all(map(is_controller, owners)) and not is_other_volume].append(one)
     return found
@@ -73,7 +77,7 @@ def take_back(resource: Resource, before: Object, after: Object, live: Object) -
         {tuple(takewhile(lambda step: isinstance(step, str), one.new_at)) for one in side}
         for side in split_differences(resource, before, after)
     )
-    own = {("metadata", name) for name in (*SERVER_METADATA, "finalizers")}
+    own = {("metadata", name) for name in SERVER_METADATA}
     status = set() if "status" in to_manifest(resource, before) else {("status",)}
     result: Object = _merge(before, after, live, (), (controllers - people) | own | status)
     return result

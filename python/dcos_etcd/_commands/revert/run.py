@@ -8,11 +8,13 @@ from __future__ import annotations
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from http import HTTPStatus
 from itertools import groupby
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json, format_large_count
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.revert import fields, links, volumes
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
 from dcos_etcd._commands.revert.judge import needs_volume, uid
@@ -149,19 +151,25 @@ class Run:
                 self._patience -= _PAUSE
 
     def _drop_hopeless(self, cases: list[Case]) -> list[Case]:
-        """Return the objects whose namespace and CRD are back. Without its claims, a StatefulSet makes empty ones."""
-        failed = {(one.resource.name, one.ref.namespace or one.ref.name) for one in self._failures}
-        failed |= {
-            (CLAIMS, one.home)
-            for one, step in self._planned.items()
-            if step.action == "blocked" and one.resource.name == CLAIMS
-        }
-        for case in cases:
-            needs = [(NAMESPACES, case.ref.namespace), (rules.DEFINITIONS, case.resource.name)]
-            needs += [(CLAIMS, case.home)] * (case.resource.name == "statefulsets.apps")
-            if not case.new and (missing := next((name for name, place in needs if (name, place) in failed), None)):
-                what = {NAMESPACES: "its namespace", CLAIMS: "a claim of its namespace"}.get(missing, "its CRD")
-                self._failures[case] = f"{what} is not back"
+        """Return the objects that have what they need.
+
+        Without its claims a StatefulSet makes empty ones, and without its Secrets an operator makes new passwords.
+        """
+        blocked = (one for one in (*self._planned.values(), *self._scene.book.settled) if one.action == "blocked")
+        failed = {(one.resource, one.namespace or one.name) for one in blocked}
+        failed |= {(one.resource.name, one.ref.namespace or one.ref.name) for one in self._failures}
+        for case in (case for case in cases if not case.new):
+            needs = {
+                (NAMESPACES, case.ref.namespace): "its namespace",
+                (rules.DEFINITIONS, case.resource.name): "its CRD",
+            }
+            if case.resource.name == "statefulsets.apps":
+                needs[CLAIMS, case.home] = "a claim of its namespace"
+            if case.resource.definition is not None:
+                needs[rules.DEFINITIONS, case.resource.name] = "its CRD"
+                needs["secrets", case.home] = "a Secret of its namespace"
+            if missing := [what for need, what in needs.items() if need in failed]:
+                self._failures[case] = f"it waits for {missing[0]}, which is not back"
         return [case for case in cases if case not in self._failures]
 
     def _write_all(self, cases: list[Case]) -> list[Case]:
@@ -189,6 +197,8 @@ class Run:
                 self._api.send("DELETE", case.ref, {"preconditions": seen, "propagationPolicy": "Background"})
         except RefusedError as error:
             self._failures[case] = f"the API server refuses it: {error}"
+            if step.action == "update" and error.status == HTTPStatus.UNPROCESSABLE_ENTITY:
+                self._failures[case] += f". If it can't be changed, delete it, and give {option('revisions')} no end"
             return error.is_passing
         self._note(case, step)
         return False
