@@ -1,11 +1,13 @@
 """Starts servers that are killed when this process ends, and reserves ports for them."""
 
+from __future__ import annotations
+
 import functools
 import os
 import socket
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from pathlib import Path
 
 from dcos_etcd._servers.binaries import clean_environ
@@ -23,14 +25,14 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 
 @functools.cache
-def _spawner(_pid: int) -> ThreadPoolExecutor:
+def _spawner(_pid: int) -> futures.ThreadPoolExecutor:
     """Return the single thread of this process that starts servers.
 
     The kernel sends the parent-death signal when the *thread* that started a server ends, not when its process ends. So
     all servers are started from one thread that runs until the interpreter exits. The argument is the process id,
     because a fork of this process needs a new thread.
     """
-    return ThreadPoolExecutor(max_workers=1, thread_name_prefix="etcd-spawner")
+    return futures.ThreadPoolExecutor(max_workers=1, thread_name_prefix="etcd-spawner")
 
 
 def spawn_process(command: list[str], log: Path) -> subprocess.Popen[bytes]:

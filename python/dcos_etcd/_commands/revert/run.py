@@ -6,7 +6,7 @@ Each write follows a fresh reading, and names the version that it has read. So a
 from __future__ import annotations
 
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import groupby
@@ -49,7 +49,7 @@ class Run:
         warnings: What is different from before, although it is not left.
     """
 
-    def __init__(self, scene: Scene, planned: dict[Case, RevertStep], pool: ThreadPoolExecutor) -> None:
+    def __init__(self, scene: Scene, planned: dict[Case, RevertStep], pool: futures.ThreadPoolExecutor) -> None:
         self._scene, self._api, self._planned, self._pool = scene, scene.api, planned, pool
         # An object of a namespace that is being deleted can be gone by now, although the plan has found it.
         self._cases = [case for case, step in planned.items() if step.action not in (*FAULTS, "keep", "skip")]
@@ -65,7 +65,7 @@ class Run:
         cls, scene: Scene, planned: dict[Case, RevertStep]
     ) -> tuple[list[RevertStep], list[RevertStep], list[str]]:
         """Return the steps that are done, those that are left, and warnings."""
-        with ThreadPoolExecutor(_THREADS) as pool:
+        with futures.ThreadPoolExecutor(_THREADS) as pool:
             run = cls(scene, planned, pool)
             try:
                 left = run._repeat()
