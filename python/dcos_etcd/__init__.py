@@ -11,10 +11,10 @@
 - `open` reads the keys of a snapshot. `compare` finds differences between snapshots or clusters. `put_back` writes keys
   of a snapshot to a live cluster.
 - `log` lists the changes of a span of time, and `plan_revert` takes a mistake back.
-- `Repository` keeps all backups of a cluster in one directory or bucket.
+- `Repository` keeps all backups of a cluster in one directory or bucket. `drill` tests a restore.
 - `plan_recovery` restores all members of a cluster over SSH. `resume_recovery` and `undo_recovery` continue it.
 - `plan_replacement` exchanges one member while the others serve.
-- `discover_member` reads the settings of the etcd on this machine.
+- `discover_member` reads the settings of the etcd on this machine, and `diagnose_member` examines it.
 
 The functions return frozen dataclasses and raise subclasses of `EtcdError`. The module `dcos_etcd.aio` has the same
 functions as coroutines.
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from dcos_etcd.change_log import *
     from dcos_etcd.comparing import *
     from dcos_etcd.discovery import *
+    from dcos_etcd.drilling import *
     from dcos_etcd.exceptions import *
     from dcos_etcd.models import *
     from dcos_etcd.putting_back import *
@@ -59,10 +60,11 @@ _MODULE_OF_NAME = {
     **dict.fromkeys(("Snapshot", "SnapshotAtRevision", "open"), "reader"),
     "log": "change_log",
     "compare": "comparing",
-    "discover_member": "discovery",
+    **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),
+    "drill": "drilling",
     **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
-    **dict.fromkeys(("ReplacementPlan", "plan_replacement"), "recovering"),
-    "Repository": "repository",
+    **dict.fromkeys(("ReplacementPlan", "plan_replacement", "plan_resume"), "recovering"),
+    **dict.fromkeys(("Repository", "ping"), "repository"),
     **dict.fromkeys(("RevertPlan", "plan_revert"), "reverting"),
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }

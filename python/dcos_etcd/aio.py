@@ -12,6 +12,7 @@ Each coroutine has the same arguments, results and exceptions as the function wi
 * To stop the work, cancel the task or use `asyncio.timeout` or `asyncio.wait_for`. `CancelledError` is raised when the
   work is cleaned up, which takes a fraction of a second. A cancelled backup or restore leaves either nothing or, if it
   was already complete, the whole result. A cancelled `put_back` keeps the changes that etcd has confirmed.
+* A cancelled `diagnose_member` first waits for its requests, each up to its time limit.
 * A cancelled recovery never leaves etcd stopped: between the stop and the start, the cancellation waits.
 * A cancelled `Repository.record` first saves the last changes, for at most a minute. If it can't, it raises
   `UnsavedChangesError` instead of `CancelledError`.
@@ -27,10 +28,10 @@ import asyncio
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
 
-from dcos_etcd import api, change_log, comparing, putting_back, recovering, reverting
+from dcos_etcd import api, change_log, comparing, discovery, drilling, putting_back, recovering, reverting
 from dcos_etcd._calls.tasks import task_factory
+from dcos_etcd._commands import ping as pinging
 from dcos_etcd._commands import repository
-from dcos_etcd._commands.drill.api import drill_backup_and_store_result
 from dcos_etcd._commands.record import record_changes_and_back_up_regularly
 
 if TYPE_CHECKING:
@@ -49,11 +50,15 @@ __all__ = [
     "backup",
     "compare",
     "diagnose",
+    "diagnose_member",
+    "drill",
     "log",
     "member_list",
+    "ping",
     "plan_put_back",
     "plan_recovery",
     "plan_replacement",
+    "plan_resume",
     "plan_revert",
     "plan_undo",
     "put_back",
@@ -92,6 +97,9 @@ verify: Final = _make_async(api.verify)
 status: Final = _make_async(api.status)
 restore: Final = _make_async(api.restore)
 diagnose: Final = _make_async(api.diagnose)
+diagnose_member: Final = _make_async(discovery.diagnose_member)
+drill: Final = _make_async(drilling.drill)
+ping: Final = _make_async(pinging.ping)
 member_list: Final = _make_async(api.member_list)
 log: Final = _make_async(change_log.log)
 compare: Final = _make_async(comparing.compare)
@@ -100,6 +108,7 @@ plan_put_back: Final = _make_async(putting_back.plan_put_back)
 plan_recovery: Final = _make_async(recovering.plan_recovery)
 plan_replacement: Final = _make_async(recovering.plan_replacement)
 plan_revert: Final = _make_async(reverting.plan_revert)
+plan_resume: Final = _make_async(recovering.plan_resume)
 plan_undo: Final = _make_async(recovering.plan_undo)
 resume_recovery: Final = _make_async(recovering.resume_recovery)
 undo_recovery: Final = _make_async(recovering.undo_recovery)
@@ -149,7 +158,7 @@ class Repository(repository.RepositoryPath):
     check: Final = repository.as_method(_make_async(repository.check_backups))
     prune: Final = repository.as_method(_make_async(repository.prune_backups))
     log: Final = repository.as_method(log, repository.LOG_DOCUMENTATION)
-    drill: Final = repository.as_method(_make_async(drill_backup_and_store_result))
+    drill: Final = repository.as_method(drill, repository.DRILL_DOCUMENTATION)
     restore: Final = repository.as_method(restore, repository.RESTORE_DOCUMENTATION)
 
     # A released name, which programs may still use.

@@ -15,8 +15,15 @@ an age as `timedelta`, text such as `"5 minutes ago"`, or the name of a backup. 
 command line.
 
 Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
-backup. A repository is an existing directory, or a path that ends with `/`. See `dcos_etcd.Repository`. `~` at the
-start of a path is the home directory.
+backup. A repository is an existing directory, or a path that ends with `/`. Each of them also takes a
+`Repository`. `~` at the start of a path is the home directory.
+
+`prefix` is one prefix or a list. `None` and `""` mean all keys, and so does `limit=None`.
+
+Each report can be printed, and `to_html()` returns it as a page. A result with a verdict has it in `ok`. A check, a
+drill and a diagnosis that have failed are false. `to_pandas()` returns the first table of a result, and
+`to_pandas("gaps")` the attribute of that name. Keys are text there if they are valid UTF-8, and a nested field gets a
+column such as `backup_name`. It raises `MissingDependencyError` if pandas is not installed.
 
 Slow functions have the argument `progress`. `True` draws a progress bar if stderr is a terminal. A function is called
 with a `Progress` object at most every 50 ms. If it raises an exception, the work is cancelled and cleaned up, and the

@@ -7,6 +7,7 @@
 6
 """
 
+from dcos_etcd._commands.ping import ping
 from dcos_etcd._commands.record import (
     BACKGROUND_DOC,
     CHANGES_SAVED_NOTE,
@@ -25,4 +26,4 @@ from dcos_etcd._commands.repository import (
     prune_backups,
 )
 
-__all__ = ["Repository"]
+__all__ = ["Repository", "ping"]

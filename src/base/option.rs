@@ -110,7 +110,7 @@ options! {
     DROP_LEASES = "--drop-leases", "drop_leases=True";
     ENCRYPTION_CONFIG = "--encryption-config", "encryption_config";
     ENDPOINTS = "--endpoints", "endpoints";
-    EXCLUDE_PREFIX = "--exclude-prefix", "exclude_prefixes";
+    EXCLUDE_PREFIX = "--exclude-prefix", "exclude_prefix";
     FORCE = "--force", "force=True";
     IDENTITY = "--identity", "identity";
     INITIAL_ADVERTISE_PEER_URLS = "--initial-advertise-peer-urls", "initial_advertise_peer_urls";
@@ -129,9 +129,9 @@ options! {
     MAX_RATE = "--max-rate", "max_rate";
     NAME = "--name", "name";
     PREFIX = "--prefix", "prefix";
-    PREFIXES = "--prefix", "prefixes";
     READ_ALL = "--read-all", "read_all=True";
     RECIPIENT = "--recipient", "recipients";
+    RECIPIENTS_FILE = "--recipients-file", "recipients_file";
     REPLACE = "--replace", "existing=\"keep\"";
     REVISION = "--revision", "revision";
     REVISIONS = "--revisions", "revisions";

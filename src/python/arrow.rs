@@ -37,7 +37,7 @@ const PREFETCHED_BATCHES: usize = 2;
 #[pyclass(name = "SnapshotTable", module = "dcos_etcd._core", frozen)]
 pub(super) struct PySnapshotTable {
     pub(super) store: Arc<SnapshotReader>,
-    pub(super) range: KeyRange,
+    pub(super) ranges: Vec<KeyRange>,
     pub(super) revision: i64,
     pub(super) all_revisions: bool,
     pub(super) keys_only: bool,
@@ -69,13 +69,18 @@ impl PySnapshotTable {
         requested_schema: Option<Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
         drop(requested_schema);
-        let (store, range) = (Arc::clone(&self.store), self.range.clone());
+        let store = Arc::clone(&self.store);
+        // One scan keeps the rows of several ranges in the order of their revisions.
+        let range = match self.ranges.as_slice() {
+            [only] => only.clone(),
+            _ => KeyRange::with_prefix(b""),
+        };
         let scan = if self.all_revisions {
             RevisionScan::all(store, range).ending_at(self.revision)
         } else {
             py.detach(|| RevisionScan::live(store, range, Some(self.revision), &NoProgress))?
         };
-        let batches = ArrowBatchReader::start(scan, Arc::new(self.schema()), self.keys_only)
+        let batches = ArrowBatchReader::start(scan, self.ranges.clone(), Arc::new(self.schema()), self.keys_only)
             .map_err(|error| thread_error(py, &error))?;
         PyCapsule::new_with_value(py, FFI_ArrowArrayStream::new(Box::new(batches)), c"arrow_array_stream")
     }
@@ -99,14 +104,20 @@ struct ArrowBatchReader {
 }
 
 impl ArrowBatchReader {
-    fn start(mut scan: RevisionScan, schema: SchemaRef, keys_only: bool) -> io::Result<Self> {
+    fn start(mut scan: RevisionScan, ranges: Vec<KeyRange>, schema: SchemaRef, keys_only: bool) -> io::Result<Self> {
         let (sender, ready) = sync_channel(PREFETCHED_BATCHES);
         let stop = Arc::new(ReadCancelFlag::default());
         let thread_stop = Arc::clone(&stop);
         let work = move || {
             while !scan.is_finished() {
                 let mut columns = ArrowBatchBuilder::default();
-                let read = scan.visit(&*thread_stop, &mut |stored| columns.push_row(&stored, keys_only));
+                let read = scan.visit(&*thread_stop, &mut |stored| {
+                    if ranges.iter().any(|range| range.contains(stored.kv.key)) {
+                        columns.push_row(&stored, keys_only)
+                    } else {
+                        ControlFlow::Continue(())
+                    }
+                });
                 let failed = read.is_err();
                 // Sending a batch fails if the consumer has closed the stream.
                 if sender.send(read.map(|()| columns)).is_err() || failed {

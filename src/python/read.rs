@@ -330,18 +330,19 @@ impl PySnapshotReader {
         })
     }
 
-    #[pyo3(signature = (key_range, *, revision, history, keys_only))]
+    #[pyo3(signature = (key_ranges, *, revision, history, keys_only))]
     fn to_arrow(
         &self,
         py: Python<'_>,
-        key_range: PyKeyRange,
+        key_ranges: Vec<PyKeyRange>,
         revision: Option<i64>,
         history: bool,
         keys_only: bool,
     ) -> PyResult<PySnapshotTable> {
         let store = self.reader(py)?;
-        let (range, revision) = (key_range.into_range()?, store.resolve_revision(revision)?);
-        Ok(PySnapshotTable { store, range, revision, all_revisions: history, keys_only })
+        let ranges = key_ranges.into_iter().map(PyKeyRange::into_range).collect::<Result<Vec<_>>>()?;
+        let revision = store.resolve_revision(revision)?;
+        Ok(PySnapshotTable { store, ranges, revision, all_revisions: history, keys_only })
     }
 }
 

@@ -32,7 +32,7 @@ CASES = {
     ),
     "prefix": (
         lambda: dcos_etcd.restore("a.db", data_dir="new", prefixes=["/none"]),
-        "`prefixes` ",
+        "`prefix` ",
         "restore a.db --data-dir new --prefix /none",
         "--prefix ",
     ),

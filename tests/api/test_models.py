@@ -55,7 +55,8 @@ def test_models_are_frozen_slotted_and_documented() -> None:
         assert "__slots__" in vars(model)
         assert all(field.kw_only for field in dataclasses.fields(model))
         document = inspect.getdoc(model) or ""
-        assert [field.name for field in dataclasses.fields(model) if f"{field.name}: " not in document] == []
+        public = [field.name for field in dataclasses.fields(model) if not field.name.startswith("_")]
+        assert [name for name in public if f"{name}: " not in document] == []
 
 
 @pytest.mark.parametrize("name", NAMED_TUPLES)

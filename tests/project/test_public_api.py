@@ -22,12 +22,14 @@ def test_all_contains_the_names_of_all_public_modules() -> None:
         change_log,
         comparing,
         discovery,
+        drilling,
         exceptions,
         models,
         putting_back,
         reader,
         recovering,
         repository,
+        reverting,
     )
 
     assert set(dcos_etcd.__all__) == {
@@ -38,9 +40,11 @@ def test_all_contains_the_names_of_all_public_modules() -> None:
         *change_log.__all__,
         *comparing.__all__,
         *discovery.__all__,
+        *drilling.__all__,
         *recovering.__all__,
         *putting_back.__all__,
         *repository.__all__,
+        *reverting.__all__,
         "__version__",
         "aio",
     }

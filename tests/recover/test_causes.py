@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 from datetime import datetime, timedelta, timezone
 
 import pytest
@@ -77,6 +78,21 @@ def test_a_damaged_member_of_three_is_replaced(site, code):
 
     assert code in follow(member, "data-dir-damaged", "replace-member")["evidence"]
 
+    check_whole(site)
+
+
+def test_python_examines_its_machine_as_the_command_does(site):
+    member = site.members[2]
+    stop(member)
+    member.run(f"cd {member.data_dir}/member; {DAMAGE['wal-missing']}")
+    expected = find(member, "data-dir-damaged", "replace-member")
+
+    for call in ("dcos_etcd.diagnose_member()", "asyncio.run(dcos_etcd.aio.diagnose_member())"):
+        program = f"import asyncio, dcos_etcd; found = {call}; print(bool(found), found.findings[0].advice)"
+        done = member.machine.run(sys.executable, "-c", program)
+        assert done.stdout == f"False {expected['advice']}\n", done.stderr
+
+    follow(member, "data-dir-damaged", "replace-member")
     check_whole(site)
 
 

@@ -65,9 +65,23 @@ def test_plan_keeps_its_data_and_is_applied_once(site: Site) -> None:
     assert second_outcome == "unchanged"
 
 
+FROM_A_REPOSITORY = """
+import shutil, sys, tempfile, dcos_etcd
+with tempfile.TemporaryDirectory() as directory:
+    shutil.copy(sys.argv[1], directory)
+    plan = dcos_etcd.plan_recovery(dcos_etcd.Repository(directory), hosts="m1,m2,m3", prefix="")
+result = [plan.revision, [member.host for member in plan.members]]
+"""
+
+
+def test_a_plan_takes_a_repository(site: Site) -> None:
+    assert run_python(site, FROM_A_REPOSITORY) == [site.saved_revision, ["m1", "m2", "m3"]]
+
+
 def test_functions_resume_and_undo(site: Site) -> None:
     kill_at(site, Point("exchange", 1), BACKUP)
 
+    assert run_python(site, "import dcos_etcd\nresult = dcos_etcd.plan_resume('m1').action") == "resume"
     cluster_id = run_python(site, "import dcos_etcd\nresult = dcos_etcd.resume_recovery(['m3']).cluster_id")
     assert cluster_id == site.check_new().cluster_id
 

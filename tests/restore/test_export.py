@@ -154,7 +154,7 @@ def test_the_options_of_the_members_are_tried(tmp_path):
     result, keys = export(path, revision=3, changes=Rewrite((b"/a/2", b"/b")))
 
     assert (result.revision, result.cut_revision, result.highest_revision) == (3, 3, 4)
-    assert (result.time, result.warnings, len(keys)) == (None, ('`prefixes` "/b" matches no key',), 2)
+    assert (result.time, result.warnings, len(keys)) == (None, ('`prefix` "/b" matches no key',), 2)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no live key"):
         export(path, changes=Rewrite((b"/c",)))
     with pytest.raises(dcos_etcd.FutureRevisionError):

@@ -102,9 +102,9 @@ def test_warns_about_a_prefix_with_only_deleted_keys(
 
     deleted, unknown = report.warnings
     assert deleted == (
-        '`prefixes` "/b/" matches only keys that are deleted at revision 5: their 2 old versions are restored'
+        '`prefix` "/b/" matches only keys that are deleted at revision 5: their 2 old versions are restored'
     )
-    assert unknown == '`prefixes` "/none" matches no key'
+    assert unknown == '`prefix` "/none" matches no key'
     assert plan_restore(revision=4, prefixes=["/a/", "/b/"]).warnings == ()
 
 
@@ -120,14 +120,14 @@ def test_warns_if_no_live_key_is_restored(plan_restore: Callable[..., dcos_etcd.
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"prefixes": "zzz"}, r'`prefixes` "zzz" matches no live key of .*made\.db at revision 7'),
-        ({"prefixes": ["/x", "/b/"]}, r'`prefixes` "/x" or "/b/" matches no live key'),
-        ({"prefixes": "/c", "revision": 5}, r'`prefixes` "/c" matches no live key of .* at revision 5'),
+        ({"prefixes": "zzz"}, r'`prefix` "zzz" matches no live key of .*made\.db at revision 7'),
+        ({"prefixes": ["/x", "/b/"]}, r'`prefix` "/x" or "/b/" matches no live key'),
+        ({"prefixes": "/c", "revision": 5}, r'`prefix` "/c" matches no live key of .* at revision 5'),
         (
             {"prefixes": "/c", "exclude_prefixes": "/c"},
-            r'`prefixes` "/c" and `exclude_prefixes` "/c" matches no live key',
+            r'`prefix` "/c" and `exclude_prefix` "/c" matches no live key',
         ),
-        ({"prefixes": "z", "bump_revision": 9, "mark_compacted": True}, r'`prefixes` "z" matches no live key'),
+        ({"prefixes": "z", "bump_revision": 9, "mark_compacted": True}, r'`prefix` "z" matches no live key'),
     ],
     ids=lambda value: str(value) if isinstance(value, dict) else "",
 )
@@ -153,7 +153,7 @@ def test_accepts_a_prefix_of_an_empty_snapshot(tmp_path: Path, keys: dict[str, A
 
     assert report.rewritten is not None
     assert report.rewritten.keys == 0
-    assert report.warnings == (*dcos_etcd.verify(report.path).warnings, '`prefixes` "/b" matches no key')
+    assert report.warnings == (*dcos_etcd.verify(report.path).warnings, '`prefix` "/b" matches no key')
 
 
 # Free space

@@ -1,7 +1,8 @@
-"""The names of earlier releases. Each works as before, and warns with today's name.
+"""The names of earlier releases. Each works as before, and most warn with today's name.
 
-`CHANGELOG.md` lists them for users, and `tests/public_api.txt` records them. Only the methods `archive` and
-`archive_in_background` stand in the classes `Repository`, because they issue no warning.
+`CHANGELOG.md` lists them for users, and `tests/public_api.txt` records them. The methods `archive` and
+`archive_in_background`, and the arguments `prefixes` and `exclude_prefixes`, stand at their code: they issue no
+warning, and type checkers accept them.
 """
 
 import sys
@@ -90,6 +91,9 @@ PARAMETERS: dict[str, dict[str, str | None]] = {
     "SnapshotStats.plot": {"most": "max_prefix_bars"},
 }
 """Renamed keyword arguments by function. `None` stands for an option that is always on."""
+
+ALIASES = {"plan_put_back": {"snapshot": "path"}, "put_back": {"snapshot": "path"}}
+"""Released names of positional arguments, by function. They issue no warning."""
 
 COMMANDS = {"archive": "record"}
 """Renamed commands. They issue no warning."""
@@ -227,8 +231,8 @@ def _is_star_import(frame: FrameType) -> bool:
 def accept_old_parameters(function: Function, name: str | None = None) -> Function:
     """Return a function that also accepts the old keyword arguments of `function`."""
     name = name or function.__qualname__
-    renamed = PARAMETERS.get(name)
-    if renamed is None:
+    renamed, aliases = PARAMETERS.get(name, {}), ALIASES.get(name, {})
+    if not renamed and not aliases:
         return function
 
     @wraps(function)
@@ -236,6 +240,10 @@ def accept_old_parameters(function: Function, name: str | None = None) -> Functi
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         for old in [old for old in kwargs if old in renamed]:
             _replace_argument(name, kwargs, old, renamed[old])
+        for old in [old for old in kwargs if old in aliases]:
+            if aliases[old] in kwargs:
+                raise TypeError(f"{name}() got {old} and {aliases[old]}, which are the same argument")
+            kwargs[aliases[old]] = kwargs.pop(old)
         return function(*args, **kwargs)
 
     return cast("Function", call)

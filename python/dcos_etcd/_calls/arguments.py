@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, TypeAlias, TypeGuard, TypeVar, cast
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import expand_path, resolve_path
 from dcos_etcd._calls.quantities import MAX_SECONDS, parse_duration, parse_integer, parse_rate
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -25,6 +26,7 @@ Rate: TypeAlias = int | str | None
 T = TypeVar("T")
 
 DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
+PING_SCHEMES = ("https://", "http://")
 DIAL_TIMEOUT = 2.0
 COMMAND_TIMEOUT = 5.0
 STALL_TIMEOUT = 30.0
@@ -87,6 +89,18 @@ def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identit
     return _core.read_identities(list_identities(identity))
 
 
+def read_recipients(
+    recipients: str | Iterable[str], files: StrPath | Iterable[StrPath] | None
+) -> tuple[list[str], list[str]]:
+    """Return the given public keys with those in the files, and warnings about keys that were skipped."""
+    keys, warnings = to_list(recipients), []
+    paths = list_identities(files)
+    for found, skipped in map(_core.read_recipients, paths):
+        keys += found
+        warnings += skipped
+    return keys, warnings
+
+
 def as_local_path(path_or_url: StrPath) -> Path | None:
     """Return the path of a local snapshot, or None if the snapshot is in an object store."""
     text = resolve_path(path_or_url)
@@ -103,6 +117,16 @@ def to_list(items: str | Iterable[str]) -> list[str]:
     if isinstance(items, str):
         return [part for part in map(str.strip, items.split(",")) if part]
     return list(items)
+
+
+def to_names(argument: str, given: str | Iterable[str] | None) -> tuple[str, ...]:
+    """Return one or several names. An empty list is refused, because it would choose everything."""
+    if given is None:
+        return ()
+    names = (given,) if isinstance(given, str) else tuple(given)
+    if not names or not all(names):
+        raise InvalidArgumentError(f"{option(argument)} needs one or more names, and none may be empty")
+    return names
 
 
 def parse_argument(argument_name: str, parse: Callable[[str], T], text: str) -> T:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dcos_etcd._calls.arguments import encode_keys
+from dcos_etcd._calls.arguments import encode_keys, encode_prefixes
+from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -12,8 +13,25 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Key
 
 
+def choose_prefixes(
+    prefix: Key | Iterable[Key] | None,
+    exclude_prefix: Key | Iterable[Key] | None,
+    prefixes: Key | Iterable[Key],
+    exclude_prefixes: Key | Iterable[Key],
+) -> tuple[list[bytes], list[bytes]]:
+    """Return the prefixes to keep and to leave out, from the arguments of `restore` and their released names."""
+    kept, excluded = encode_keys("prefixes", prefixes), encode_keys("exclude_prefixes", exclude_prefixes)
+    for name, value, released in (("prefix", prefix, kept), ("exclude_prefix", exclude_prefix, excluded)):
+        if value is not None and released:
+            raise InvalidArgumentError(f"{name} and {name}es are the same argument; pass only {name}")
+    if prefix is not None:
+        given = encode_keys("prefix", prefix)
+        kept = [] if encode_prefixes(given) == [b""] else given
+    return kept, excluded if exclude_prefix is None else encode_keys("exclude_prefix", exclude_prefix)
+
+
 class Rewrite(NamedTuple):
-    """The fields have the names of the arguments of `restore`, which describes them."""
+    """The fields have the released names of the arguments of `restore`, which describes them."""
 
     prefixes: tuple[bytes, ...] = ()
     exclude_prefixes: tuple[bytes, ...] = ()

@@ -136,6 +136,63 @@ class StartableTask(Task[R]):
             pass  # the task has no result: it was never started, or `cause` is its error
 
 
+class FollowedTask(Task[R]):
+    """A task, and a short blocking step that gets its result or its error. A cancelled task has no such step.
+
+    A text that the step returns becomes a note of the error.
+    """
+
+    def __init__(self, task: Task[R], follow: Callable[[R | Exception], str | None]) -> None:
+        self.task, self.follow = task, follow
+
+    def run(self) -> R:
+        __tracebackhide__ = True
+        try:
+            result = self.task.run()
+        except Exception as error:
+            self._annotate(error)
+            raise
+        self.follow(result)
+        return result
+
+    async def run_async(self) -> R:
+        try:
+            result = await self.task.run_async()
+        except Exception as error:
+            await BlockingTask(partial(self._annotate, error)).run_async()
+            raise
+        await BlockingTask(partial(self.follow, result)).run_async()
+        return result
+
+    def _annotate(self, error: Exception) -> None:
+        if note := self.follow(error):
+            add_note(error, note)
+
+
+class BlockingTask(Task[R]):
+    """Short work in Python. It can't be interrupted, so a cancelled coroutine waits for its end."""
+
+    def __init__(self, work: Callable[[], R]) -> None:
+        self.work = work
+
+    def run(self) -> R:
+        __tracebackhide__ = True
+        return self.work()
+
+    async def run_async(self) -> R:
+        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+
+        running = asyncio.ensure_future(asyncio.to_thread(self.work))
+        try:
+            return await asyncio.shield(running)
+        except asyncio.CancelledError:
+            while not running.done():
+                with suppress(asyncio.CancelledError):
+                    await asyncio.wait([running])
+            running.exception()  # asyncio would log an error that nobody has read
+            raise
+
+
 def run_task(task: StartableTask[R]) -> R:
     """Run a task, and block the calling thread until the task has ended."""
     core_task = task.core_task

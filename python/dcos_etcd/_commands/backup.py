@@ -14,11 +14,11 @@ from dcos_etcd._calls.arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     core_path,
-    to_list,
+    read_recipients,
     to_rate,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport
 from dcos_etcd.models._convert import build_model
@@ -44,6 +44,7 @@ def backup(
     kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None = None,
     as_database: bool = False,
     recipients: str | Iterable[str] = (),
+    recipients_file: StrPath | Iterable[StrPath] | None = None,
     allow_other_cluster: bool = False,
     progress: ProgressArgument = None,
 ) -> StartableTask[BackupReport]:
@@ -69,6 +70,7 @@ def backup(
         as_database: The same as `kind="db"`.
         recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
             of the file must end with `.age`, for example `monday.tar.zst.age`.
+        recipients_file: A file with more public keys, one in each line, or a list of such files.
         allow_other_cluster: Accept a repository whose newest backup is of another cluster. This is only needed for the
             first backup after a restore on new machines. Use one repository for each cluster, because
             `Repository.prune` does not distinguish them.
@@ -78,17 +80,25 @@ def backup(
         ArchiveExistsError: `path` already exists.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
+
+    Warns:
+        SnapshotWarning: A key in `recipients_file` can't encrypt, and was skipped. Or `path` is `"-"`, which names a
+            file here.
     """
+    if path == "-":
+        issue_warnings(['"-" is a file here, and standard output only for the command; write "./-", or another name'])
     if as_database and kind not in (None, "db"):
         raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    keys, warnings = read_recipients(recipients, recipients_file)
+    issue_warnings(warnings)
     core_task = _core.back_up_cluster(
         core_path(path),
         access=access,
         stall_timeout=to_seconds("stall_timeout", stall_timeout),
         max_rate=to_rate(max_rate),
         kind="db" if as_database else kind,
-        recipients=to_list(recipients),
+        recipients=keys,
         allow_other_cluster=allow_other_cluster,
     )
     note = f"the archive {resolve_path(path)} is complete"

@@ -17,6 +17,7 @@ from dcos_etcd._calls.arguments import (
     check_integer,
     encode_prefixes,
     read_identities,
+    to_list,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
@@ -44,9 +45,9 @@ _HIDDEN_MEMBERS_WARNING = "the members were not compared, because etcd grpc-prox
 @make_blocking
 def compare(
     a: Side,
-    b: Side,
+    b: Side | None = None,
     *,
-    prefix: Key | Iterable[Key] = b"",
+    prefix: Key | Iterable[Key] | None = None,
     revision_a: Revision = None,
     revision_b: Revision = None,
     at_a: Time = None,
@@ -57,6 +58,7 @@ def compare(
     limit: int | None = 10_000,
     on_difference: Callable[[KeyDifference], object] | None = None,
     identity: IdentityFiles = None,
+    endpoints: str | Iterable[str] | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
@@ -86,7 +88,7 @@ def compare(
 
     Args:
         a: The first side.
-        b: The second side.
+        b: The second side. Without it, B is the cluster of `endpoints`.
         prefix: Compare only keys that begin with this prefix, or with one of a list of prefixes.
         revision_a: The revision of A. `None` uses the newest one of the snapshot or cluster, or that of the view. For a
             repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
@@ -96,10 +98,11 @@ def compare(
         values: Return the values of the different keys.
         only_keys: Do not compare members, leases, users, roles, alarms and versions.
         ignore_rewritten: Treat keys with the same value and lease as equal, even if their revisions differ.
-        limit: The maximum number of returned keys, or `None` for all. `counts` always counts all of them.
+        limit: The maximum number of returned keys, or `None` for all. 0 returns none. `counts` always counts all.
         on_difference: A function that is called with each different key, in order. The keys are then not returned, and
             `limit` has no effect. So the differences need no memory.
         identity: The file with the private keys, if a snapshot is encrypted.
+        endpoints: The members of the cluster B. If `b` is given too, they must be those of A or B.
         tls: The certificates for clusters.
         user: Name and password for clusters. Comparing more than keys needs the role root.
         dial_timeout: The time limit for a connection.
@@ -114,7 +117,7 @@ def compare(
     build_access = partial(
         ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
     )
-    prefixes = encode_prefixes(prefix)
+    prefixes = encode_prefixes(b"" if prefix is None else prefix)
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
@@ -145,7 +148,7 @@ def compare(
 
     identities = read_identities(identity)
     side_a, moment_a = _core_side(a, "a", at_a, revision_a, identities, build_access)
-    side_b, moment_b = _core_side(b, "b", at_b, revision_b, identities, build_access)
+    side_b, moment_b = _core_side(_choose_b(a, b, endpoints), "b", at_b, revision_b, identities, build_access)
     core_task = _core.compare_key_spaces(
         side_a,
         side_b,
@@ -159,6 +162,19 @@ def compare(
     )
     handlers = {"found": on_differences}
     return StartableTask(core_task, build_comparison, progress, handlers=handlers)
+
+
+def _choose_b(a: Side, b: Side | None, endpoints: str | Iterable[str] | None) -> Side:
+    """Return the side B. Endpoints that belong to no side are refused, because they would be ignored."""
+    listed = None if endpoints is None else to_list(endpoints)
+    if b is None:
+        if listed is None:
+            raise InvalidArgumentError("compare needs a second side: pass `b`, or the `endpoints` of a cluster")
+        return listed
+    clusters = [to_list(side) for side in (a, b) if isinstance(side, (str, list, tuple)) and is_live_cluster(side)]
+    if listed is not None and not any(set(cluster) <= set(listed) for cluster in clusters):
+        raise InvalidArgumentError("endpoints: they are those of neither A nor B; omit `b`, or omit `endpoints`")
+    return b
 
 
 def _core_side(

@@ -43,7 +43,7 @@ def diagnose(
     addresses or peer URLs of the members that the cluster should have. `dcos_etcd.api` describes the other arguments.
 
     An unreachable member does not raise an exception. It is one of the findings in the result. So is a recovery that is
-    unfinished on this machine.
+    unfinished on this machine. `diagnose_member` also examines the member of this machine.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     core_task = _core.diagnose_cluster(

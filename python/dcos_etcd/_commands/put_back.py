@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import identity_flags, path_word, quote
 from dcos_etcd._base.output.formats import escape_bytes, format_size
+from dcos_etcd._base.output.frames import rows_frame
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
@@ -43,13 +44,14 @@ _COMPLETION_NOTE = "all changes were written to the cluster"
 
 @make_blocking
 def put_back(
-    snapshot: StrPath | SnapshotAtRevision,
+    path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
     prefix: Key | Iterable[Key],
     revision: Revision = None,
     at: Time = None,
-    deleted: Revisions | None = None,
+    revisions: Revisions | None = None,
+    deleted: bool | Revisions | None = False,
     delete_extra: bool = False,
     force: bool = False,
     encryption_config: StrPath | None = None,
@@ -64,15 +66,15 @@ def put_back(
     """Write keys of a snapshot to a live cluster. This does the same as `plan_put_back` and then `apply`.
 
     Args:
-        snapshot: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
+        path: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
         endpoints: The members of the cluster. If one stops answering, the next one is used.
         prefix: Write only keys that begin with this prefix, or with one of a list. An empty prefix writes all keys.
         revision: Use the keys as they were at this revision. `None` uses the newest revision of the snapshot, or that
             of the view. For a repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
-        at: If `snapshot` is the path of a repository, use the keys as they were at this time. See `open`.
-        deleted: Undo a deletion that `log` has found: one revision, a pair, or text such as `"38-45"`. Only the keys
-            that these revisions have deleted are created, with the values from before the first one. Keys that exist
-            again or had a lease are left out.
+        at: If `path` is a repository, use the keys as they were at this time. See `open`.
+        revisions: The first and the last revision of a deletion, as in `log`. It needs `deleted=True`.
+        deleted: Create only the keys that `revisions` have deleted, with the values from before the first one. Keys
+            that exist again or had a lease are left out. `deleted="38-45"` is short for both arguments.
         delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
         force: Also make changes that would harm a Kubernetes cluster. Each refusal becomes a warning.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
@@ -91,9 +93,9 @@ def put_back(
         PutBackRefusedError: The changes would harm a Kubernetes cluster. Nothing was written.
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
-    deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
     prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
-    source, moment = core_snapshot(snapshot, at, revision, identity)
+    source, moment = core_snapshot(path, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
@@ -103,7 +105,7 @@ def put_back(
         delete_extra=delete_extra,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
-        shown_path=format_source(snapshot, identity),
+        shown_path=format_source(path, identity),
         skip_hash_check=skip_hash_check,
         apply_plan=True,
     )
@@ -117,13 +119,14 @@ def put_back(
 
 @make_blocking
 def plan_put_back(
-    snapshot: StrPath | SnapshotAtRevision,
+    path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
     prefix: Key | Iterable[Key],
     revision: Revision = None,
     at: Time = None,
-    deleted: Revisions | None = None,
+    revisions: Revisions | None = None,
+    deleted: bool | Revisions | None = False,
     delete_extra: bool = False,
     force: bool = False,
     encryption_config: StrPath | None = None,
@@ -140,9 +143,9 @@ def plan_put_back(
     The plan contains the keys and the revisions at which the cluster last changed them, but no values. If
     `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.
     """
-    deleted_from, revision = _choose_revisions(deleted, revision, delete_extra=delete_extra)
+    deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
     prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
-    source, moment = core_snapshot(snapshot, at, revision, identity)
+    source, moment = core_snapshot(path, at, revision, identity)
     core_task = _core.plan_put_back(
         source,
         access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
@@ -152,7 +155,7 @@ def plan_put_back(
         delete_extra=delete_extra,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
-        shown_path=format_source(snapshot, identity),
+        shown_path=format_source(path, identity),
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
@@ -181,19 +184,22 @@ def _choose_prefixes(prefix: Key | Iterable[Key], *, delete_extra: bool) -> list
 
 
 def _choose_revisions(
-    deleted: Revisions | None, revision: Revision, *, delete_extra: bool
+    revisions: Revisions | None, deleted: Revisions | None, revision: Revision, *, delete_extra: bool
 ) -> tuple[int | None, Revision]:
     """Return the first revision of a deletion, and the revision that is opened."""
-    if deleted is None:
+    if (deleted is True) != (revisions is not None):
+        raise InvalidArgumentError('to undo a deletion, pass deleted=True and its revisions, as in revisions="38-45"')
+    name, span = ("deleted", deleted) if revisions is None else ("revisions", revisions)
+    if span is None or span is False:
         return None, revision
     if revision is not None or delete_extra:
         raise InvalidArgumentError(
             f"{option('deleted')} cannot be used with {option('delete_extra' if delete_extra else 'revision')}"
         )
-    first, last = check_revisions("deleted", deleted)
+    first, last = check_revisions(name, span)
     if last is None or first == 1:
         raise InvalidArgumentError(
-            f"{option('deleted')} needs the revisions of a deletion, as 'log' prints them, such as "
+            f"{option(name)} needs the revisions of a deletion, as 'log' prints them, such as "
             f"{either('38-45', '(38, 45)')}"
         )
     return first, last
@@ -264,6 +270,10 @@ class PutBackPlan(ReportDisplay):
         """
         report = self._core.last_report()
         return None if report is None else self._build_report(report)
+
+    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return the planned changes as a `pandas.DataFrame`."""
+        return rows_frame(PlannedKeyChange, self)
 
     def _build_report(self, core_report: dict[str, Any]) -> PutBackReport:
         warnings = list(self.warnings)

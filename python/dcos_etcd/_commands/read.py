@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
-from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, overload
 
 from dcos_etcd import _core
 from dcos_etcd._base import compat
 from dcos_etcd._base.output import html
 from dcos_etcd._base.output.formats import escape_bytes
-from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.frames import decode_key, import_pandas
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
@@ -24,21 +27,30 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.origin import Origin
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, run_quietly
-from dcos_etcd.exceptions import InvalidArgumentError, KeyNotFoundError
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, run_quietly, task_factory
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, KeyNotFoundError
 from dcos_etcd.models import Alarm, Entry, HashKv, Lease, Member, Role, Salvage, SnapshotStats, User
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-    from typing import Protocol
+    from typing import Protocol, TypedDict
 
-    from typing_extensions import Self
+    from typing_extensions import Self, Unpack
 
     from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd.kubernetes import Cluster
+
+    class RangeOptions(TypedDict, total=False):
+        """The arguments of `SnapshotAtRevision.range` that choose keys."""
+
+        prefix: Key | Iterable[Key] | None
+        start: Key | None
+        end: Key | None
+        revision: int | None
+        limit: int | None
 
     class ArrowStream(Protocol):
         """A table that can be read through Arrow's PyCapsule interface."""
@@ -175,6 +187,19 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         cursor = core.cursor(_encode_range(prefix), revision=self.revision, limit=None, keys_only=True)
         return _flatten(cursor.next_keys)
 
+    def _newest_keys(self, prefix: bytes) -> set[bytes] | None:
+        """Return keys of the newest data in the file or repository, or `None` if it can't be read."""
+        if self._origin is None:
+            return None
+        path, identities = self._origin
+        try:
+            task = task_factory(open)(path, revision="latest", identity=cast("IdentityFiles", identities))
+            # The warnings of `open` would be about data that the caller has not asked for.
+            with replace(task, build_result=partial(Snapshot, path=path)).run() as newest:
+                return set(newest._keys(prefix))
+        except (EtcdError, OSError):
+            return None
+
     def _expect_reads(self, count: int) -> None:
         """Prepare for reading this many keys in many calls of `range`. This may extract an archive."""
         if count > _FEW_READS:
@@ -236,7 +261,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def range(
         self,
         *,
-        prefix: Key | None = None,
+        prefix: Key | Iterable[Key] | None = None,
         start: Key | None = None,
         end: Key | None = None,
         revision: int | None = None,
@@ -248,21 +273,19 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         The entries are read while you iterate.
 
         Args:
-            prefix: Return only keys that begin with this prefix. It can't be combined with `start` and `end`.
+            prefix: Return only keys that begin with this prefix, or with one of a list. It can't be combined with
+                `start` and `end`.
             start: The first key. `None` starts at the first key of the snapshot.
             end: The end of the range (exclusive). `None`, or one NUL byte as in etcd, means that there is no end.
             revision: The revision to use instead of this object's revision. Unlike in etcd, 0 is not allowed.
             limit: The maximum number of entries. 0 and `None` return all.
             keys_only: Return entries without values. Their leases are included.
         """
-        bounds = _encode_range(prefix, start, end)
-        cursor = self._indexed().cursor(
-            bounds,
-            revision=self.revision if revision is None else check_revision(revision),
-            limit=check_integer("limit", limit, minimum=1) if limit else None,
-            keys_only=keys_only,
-        )
-        return map(Entry._make, _flatten(cursor.next_entries))
+        ranges, core = _encode_ranges(prefix, start, end), self._indexed()
+        chosen = self.revision if revision is None else check_revision(revision)
+        most = check_integer("limit", limit or 0) or None
+        cursors = [core.cursor(one, revision=chosen, limit=most, keys_only=keys_only) for one in ranges]
+        return map(Entry._make, islice(_flatten(*(one.next_entries for one in cursors)), most))
 
     def history(self, key: Key) -> list[Entry]:
         """Return all versions of a key up to this revision, oldest first, including deletions.
@@ -306,13 +329,13 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         Args:
             depth: The number of parts in a prefix. Each part ends with a `/`. A `/` at the beginning of a key is not
                 counted. By default, it is the lowest number that gives several prefixes, and at most 4.
-            prefix: See `range`. With a list, the keys of all its prefixes are counted.
+            prefix: See `range`.
             start: See `range`.
             end: See `range`.
             top: The length of the lists of the largest and the most rewritten keys.
             spans: The maximum number of revision ranges.
         """
-        bounds = [_encode_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
+        bounds = _encode_ranges(prefix, start, end)
 
         def compute_stats(depth: int) -> SnapshotStats:
             core_task = self._core.stats(
@@ -335,7 +358,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     def to_arrow(
         self,
         *,
-        prefix: Key | None = None,
+        prefix: Key | Iterable[Key] | None = None,
         start: Key | None = None,
         end: Key | None = None,
         history: bool = False,
@@ -354,11 +377,11 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             history: Return all versions up to this revision, with a column `deleted`. This does not need the index.
             keys_only: Leave out the column `value`.
         """
-        bounds = _encode_range(prefix, start, end)
+        bounds = _encode_ranges(prefix, start, end)
         core = self._core if history else self._indexed()
         return core.to_arrow(bounds, revision=self.revision, history=history, keys_only=keys_only)
 
-    def to_pandas(self, *, keys_only: bool = False, **range_options: Any) -> Any:  # noqa: ANN401 - pandas has no types
+    def to_pandas(self, *, keys_only: bool = False, **range_options: Unpack[RangeOptions]) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the keys as a `pandas.DataFrame`. The columns are the fields of `Entry`, and the `size` of the value.
 
         Keys that are valid UTF-8 are `str`, and other keys are `bytes`. Values are always `bytes`.
@@ -372,7 +395,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         """
         pd = import_pandas()
         rows = (
-            (_decode_key(key), None if keys_only else value, *numbers, len(value))
+            (decode_key(key), None if keys_only else value, *numbers, len(value))
             for key, value, *numbers in self.range(**range_options)
         )
         table = pd.DataFrame(rows, columns=[*Entry._fields, "size"])
@@ -541,21 +564,15 @@ class _BatchedValuesView(ValuesView[Entry]):
         return self._mapping.range()
 
 
-def _flatten(read_next_batch: Callable[[], list[_T]]) -> Iterator[_T]:
-    """Yield the items of all batches.
+def _flatten(*readers: Callable[[], list[_T]]) -> Iterator[_T]:
+    """Yield the items of all batches, one reader after the other.
 
     A signal handler can run during `read_next_batch` and call `next` on the same iterator. A generator then raises
     `ValueError`, but `itertools.chain` would lose items.
     """
-    while batch := read_next_batch():
-        yield from batch
-
-
-def _decode_key(key: bytes) -> str | bytes:
-    try:
-        return key.decode()
-    except UnicodeDecodeError:
-        return key
+    for read_next_batch in readers:
+        while batch := read_next_batch():
+            yield from batch
 
 
 def _encode_range(
@@ -563,6 +580,13 @@ def _encode_range(
 ) -> dict[str, bytes | None]:
     given = {"prefix": prefix, "start": start, "end": end}
     return {name: None if text is None else encode_key(name, text) for name, text in given.items()}
+
+
+def _encode_ranges(
+    prefix: Key | Iterable[Key] | None, start: Key | None, end: Key | None
+) -> list[dict[str, bytes | None]]:
+    """Return a range for each prefix. They are sorted, and have no key in common."""
+    return [_encode_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
 
 
 compat.add_old_names(__name__)

@@ -15,11 +15,11 @@ from dcos_etcd._calls.arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     core_path,
-    to_list,
+    read_recipients,
     to_rate,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
+from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, task_factory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -47,6 +47,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     stall_timeout: Duration = STALL_TIMEOUT,
     max_rate: Rate = None,
     recipients: str | Iterable[str] = (),
+    recipients_file: StrPath | Iterable[StrPath] | None = None,
     allow_other_cluster: bool = False,
     max_delay: Duration = 1.5,
     backup_every: Duration = timedelta(hours=6),
@@ -82,12 +83,14 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
             that has stopped the call is the `__cause__`.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    keys, warnings = read_recipients(recipients, recipients_file)
+    issue_warnings(warnings)
     core_task = _core.record_changes(
         core_path(path),
         access=access,
         stall_timeout=to_seconds("stall_timeout", stall_timeout),
         max_rate=to_rate(max_rate),
-        recipients=to_list(recipients),
+        recipients=keys,
         allow_other_cluster=allow_other_cluster,
         max_delay=to_seconds("max_delay", max_delay),
         backup_interval=to_seconds("backup_every", backup_every),

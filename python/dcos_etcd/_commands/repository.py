@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
-from functools import wraps
-from typing import TYPE_CHECKING, Final, TypeVar
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls.arguments import (
     check_integer,
     core_path,
     read_identities,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task
+from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking, model_task
 from dcos_etcd._commands import read
 from dcos_etcd._commands.backup import backup
-from dcos_etcd._commands.drill.api import drill_backup_and_store_result
+from dcos_etcd._commands.drill.api import drill
 from dcos_etcd._commands.log.api import log
 from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
 from dcos_etcd._commands.restore import restore
 from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,7 +43,11 @@ class RepositoryPath:
     def __init__(self, path: StrPath) -> None:
         """Use the repository in a directory or at a URL such as `s3://bucket/etcd`. Nothing is read or created."""
         self.path: Final = clean_repository_path(path)
-        """The path or URL, with a slash at the end. All functions that back up or read snapshots accept it."""
+        """The path or URL, with a slash at the end. Functions accept it, and also the repository itself."""
+
+    def __fspath__(self) -> str:
+        """Return `path`, so that each function that takes a path takes the repository."""
+        return self.path
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.path!r})"
@@ -81,7 +86,12 @@ def list_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all: Read all change files, and all backups of other tools.
     """
     identities = read_identities(identity)
-    return model_task(BackupList, _core.list_repository(core_path(path), identities=identities, read_all=read_all))
+    return StartableTask(_core.list_repository(core_path(path), identities=identities, read_all=read_all), _build_list)
+
+
+def _build_list(found: dict[str, Any]) -> BackupList:
+    drills = {name: [one | {"_is_listed": True} for one in found[name]] for name in ("drills", "failed_drills")}
+    return build_model(BackupList, found | drills)
 
 
 @make_blocking
@@ -93,7 +103,8 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
     identity: IdentityFiles = None,
     read_all: bool = False,
     accept_reset: str | None = None,
-) -> StartableTask[RepositoryCheck]:
+    textfile: StrPath | None = None,
+) -> Task[RepositoryCheck]:
     """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
 
     The data in our own backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
@@ -106,6 +117,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all: As in `list`.
         accept_reset: The name that the alarm `cluster-reset` gives. This reset is stored as intended, so that its
             alarm ends, and `prune` can delete the backups before it.
+        textfile: A file that is replaced with metrics for Prometheus, also if the repository can't be read.
     """
     data_age, drill_age = (
         None if age is None else int(to_seconds(name, age))
@@ -119,7 +131,12 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_drill_age=drill_age,
         accepted_reset=accept_reset,
     )
-    return model_task(RepositoryCheck, core_task)
+    task = model_task(RepositoryCheck, core_task)
+    if textfile is None:
+        return task
+    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
+
+    return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))
 
 
 @make_blocking
@@ -179,6 +196,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
 
 
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
+DRILL_DOCUMENTATION = "Test a restore. The arguments are those of `dcos_etcd.drill` after the path."
 LOG_DOCUMENTATION = "List what has changed. The arguments are those of `dcos_etcd.log` after the path."
 RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
 
@@ -207,7 +225,7 @@ class Repository(RepositoryPath):
     prune: Final = as_method(prune_backups)
     check: Final = as_method(check_backups)
     log: Final = as_method(log, LOG_DOCUMENTATION)
-    drill: Final = as_method(drill_backup_and_store_result)
+    drill: Final = as_method(drill, DRILL_DOCUMENTATION)
     restore: Final = as_method(restore, RESTORE_DOCUMENTATION)
     open: Final = as_method(
         read.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."

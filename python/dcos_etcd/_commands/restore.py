@@ -16,7 +16,7 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.moments import choose_moment
-from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 @make_blocking
-def restore(
+def restore(  # noqa: PLR0913 - two arguments also have their released names
     path: StrPath,
     *,
     at: Time = None,
@@ -51,8 +51,8 @@ def restore(
     bump_revision: int | None = None,
     mark_compacted: bool = False,
     revision: Revision = None,
-    prefixes: Key | Iterable[Key] = (),
-    exclude_prefixes: Key | Iterable[Key] = (),
+    prefix: Key | Iterable[Key] | None = None,
+    exclude_prefix: Key | Iterable[Key] | None = None,
     compact: bool = False,
     disable_auth: bool = False,
     drop_leases: bool = False,
@@ -61,6 +61,8 @@ def restore(
     identity: IdentityFiles = None,
     dry_run: bool = False,
     progress: ProgressArgument = None,
+    prefixes: Key | Iterable[Key] = (),
+    exclude_prefixes: Key | Iterable[Key] = (),
 ) -> StartableTask[RestoreReport]:
     """Create the data directory of one member of a new cluster from a snapshot.
 
@@ -95,9 +97,9 @@ def restore(
         mark_compacted: Mark all revisions of the snapshot as compacted. Requires `bump_revision`.
         revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
             have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
-        prefixes: Restore only keys that begin with one of these prefixes, with their history. If the snapshot has live
-            keys, but none of them matches, an error is raised.
-        exclude_prefixes: Do not restore keys that begin with one of these prefixes.
+        prefix: Restore only keys that begin with this prefix, or with one of a list, with their history. If the
+            snapshot has live keys, but none of them matches, an error is raised.
+        exclude_prefix: Do not restore keys that begin with this prefix, or with one of a list.
         compact: Write the database without free pages. With `mark_compacted`, also drop the old versions of keys.
         disable_auth: Disable authentication. Users and roles are kept.
         drop_leases: Remove all leases. The keys are kept, but do not expire any more.
@@ -107,6 +109,8 @@ def restore(
         identity: As in `verify`.
         dry_run: Write nothing. The report lists the steps of the restore.
         progress: See `dcos_etcd.api`.
+        prefixes: An older name of `prefix`. Here, an empty list means all keys.
+        exclude_prefixes: An older name of `exclude_prefix`.
 
     Raises:
         RestoreDestinationNotEmptyError: `data_dir` or `wal_dir` is not empty.
@@ -115,7 +119,7 @@ def restore(
         InitialClusterError: The members or URLs of the new cluster are inconsistent.
         MissingHashError: The snapshot has no SHA-256.
         RestoredDataError: The check of the new directory found defects. The new directory was deleted.
-        InvalidArgumentError: An argument is invalid, or no key matches `prefixes`.
+        InvalidArgumentError: An argument is invalid, or no key matches `prefix`.
         OSError: The snapshot could not be read, or the directory could not be written.
     """
     cluster = _format_initial_cluster(initial_cluster)
@@ -123,6 +127,7 @@ def restore(
     if initial_advertise_peer_urls is not None:
         advertised = ",".join(to_list(initial_advertise_peer_urls))
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
+    kept, excluded = choose_prefixes(prefix, exclude_prefix, prefixes, exclude_prefixes)
     options: dict[str, object] = {
         "at": moment.at,
         "is_age": moment.is_relative,
@@ -139,7 +144,7 @@ def restore(
         "bump_revision": None if bump_revision is None else check_integer("bump_revision", bump_revision, bits=64),
         "mark_compacted": mark_compacted,
         "revision": moment.revision,
-        **Rewrite.check(prefixes, exclude_prefixes, compact, disable_auth, drop_leases)._asdict(),
+        **Rewrite.check(kept, excluded, compact, disable_auth, drop_leases)._asdict(),
         "skip_hash_check": skip_hash_check,
         "salvage": check_salvage(salvage),
         "identities": read_identities(identity),

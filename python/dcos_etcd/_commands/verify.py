@@ -9,7 +9,8 @@ from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, model_task
+from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, issue_warnings, make_blocking, model_task
+from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
 
@@ -22,15 +23,18 @@ def verify(
     path: StrPath,
     *,
     skip_hash_check: bool = False,
+    mark_bad: bool = False,
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
-) -> StartableTask[VerifyReport]:
+) -> Task[VerifyReport]:
     """Check a snapshot for damage. The file is not changed.
 
     Args:
         path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
             zstd.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a `db` file that was copied from a data directory.
+        mark_bad: Mark a damaged backup in its repository, so that `Repository.check` reports it. If this is not
+            possible, the exception has a note (`__notes__`) that says so.
         identity: The file with the private key, if the snapshot is encrypted, or a list of such files. `age-keygen`
             creates them.
         progress: See `dcos_etcd.api`.
@@ -42,7 +46,14 @@ def verify(
     core_task = _core.verify_snapshot(
         core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
     )
-    return model_task(VerifyReport, core_task, progress)
+    task = model_task(VerifyReport, core_task, progress)
+    return FollowedTask(task, _mark) if mark_bad else task
+
+
+def _mark(outcome: VerifyReport | Exception) -> str | None:
+    from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
+
+    return mark_bad(outcome) if isinstance(outcome, SnapshotError) else None
 
 
 @make_blocking

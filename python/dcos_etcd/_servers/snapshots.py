@@ -53,10 +53,10 @@ def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
 
 
 @contextmanager
-def snapshot_path(snapshot: str | os.PathLike[str] | Keys) -> Generator[Path, None, None]:
+def snapshot_path(snapshot: str | os.PathLike[str] | Keys) -> Generator[str | os.PathLike[str], None, None]:
     """Return the path of a snapshot. If it is a mapping of keys, a temporary file is created for the `with` block."""
     if not isinstance(snapshot, Mapping):
-        yield Path(snapshot)
+        yield snapshot
         return
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
         path = Path(directory, "snapshot.db")

@@ -6,12 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import wraps
 from itertools import pairwise
 
-from dcos_etcd import _core
 from dcos_etcd._base.notes import get_notes
-from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._calls.arguments import PING_SCHEMES
 from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, describe_error, print_stderr
-
-_SCHEMES = ("https://", "http://")
+from dcos_etcd.exceptions import EtcdError
 
 
 def add_ping_flag(parser: argparse.ArgumentParser) -> None:
@@ -25,7 +23,7 @@ def add_ping_flag(parser: argparse.ArgumentParser) -> None:
 
 def _check_scheme(url: str) -> str:
     # The URL is a secret, so no message contains it.
-    if not url.startswith(_SCHEMES):
+    if not url.startswith(PING_SCHEMES):
         raise argparse.ArgumentTypeError("the URL must begin with https:// or http://")
     return url
 
@@ -64,7 +62,7 @@ def ping_usage_error(arguments: Sequence[str]) -> None:
     urls = [value for flag, value in pairwise(arguments) if flag == "--ping-url"]
     urls += [one.removeprefix("--ping-url=") for one in arguments if one.startswith("--ping-url=")]
     for url in dict.fromkeys(urls):
-        if url.startswith(_SCHEMES):
+        if url.startswith(PING_SCHEMES):
             _ping(url, "the command line is invalid: the log of the job has the error")
 
 
@@ -75,15 +73,14 @@ def _ping(url: str | None, failure: str | None) -> None:
     """
     if url is None:
         return
+    from dcos_etcd._commands.ping import ping  # noqa: PLC0415 - every command imports this module
+
     try:
-        # Paths in the message can contain bytes that are not valid UTF-8.
-        message = None if failure is None else failure.encode(errors="replace").decode()
-        reason = run_quietly(object, _core.report_result(url, failure=message))
+        ping(url, failure=failure)
     except BaseException as error:  # noqa: BLE001 - see above
-        # Only the type of the exception is printed, because its message could contain the secret URL.
-        reason = type(error).__name__
-    if reason:
+        # Of another exception, only the type is printed, because its message could contain the secret URL.
+        unexpected = f"the service at --ping-url did not get the result: {type(error).__name__}"
         # `--quiet` does not hide this warning, because nothing else shows that alarms get lost.
         token = IS_QUIET.set(False)
-        print_stderr("warning", f"the service at --ping-url did not get the result: {reason}")
+        print_stderr("warning", error.message if isinstance(error, EtcdError) else unexpected)
         IS_QUIET.reset(token)

@@ -6,7 +6,6 @@ import sys
 import warnings
 from collections.abc import Generator
 from contextlib import contextmanager
-from datetime import datetime, timezone
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
@@ -43,9 +42,7 @@ def print_result(result: ReportDisplay, output_format: str, json_document: objec
 
 def write_html(path: str, report: PrintableReport) -> None:
     """Write a report to a file as an HTML page, and replace an existing file."""
-    now = datetime.now(timezone.utc)
-    text = html.html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
-    _core.replace_file(path, text.encode(), mode=0o600, owner=None)
+    _core.replace_file(path, html.dated_page(report).encode(), mode=0o600, owner=None)
 
 
 @contextmanager

@@ -11,7 +11,10 @@ from dcos_etcd._machine.dcos import local_master, master_lists
 from dcos_etcd.exceptions import DcosError
 
 if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
     from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd.dcos._options import BackupOptions, MemberListOptions
     from dcos_etcd.models import BackupReport
 
 
@@ -19,7 +22,7 @@ def backup(
     path: StrPath,
     *,
     root: StrPath = "/",
-    **options: Any,  # noqa: ANN401 - `api.backup` checks them
+    **options: Unpack[BackupOptions],
 ) -> BackupReport:
     """Back up etcd from the leading master, or from this master if the leading one can't be used.
 
@@ -48,7 +51,7 @@ def backup(
 def member_list(
     *,
     root: StrPath = "/",
-    **timeouts: Any,  # noqa: ANN401 - `api.member_list` checks them
+    **timeouts: Unpack[MemberListOptions],
 ) -> dict[str, Any]:
     """Return the member list as JSON data, from the etcd of this master, or from another master if it does not answer.
 

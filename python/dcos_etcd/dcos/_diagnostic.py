@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd._base.output.commands import (
@@ -57,7 +57,7 @@ class KnownCluster(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnostic(ReportDisplay):
-    """The health of etcd on all masters.
+    """The health of etcd on all masters. It is true if it is `healthy`.
 
     Attributes:
         address: This master's address.
@@ -87,6 +87,18 @@ class Diagnostic(ReportDisplay):
     def findings(self) -> tuple[Finding, ...]:
         """All findings, critical ones first."""
         return self.diagnosis.findings
+
+    @property
+    def ok(self) -> bool:
+        """The same as `healthy`."""
+        return self.healthy
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return a table of `diagnosis`, like `Diagnosis.to_pandas`."""
+        return self.diagnosis.to_pandas(table)
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw a chart that compares the members, like `Diagnosis.plot`."""

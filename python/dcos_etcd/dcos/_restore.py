@@ -37,7 +37,7 @@ import os
 import signal
 import threading
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from dcos_etcd import _core, api
 from dcos_etcd._calls.arguments import as_local_path, core_path
@@ -47,14 +47,17 @@ from dcos_etcd._machine.dcos import liveness, local_master, master_lists, restor
 from dcos_etcd._machine.dcos.master_lists import name_masters
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.lock import is_held
-from dcos_etcd.exceptions import DataDirInUseError, DcosError
+from dcos_etcd.exceptions import DataDirInUseError, DcosError, InvalidArgumentError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
     from types import FrameType
 
+    from typing_extensions import Unpack
+
     from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd.dcos._options import RestoreOptions
     from dcos_etcd.models import RestoreReport
 
 _COPY_ENTRIES = ("fixtures",)
@@ -64,21 +67,23 @@ def restore(
     path: StrPath,
     *,
     masters: str | Iterable[str] | None = None,
+    existing: Literal["keep", "discard"] = "keep",
     discard_old: bool = False,
     dry_run: bool = False,
     root: StrPath = "/",
-    **options: Any,  # noqa: ANN401 - `api.restore` checks them
+    **options: Unpack[RestoreOptions],
 ) -> RestoreReport:
     """Restore etcd on this master. Restore every master from the same archive, then start etcd on all of them.
 
     Args:
         path: Any snapshot that `verify` accepts, or a repository such as `s3://backups/etcd/`.
         masters: Addresses of all masters. With `None` they come from Mesos-DNS, or from `initial-nodes` if it fails.
-        discard_old: Delete the old data directory at the end, instead of keeping it under a dated name. This is an
-            error if the archive is in this directory.
+        existing: `keep` gives the old data directory a dated name. `discard` deletes it at the end, which is an error
+            if the archive is in this directory.
+        discard_old: The same as `existing="discard"`.
         dry_run: Check everything and write nothing.
         root: A prefix for all DC/OS paths.
-        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefixes`, `bump_revision` and
+        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefix`, `bump_revision` and
             `progress`. Use the same values on all masters. Names, URLs, directories and the owner can't be changed.
 
     Raises:
@@ -92,6 +97,8 @@ def restore(
         FutureRevisionError: `revision` is newer than the archive.
         OSError: The archive could not be read, or a file could not be written.
     """
+    if existing not in ("keep", "discard"):
+        raise InvalidArgumentError(f'existing: {existing!r} is not possible on a master; pass "keep" or "discard"')
     if os.geteuid() != 0:
         message = f"only root can restore on a DC/OS master, because the files must belong to {local_master.USER}"
         raise PermissionError(errno.EPERM, message)
@@ -114,7 +121,7 @@ def restore(
             data_dir=master.data_dir,
             name=local_master.member_name(master.address),
             initial_cluster=initial_cluster,
-            existing="discard" if discard_old else "keep",
+            existing="discard" if discard_old else existing,
             copy_entries=_COPY_ENTRIES,
             owner=hooks.owner,
             **options,

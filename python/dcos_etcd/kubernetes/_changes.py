@@ -6,10 +6,11 @@ import json
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd._base.output.formats import format_count, format_time
+from dcos_etcd._base.output.formats import format_count, format_time, to_json_value
 from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd.kubernetes._yaml import format_documents
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -136,6 +137,10 @@ class ObjectHistory(ReportDisplay):
 
     def __getitem__(self, index: int) -> ObjectChange:
         return self.changes[index]
+
+    def to_yaml(self) -> str:
+        """Return the history as YAML."""
+        return format_documents([to_json_value(self)])
 
     def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
         """Return a `pandas.DataFrame` with a row for each changed field, and for each change without fields.

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import builtins
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
+from dcos_etcd._base.output.formats import format_count
+from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import PrintableReport
-from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd._base.paths import expand_path
+from dcos_etcd._calls.arguments import to_names
+from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
 from dcos_etcd.kubernetes import _history, _server
 from dcos_etcd.kubernetes._keys import Keys
 from dcos_etcd.kubernetes._manifests.export import export
-from dcos_etcd.kubernetes._selectors import parse_labels
+from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels, parse_selectors
 from dcos_etcd.kubernetes._store import Store
 from dcos_etcd.kubernetes._tables import ObjectList
 from dcos_etcd.kubernetes._warnings import warn, warn_unknown
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from contextlib import AbstractContextManager
 
     from dcos_etcd._calls.arguments import Key, ProgressArgument, StrPath
@@ -40,7 +45,8 @@ class Cluster:
         self, snapshot: Keys, encryption_config: StrPath | None = None, etcd_prefix: Key | None = None
     ) -> None:
         """Use `Snapshot.kubernetes` instead."""
-        self._store = Store(snapshot, _core.KubernetesDecoder(encryption_config), etcd_prefix)
+        config = None if encryption_config is None else expand_path(encryption_config)
+        self._store = Store(snapshot, _core.KubernetesDecoder(config), etcd_prefix)
         self.revision: Final[int] = snapshot.revision
         """The revision at which the objects are read."""
         self.etcd_prefix: Final[str] = self._store.etcd_prefix
@@ -53,6 +59,11 @@ class Cluster:
         """Show the kinds with their numbers of objects in a notebook."""
         report = PrintableReport(f"Kubernetes objects at revision {self.revision}", (self._store.overview(),))
         return html.html_fragment(report, None)
+
+    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return the kinds of which objects exist as a `pandas.DataFrame`, with their numbers in `objects`."""
+        rows = [(one.name, one.short_names, one.kind, one.namespaced, count) for one, count in self._store.counts()]
+        return import_pandas().DataFrame(rows, columns=["name", "short_names", "kind", "namespaced", "objects"])
 
     def resources(self) -> builtins.list[Resource]:
         """Return the types of objects: the built-in ones, those of the CRDs, and all others of which objects exist."""
@@ -86,7 +97,15 @@ class Cluster:
         warn_unknown(Counter(set(found.unknown)))
         return found.to_dict()
 
-    def list(self, kind: str | None = None, *, namespace: str | None = None, selector: str | None = None) -> ObjectList:
+    def list(
+        self,
+        kind: str | None = None,
+        *,
+        namespace: str | None = None,
+        selector: str | None = None,
+        field_selector: str | None = None,
+        keep_going: bool = False,
+    ) -> ObjectList:
         """Return objects, sorted by type and then by key. All of them are in memory at once.
 
         Args:
@@ -95,24 +114,39 @@ class Cluster:
             namespace: Return only the objects of this namespace. `None` returns those of all namespaces. As in kubectl,
                 it is ignored for a `kind` that has no namespaces.
             selector: Return only objects with these labels, such as `app=web,tier!=db`.
+            field_selector: Return only objects with these fields, such as `spec.nodeName=node1`.
+            keep_going: Leave out objects that can't be decrypted or are damaged, and warn about them.
 
         Raises:
             ObjectDecodeError: An object can't be decrypted, or is damaged.
-            InvalidArgumentError: The kind is unknown, or the selector is invalid.
+            InvalidArgumentError: The kind is unknown, or a selector is invalid.
 
         Warns:
-            KubernetesWarning: Objects have fields that this version can't decode.
+            KubernetesWarning: Objects have fields that this version can't decode, or were left out.
         """
-        is_selected = parse_labels(selector) if selector else None
+        # Invalid selectors are refused even if there are no objects.
+        parse_labels(selector or "")
+        parse_fields(field_selector or "")
         resources = self._store.select(kind, namespace)
         objects: builtins.list[Object] = []
         unknown: Counter[str] = Counter()
-        for _, entries in self._store.groups(resources, namespace):
-            for found in map(self._store.decode, entries):
+        unread: builtins.list[str] = []
+        for resource, entries in self._store.groups(resources, namespace):
+            tests = parse_selectors(selector, field_selector, resource)
+            for entry in entries:
+                try:
+                    found = self._store.decode(entry)
+                except ObjectDecodeError as error:
+                    if not keep_going:
+                        raise
+                    unread.append(error.message)
+                    continue
                 content = found.to_dict()
-                if is_selected is None or is_selected(content):
+                if all(test(content) for test in tests):
                     objects.append(content)
                     unknown.update(set(found.unknown))
+        if unread:
+            warn(f"{format_count(len(unread), 'object')} left out; the first: {unread[0]}")
         warn_unknown(unknown)
         return ObjectList(objects, resources, self._store.time)
 
@@ -165,11 +199,11 @@ class Cluster:
     def manifests(
         self,
         kind: str | None = None,
-        name: str | None = None,
+        name: str | Iterable[str] | None = None,
         *,
         namespace: str | None = None,
         selector: str | None = None,
-        with_crds: bool = False,
+        with_crds: bool | Literal["missing"] = False,
         allow_incomplete: bool = False,
     ) -> Manifests:
         """Return a namespace or some objects in the form and the order in which an API server creates them again.
@@ -178,10 +212,11 @@ class Cluster:
 
         Args:
             kind: One or several types, as for `list`. `None` returns the namespace with all its objects.
-            name: The name of one object. It is returned even if a controller would create it.
+            name: The name of an object, or a list of names. Each is returned even if a controller would create it.
             namespace: The namespace. It is required without `kind`.
             selector: Return only objects with these labels.
-            with_crds: Begin with the CRDs that the objects need.
+            with_crds: Begin with the CRDs that the objects need. `"missing"` takes only those that the newest data of
+                the repository no longer has, as the command does.
             allow_incomplete: Warn instead of raising `IncompleteManifestsError` or `ObjectDecodeError`.
 
         Raises:
@@ -192,13 +227,14 @@ class Cluster:
         """
         if name is not None and (kind is None or selector):
             raise InvalidArgumentError("name needs kind, and cannot be used with selector")
+        names = (name,) if name is None or isinstance(name, str) else dict.fromkeys(to_names("name", name))
         return export(
             self._store,
-            None if kind is None else [(one, name) for one in self._store.select(kind)],
+            None if kind is None else [(one, each) for one in self._store.select(kind) for each in names],
             namespace=namespace,
             selector=selector,
             allow_incomplete=allow_incomplete,
-            wants_crd=lambda _: with_crds,
+            with_crds=with_crds,
         )
 
     def serve(self, kubeconfig: StrPath | None = None) -> AbstractContextManager[Server]:

@@ -53,6 +53,11 @@ _READERS: dict[str, Callable[[Field], str]] = {
 }
 
 
+def parse_selectors(labels: str | None, fields: str | None, resource: Resource) -> list[Predicate]:
+    """Return the tests that an object of a resource must pass."""
+    return [*([parse_labels(labels)] if labels else []), *([parse_fields(fields, resource)] if fields else [])]
+
+
 def parse_labels(text: str) -> Predicate:
     """Parse a label selector, such as `app=web,tier in (a, b),!canary`. An empty one selects all objects.
 
@@ -104,6 +109,10 @@ def parse_fields(text: str, resource: Resource | None = None) -> Predicate:
     Raises:
         InvalidArgumentError: The text is not a field selector, or the resource has no such field.
     """
+    if not isinstance(cast("object", text), str):
+        raise InvalidArgumentError(
+            f'field_selector: {type(text).__name__} is not a text; write field_selector="spec.nodeName=node1"'
+        )
     readers = {} if resource is not None and resource.definition else _READERS
     tests: list[tuple[str, bool, str]] = []
     for term in re.findall(r"(?:[^,\\]|\\.?)+", text):

@@ -187,13 +187,15 @@ class Store:
         elsewhere = f"; it exists in: {list_some(others)}" if others else ""
         raise ObjectNotFoundError(escape_line(f"{what} not found{place} at revision {self.revision}{elsewhere}"))
 
-    def overview(self) -> ReportTable:
+    def counts(self) -> list[tuple[Resource, int]]:
         """Return the kinds of which objects exist, with their numbers."""
-        counted = ((one, self.snapshot._count(one.prefix)) for one in self.select(None))
+        return [(one, count) for one in self.select(None) if (count := self.snapshot._count(one.prefix))]
+
+    def overview(self) -> ReportTable:
+        """Return `counts` as a table."""
         rows = [
             (one.name, ",".join(one.short_names), one.kind or None, one.namespaced, count)
-            for one, count in counted
-            if count
+            for one, count in self.counts()
         ]
         columns = ("NAME", "SHORTNAMES", "KIND", "NAMESPACED", "OBJECTS")
         return ReportTable("", columns, rows, right_aligned=["OBJECTS"])

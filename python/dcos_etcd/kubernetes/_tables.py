@@ -13,6 +13,7 @@ from dcos_etcd.kubernetes._columns import columns
 from dcos_etcd.kubernetes._columns.column import NAME, UNKNOWN, Row
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
+from dcos_etcd.kubernetes._yaml import format_documents
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -132,6 +133,10 @@ class ObjectList(ReportDisplay, list[Object]):
             for heading, *cells in zip(table.headings, *map(table.cells, self), strict=True):
                 data.setdefault(heading.lower(), cells)
         return pd.DataFrame(data)
+
+    def to_yaml(self) -> str:
+        """Return the objects as YAML documents."""
+        return format_documents(self)
 
     def _group(self) -> dict[Resource, list[Object]]:
         """Return the objects by resource. The list can have been changed, so each object is asked for its kind."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
@@ -13,7 +13,7 @@ from dcos_etcd._base.output.formats import (
     format_large_count,
     format_time,
 )
-from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.frames import table_frame
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
@@ -159,15 +159,15 @@ class ChangeLog(ReportDisplay):
     mistakes: tuple[Mistake, ...] = ()
     hidden_mistakes: int = 0
 
-    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return `groups` as a `pandas.DataFrame`. The prefixes are text, as `dcos-etcdctl keys` prints keys.
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return `groups`, `counts` or `mistakes` as a `pandas.DataFrame`. The default is `groups`.
 
-        Raises:
-            MissingDependencyError: pandas is not installed.
+        The prefixes are text, as `dcos-etcdctl keys` prints keys.
         """
-        pd = import_pandas()
-        columns = {field.name: [getattr(group, field.name) for group in self.groups] for field in fields(ChangeGroup)}
-        return pd.DataFrame(columns | {"prefix": [escape_bytes(group.prefix) for group in self.groups]})
+        frame = table_frame(self, table)
+        if "prefix" in frame:
+            frame["prefix"] = [escape_bytes(group.prefix) for group in self.groups]
+        return frame
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw the numbers of created, changed and deleted keys over time, or by revision if there are no times.

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dcos_etcd._base.output.printable import PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -59,7 +59,7 @@ class MemberListHeader:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MemberList(ReportDisplay):
+class MemberList(TabularReport):
     """The members of a cluster, with the same data as `etcdctl member list`.
 
     `etcd grpc-proxy` lists itself, with the id `0`, instead of the members.

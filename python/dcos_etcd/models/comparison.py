@@ -8,7 +8,7 @@ from dcos_etcd._base.output.formats import (
     escape_bytes,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
 
@@ -91,10 +91,10 @@ class ComparedKeyCounts:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Comparison(ReportDisplay):
+class Comparison(TabularReport):
     """The result of `compare`: differences in keys, and in members, leases, users, roles, alarms and versions.
 
-    The condition `if comparison:` is true if there is any difference.
+    The condition `if comparison:` is true if there is any difference. To assert that there is none, test `ok`.
 
     Attributes:
         revision_a: The compared revision of A.
@@ -119,6 +119,11 @@ class Comparison(ReportDisplay):
     warnings: tuple[str, ...] = field(default=(), compare=False)
     prefixes: tuple[bytes, ...] = field(default=(), compare=False)
     ignore_rewritten: bool = field(default=False, compare=False)
+
+    @property
+    def ok(self) -> bool:
+        """The same as `equal`."""
+        return self.equal
 
     def __bool__(self) -> bool:
         """Return whether there is a difference."""

@@ -13,7 +13,7 @@ from dcos_etcd._base.output.formats import (
     format_size,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models.cluster import Member
 
@@ -217,7 +217,7 @@ class RevisionRangeStats:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SnapshotStats(ReportDisplay):
+class SnapshotStats(TabularReport):
     """Statistics that show which keys use the space of a database.
 
     Attributes:

@@ -10,7 +10,7 @@ from dcos_etcd._base.output.formats import (
     format_size,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
 if TYPE_CHECKING:
@@ -39,8 +39,8 @@ class Finding:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Diagnosis(ReportDisplay):
-    """The status of a cluster, with all findings.
+class Diagnosis(TabularReport):
+    """The status of a cluster, with all findings. It is true if it is `healthy`.
 
     Attributes:
         header: The header of the response with the member list, or `None` if no endpoint sent one.
@@ -58,6 +58,14 @@ class Diagnosis(ReportDisplay):
     findings: tuple[Finding, ...]
     healthy: bool
     keys_compared: bool = True
+
+    @property
+    def ok(self) -> bool:
+        """The same as `healthy`."""
+        return self.healthy
+
+    def __bool__(self) -> bool:
+        return self.ok
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw a bar for each member with the size of its database, split into used and free space.

@@ -7,7 +7,7 @@ from dcos_etcd._base.output.formats import (
     escape_bytes,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -83,7 +83,7 @@ class UnansweredWrites:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PutBackReport(ReportDisplay):
+class PutBackReport(TabularReport):
     """The result of `put_back`.
 
     Attributes:
@@ -117,6 +117,11 @@ class PutBackReport(ReportDisplay):
     conflicts: tuple[PutBackConflict, ...]
     unanswered: tuple[UnansweredWrites, ...]
     warnings: tuple[str, ...]
+
+    @property
+    def ok(self) -> bool:
+        """True if all planned changes are complete. The report itself is always true."""
+        return self.completed_changes == self.planned.create + self.planned.update + self.planned.delete
 
     @property
     def completed_changes(self) -> int:

@@ -10,7 +10,7 @@ from dcos_etcd._base.output.formats import (
     to_json_value,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,7 +74,7 @@ class RecoveryProgress:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecoveryReport(ReportDisplay):
+class RecoveryReport(TabularReport):
     """The result of a recovery, or of its undo.
 
     Attributes:
@@ -125,7 +125,7 @@ class RecoveryReport(ReportDisplay):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ReplacementReport(ReportDisplay):
+class ReplacementReport(TabularReport):
     """The result of the replacement of one member.
 
     Attributes:

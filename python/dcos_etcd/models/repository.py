@@ -1,9 +1,10 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
 
+from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._base.output.formats import (
     format_age,
     format_count,
@@ -12,7 +13,7 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay, TabularReport
 
 _GAP_DESCRIPTIONS = {
     "recorder-started": "'record' was started again",
@@ -102,14 +103,17 @@ class StoredBackup:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DrillResult(ReportDisplay):
-    """The result of a test restore.
+    """The result of a test restore. It is true if it is `ok`.
+
+    A result in a `BackupList` is always true, so that `if drill and drill.failure` finds a failed one. Such a test of a
+    failed one issues a `RuntimeWarning`: write `drill.ok` or `drill is not None`.
 
     Attributes:
         backup: The name of the tested backup, or `None` if the recorded data of one revision was tested.
         revision: The tested revision, or `None` if it is not known, because the restore of a backup has failed.
         finished_at: The time when the test ended.
         seconds: The duration of the test.
-        members: The number of etcd servers in the test. It is 0 in a result of `dcos-etcdctl verify --mark-bad`.
+        members: The number of etcd servers in the test. It is 0 in a result of `verify` with `mark_bad`.
         failure: The reason why the data can't be restored, or `None` if the test was successful.
         warnings: Checks that were skipped, and a failure to store the result, each with the reason.
     """
@@ -121,6 +125,18 @@ class DrillResult(ReportDisplay):
     members: int
     failure: str | None
     warnings: tuple[str, ...] = ()
+    _is_listed: bool = field(default=False, repr=False, compare=False, metadata={"json": False})
+
+    @property
+    def ok(self) -> bool:
+        """True if the data can be restored."""
+        return self.failure is None
+
+    def __bool__(self) -> bool:
+        if self._is_listed and not self.ok:
+            message = f"the drill of {self.tested_data} has failed, but a listed result is always true"
+            warn_caller(f"{message}: test `.ok`, or `is not None`", RuntimeWarning)
+        return self.ok or self._is_listed
 
     @property
     def tested_data(self) -> str:
@@ -218,7 +234,7 @@ class DamagedChangeFile:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupList(ReportDisplay):
+class BackupList(TabularReport):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
     Attributes:
@@ -311,8 +327,8 @@ class RepositoryAlarm:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RepositoryCheck(ReportDisplay):
-    """The result of checking a repository.
+class RepositoryCheck(TabularReport):
+    """The result of checking a repository. It is true if it is `healthy`.
 
     Attributes:
         healthy: True if there is no alarm. This says nothing about what is in `not_checked`.
@@ -342,6 +358,14 @@ class RepositoryCheck(ReportDisplay):
     changes_saved_until: datetime | None
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        """The same as `healthy`."""
+        return self.healthy
+
+    def __bool__(self) -> bool:
+        return self.ok
 
     def _printable(self) -> PrintableReport:
         alarms = [FieldList((), f"alarm: {alarm.message} [{alarm.id}]", "critical") for alarm in self.alarms]
@@ -383,7 +407,7 @@ class PruneDecision:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PruneReport(ReportDisplay):
+class PruneReport(TabularReport):
     """The backups that were kept and deleted, or the plan if `dry_run` was set.
 
     Attributes:
@@ -438,7 +462,7 @@ def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -> str:
         notes.append("encrypted")
     if backup.problem:
         notes.append(_NOTES_BY_PROBLEM[backup.problem])
-    elif last_drill and not last_drill.failure:
+    elif last_drill is not None and last_drill.ok:
         notes.append("can be restored")
     return ", ".join(notes)
 

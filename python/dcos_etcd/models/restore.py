@@ -10,7 +10,7 @@ from dcos_etcd._base.output.formats import (
     format_count,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.salvage import Salvage
@@ -39,7 +39,7 @@ class RewrittenDatabase:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RestoreReport(ReportDisplay):
+class RestoreReport(TabularReport):
     """The result of a restore, or the plan if `dry_run` was set.
 
     Attributes:
@@ -124,7 +124,7 @@ class RestoreReport(ReportDisplay):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DataDirInspection(ReportDisplay):
+class DataDirInspection(TabularReport):
     """The state of a member, read from its data directory without a running server.
 
     Attributes:

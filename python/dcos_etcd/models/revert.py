@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count
-from dcos_etcd._base.output.frames import import_pandas
+from dcos_etcd._base.output.frames import rows_frame, table_frame
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
@@ -80,13 +80,14 @@ class RevertReport(ReportDisplay):
     def __bool__(self) -> bool:
         return self.complete
 
-    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return `done` and `left` as a `pandas.DataFrame`.
+    @property
+    def ok(self) -> bool:
+        """The same as `complete`."""
+        return self.complete
 
-        Raises:
-            MissingDependencyError: pandas is not installed.
-        """
-        return steps_frame((*self.done, *self.left))
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return `done` or `left` as a `pandas.DataFrame`. The default is both."""
+        return steps_frame((*self.done, *self.left)) if table is None else table_frame(self, table)
 
     def _printable(self) -> PrintableReport:
         done = ("done", count_actions(self.done) or "nothing")
@@ -128,6 +129,5 @@ def _rows(steps: Iterable[RevertStep]) -> Iterator[tuple[str, str, str]]:
 
 
 def steps_frame(steps: tuple[RevertStep, ...]) -> Any:  # noqa: ANN401 - pandas has no types
-    """Return a `pandas.DataFrame` with the keys as text."""
-    columns = {field.name: [getattr(one, field.name) for one in steps] for field in fields(RevertStep)}
-    return import_pandas().DataFrame(columns | {"key": [escape_bytes(one.key) for one in steps]})
+    """Return a `pandas.DataFrame` with a row for each step."""
+    return rows_frame(RevertStep, steps)

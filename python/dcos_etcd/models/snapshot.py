@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from dcos_etcd._base.output.formats import (
     format_bytes,
@@ -12,7 +12,7 @@ from dcos_etcd._base.output.formats import (
     to_json_value,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import ReportDisplay, TabularReport
 from dcos_etcd.models.cluster import Member
 
 _FORMAT_DESCRIPTIONS = {
@@ -42,6 +42,12 @@ class SnapshotStatus(ReportDisplay):
     total_size: int
     version: str
     warnings: tuple[str, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
+
+    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return the status as a `pandas.DataFrame` with one row."""
+        from dcos_etcd._base.output.frames import rows_frame  # noqa: PLC0415 - `status` starts faster
+
+        return rows_frame(SnapshotStatus, [self])
 
     def _printable(self) -> PrintableReport:
         columns = ("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "STORAGE VERSION")
@@ -101,7 +107,7 @@ class SkippedEndpoint:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupReport(ReportDisplay):
+class BackupReport(TabularReport):
     """The result of a backup.
 
     Attributes:

@@ -8,7 +8,7 @@ use bbolt::{DatabasePatch, Defect};
 use super::options::{RewriteOptions, quote_prefix, quote_prefixes};
 use super::rewrite::{self, EmptyPrefix, RewriteInputs, RewriteOutcome};
 use crate::base::error::{Error, Result};
-use crate::base::option::{COMPACT, EXCLUDE_PREFIX, PREFIXES};
+use crate::base::option::{COMPACT, EXCLUDE_PREFIX, PREFIX};
 use crate::base::progress::Progress;
 use crate::base::size::format_size;
 use crate::snapshot::verify::{DatabaseSummary, VerifiedSnapshot};
@@ -75,7 +75,7 @@ impl Content<'_> {
             some => format!(" and {EXCLUDE_PREFIX} {}", quote_prefixes(some)),
         };
         Err(Error::invalid_argument(format!(
-            "{PREFIXES} {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
+            "{PREFIX} {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
             quote_prefixes(&options.prefixes),
             self.path.display(),
             self.revision
@@ -117,12 +117,12 @@ impl Content<'_> {
         for EmptyPrefix { prefix, versions } in &outcome.empty_prefixes {
             let prefix = quote_prefix(prefix);
             warnings.push(match versions {
-                0 if outcome.counts.old_versions_dropped == 0 => format!("{PREFIXES} {prefix} matches no key"),
+                0 if outcome.counts.old_versions_dropped == 0 => format!("{PREFIX} {prefix} matches no key"),
                 _ if self.is_bumped => {
-                    format!("{PREFIXES} {prefix} matches no live key at revision {revision}")
+                    format!("{PREFIX} {prefix} matches no live key at revision {revision}")
                 }
                 _ => format!(
-                    "{PREFIXES} {prefix} matches only keys that are deleted at revision {revision}: their {versions} \
+                    "{PREFIX} {prefix} matches only keys that are deleted at revision {revision}: their {versions} \
                      old versions are restored"
                 ),
             });

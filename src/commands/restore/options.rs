@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::base::error::{Error, Result};
-use crate::base::option::{BUMP_REVISION, EXCLUDE_PREFIX, MARK_COMPACTED, PREFIXES, REVISION};
+use crate::base::option::{BUMP_REVISION, EXCLUDE_PREFIX, MARK_COMPACTED, PREFIX, REVISION};
 use crate::member::SalvageOptions;
 use crate::repository::SeenRevision;
 use crate::snapshot::raft::BootstrapConfig;
@@ -164,7 +164,7 @@ impl RewriteOptions {
         if self.revision.is_some_and(|revision| revision <= 0) {
             return Err(Error::invalid_argument(format!("{REVISION} must be greater than 0")));
         }
-        for (option, prefixes) in [(PREFIXES, &self.prefixes), (EXCLUDE_PREFIX, &self.exclude_prefixes)] {
+        for (option, prefixes) in [(PREFIX, &self.prefixes), (EXCLUDE_PREFIX, &self.exclude_prefixes)] {
             if prefixes.iter().any(Vec::is_empty) {
                 return Err(Error::invalid_argument(format!("{option} must not be empty")));
             }

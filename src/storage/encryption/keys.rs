@@ -12,7 +12,7 @@ use age::{EncryptError, Encryptor, pq, ssh, x25519};
 
 use super::{MAGIC, MAX_HEADER_LEN, armor};
 use crate::base::error::{Error, Result};
-use crate::base::option::{IDENTITY, RECIPIENT, either};
+use crate::base::option::{IDENTITY, RECIPIENT, RECIPIENTS_FILE, either};
 use crate::base::text;
 use crate::storage::disk::read_key_file;
 
@@ -51,12 +51,12 @@ impl Recipients {
     /// # Errors
     /// [`Error::Io`]; [`Error::InvalidArgument`] if the file is too large, has no usable key, or has an invalid line.
     pub fn read_file(path: &Path) -> Result<(Vec<String>, Vec<String>)> {
-        refuse_secret("--recipients-file", path, "give a file with public keys")?;
-        let invalid = |reason: &str| Error::invalid_argument(format!("--recipients-file: {} {reason}", path.display()));
+        refuse_secret(RECIPIENTS_FILE, path, "give a file with public keys")?;
+        let invalid = |reason: &str| Error::invalid_argument(format!("{RECIPIENTS_FILE}: {} {reason}", path.display()));
         // The file can have private keys by mistake.
         let text = read_text(path).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => invalid(&format!("is {error}")),
-            _ => Error::io("reading --recipients-file", path)(error),
+            _ => Error::io(either("reading --recipients-file", "reading `recipients_file`"), path)(error),
         })?;
         let (mut keys, mut skipped) = (Vec::new(), Vec::new());
         for (number, line) in key_lines(&text) {
@@ -142,10 +142,7 @@ fn parse_recipient(text: &str) -> std::result::Result<Recipient, String> {
     }
     // The parser for SSH keys would ignore all keys after the first.
     if text.contains(['\n', '\r']) {
-        return Err(format!(
-            "the text has several lines; give each key separately{}",
-            either(", or use --recipients-file", "")
-        ));
+        return Err(format!("the text has several lines; give each key separately, or use {RECIPIENTS_FILE}"));
     }
     let reason = match text.parse::<ssh::Recipient>() {
         Ok(key) => return Ok(Arc::new(key)),

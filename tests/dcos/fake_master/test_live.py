@@ -46,6 +46,18 @@ def test_backup_uses_this_master_if_the_leader_fails(master: tuple[FakeMaster, C
 
 
 @needs_root
+def test_a_repository_is_a_path(master: tuple[FakeMaster, Cluster], tmp_path: Path) -> None:
+    machine, cluster = master
+    repository = dcos_etcd.Repository(tmp_path / "repository")
+    saved = dcos.backup(repository, root=machine.root, **LONG_TIMEOUTS)
+    cluster.stop()
+
+    report = dcos.restore(repository, existing="discard", root=machine.root)
+
+    assert (report.revision, machine.list_old_data_dirs()) == (saved.manifest.revision, [])
+
+
+@needs_root
 def test_backs_up_to_a_bucket_on_one_master_and_restores_all_masters(
     master: tuple[FakeMaster, Cluster],
     object_store: ObjectStore,

@@ -19,6 +19,7 @@ from typing import Any
 
 import dcos_etcd
 from dcos_etcd import aio, dcos, kubernetes, recovering, testing
+from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.cli._parsing.parser import build_command_parser
 from support.paths import ROOT
 
@@ -30,6 +31,7 @@ SECTIONS = {
     "functions": {
         "api": "Backup, restore and diagnosis",
         "repository": "Repositories",
+        "drilling": "Testing a restore",
         "change_log": "Listing changes",
         "comparing": "Comparing",
         "reverting": "Taking back a mistake",
@@ -162,8 +164,11 @@ def format_signature(name: str, function: Any, *, is_method: bool = False) -> st
 
 
 def list_own_classes(cls: type) -> list[type]:
-    """Returns the class and its base classes in this package, without those that have their own entry."""
-    own = [base for base in cls.__mro__ if base.__module__.startswith("dcos_etcd")]
+    """Returns the class and its base classes in this package, without those that have their own entry.
+
+    The introduction of the functions describes what all reports have.
+    """
+    own = [base for base in cls.__mro__ if base.__module__.startswith("dcos_etcd") and base is not ReportDisplay]
     return [cls, *(base for base in own[1:] if not any(base in other.__mro__ for other in own[1:] if is_public(other)))]
 
 

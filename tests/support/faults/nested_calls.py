@@ -58,12 +58,20 @@ BACKUP_TIMEOUTS: dict[str, Any] = {**TIMEOUTS, "stall_timeout": ENDLESS}
 NOT_CALLED = {
     "dcos.is_master",
     # These need a machine with a member. A recovery runs its tasks on a thread of its own.
+    "diagnose_member",
+    "discover_access",
     "discover_member",
     "plan_recovery",
     "plan_replacement",
+    "plan_resume",
+    "plan_revert",
     "plan_undo",
     "resume_recovery",
     "undo_recovery",
+    # `Repository.drill` calls this function.
+    "drill",
+    # It needs a monitoring service.
+    "ping",
     "Repository.record",
     "Repository.archive",
     "Repository.archive_in_background",

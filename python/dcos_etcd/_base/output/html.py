@@ -4,8 +4,10 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 """
 
 import re
+from datetime import datetime, timezone
 from html import escape
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 
@@ -53,6 +55,12 @@ def html_page(report: PrintableReport, *, generated_by: str) -> str:
         f"<body>\n{html_fragment(report, None)}\n"
         f"<footer>{_escape(generated_by)}</footer>\n</body>\n</html>\n"
     )
+
+
+def dated_page(report: PrintableReport) -> str:
+    """Format a report as a complete HTML page, with this version and the time as its footer."""
+    now = datetime.now(timezone.utc)
+    return html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
 
 
 def _format_block(block: ReportBlock, max_rows: int | None) -> str:

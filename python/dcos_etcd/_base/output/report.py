@@ -1,8 +1,8 @@
-"""The base class of reports that display themselves as tables."""
+"""The base classes of reports, which display themselves as tables."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from dcos_etcd._base.output.printable import PrintableReport
@@ -28,6 +28,12 @@ class ReportDisplay:
 
         return text.format_blocks(self._printable().all_blocks())
 
+    def to_html(self) -> str:
+        """Return the report as a complete HTML page, which has no scripts and loads nothing."""
+        from dcos_etcd._base.output import html  # noqa: PLC0415
+
+        return html.dated_page(self._printable())
+
     def _repr_html_(self) -> str:
         from dcos_etcd._base.output import html  # noqa: PLC0415
 
@@ -36,3 +42,15 @@ class ReportDisplay:
     def _repr_pretty_(self, printer: PrettyPrinter, cycle: bool) -> None:  # noqa: FBT001 - IPython's signature
         del cycle  # a report never contains itself
         printer.text(str(self))
+
+
+class TabularReport(ReportDisplay):
+    """A report with attributes that are tuples of records. Its module must import their classes at run time."""
+
+    __slots__ = ()
+
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return the attribute `table` as a `pandas.DataFrame`. The default is the first tuple of records."""
+        from dcos_etcd._base.output.frames import table_frame  # noqa: PLC0415
+
+        return table_frame(self, table)

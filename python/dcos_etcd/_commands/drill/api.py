@@ -24,7 +24,7 @@ _MAX_MEMBERS = 99
 
 
 @make_blocking
-def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` has no path
+def drill(
     path: StrPath,
     *,
     members: int = 3,
@@ -34,7 +34,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     skip_hash_check: bool = False,
     progress: ProgressArgument = None,
 ) -> Task[DrillResult]:
-    """Test whether the newest complete backup can be restored, and store the result in the repository.
+    """Test whether a backup can be restored. The result is stored in its repository, if it has one.
 
     The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
@@ -48,6 +48,7 @@ def drill_backup_and_store_result(  # noqa: D417 - the method of `Repository` ha
     test itself was not possible. Then no result is stored.
 
     Args:
+        path: A repository, whose newest complete backup is tested, or a snapshot.
         members: The number of servers.
         at: Test the data as it was at this time. `"random"` chooses a random revision that was recorded after a backup.
             If there is none, the newest backup is tested. `"now"` chooses the newest recorded data.
@@ -79,7 +80,7 @@ class _DrillTask(Task[DrillResult]):
 
 
 async def run_drill(drill: Drill) -> DrillResult:
-    """Test a backup and store the result, as `drill_backup_and_store_result` describes it."""
+    """Test a backup and store the result, as `drill` describes it."""
     from dcos_etcd._commands.drill.verdict import judge  # noqa: PLC0415 - the import of the servers is slow
 
     drill.members = check_integer("members", drill.members, minimum=1)

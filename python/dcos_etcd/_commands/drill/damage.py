@@ -8,7 +8,7 @@ from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._commands.drill.choice import find_backup
 from dcos_etcd._commands.drill.runner import Drill, run_blocking
-from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, SnapshotError
 from dcos_etcd.models import DrillResult
 
 if TYPE_CHECKING:
@@ -18,6 +18,17 @@ if TYPE_CHECKING:
 def shows_damage(error: Exception) -> bool:
     """Return whether an error of reading a snapshot proves that it is damaged."""
     return isinstance(error, EtcdError) and error._is_damage
+
+
+def mark_bad(error: SnapshotError) -> str | None:
+    """Mark the backup if the error proves that it is damaged. Return a warning if this is not possible."""
+    if not shows_damage(error):
+        return None
+    try:
+        mark_damaged(error.path, error.message)
+    except (EtcdError, OSError) as reason:
+        return f"{error.path} was not marked as bad: {reason}"
+    return None
 
 
 def mark_damaged(archive: StrPath, failure: str) -> None:

@@ -21,7 +21,7 @@ R = TypeVar("R")
 
 @dataclass
 class Drill:
-    """One test restore: the arguments of `drill_backup_and_store_result`, and the warnings so far.
+    """One test restore: the arguments of `drill`, and the warnings so far.
 
     Its methods run all slow tasks, and block the calling thread. `AwaitingDrill` awaits them.
     """

@@ -7,33 +7,80 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, using
-from dcos_etcd._calls.arguments import ClusterAccess
-from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd._commands.diagnose import diagnose_with_repairs
+from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, UserFlags, using
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
+from dcos_etcd._calls.tasks import BlockingTask, Task, make_blocking, run_quietly
+from dcos_etcd._commands.diagnose import diagnose, diagnose_with_repairs
 from dcos_etcd._commands.examine import causes, restart
 from dcos_etcd._commands.examine.situation import PLAN_NOTE, Situation
 from dcos_etcd._commands.recover import membership, peers
 from dcos_etcd._commands.recover.survey import inspect
+from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.service import find_service
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd._machine.unfinished import add_recovery_finding
-from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import DataDirInspection, Finding
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
+    from dcos_etcd._calls.arguments import Duration
     from dcos_etcd._commands.diagnose import Repair
     from dcos_etcd._machine.service import Service
-    from dcos_etcd.models import Diagnosis, Member, MemberSetup
+    from dcos_etcd.models import Diagnosis, Member
 
 _ABOUT_SILENCE = ("cluster-unreachable", "member-unreachable", "endpoint-unreachable")
 
 
-def examine(setup: MemberSetup, connection: Mapping[str, Any]) -> Diagnosis:
-    """Diagnose the member of this machine and its cluster. `connection` has the user and the timeouts."""
-    return add_recovery_finding(_Examination(setup, connection).run())
+@make_blocking
+def diagnose_member(
+    setup: MemberSetup | None = None,
+    *,
+    user: tuple[str, str] | None = None,
+    dial_timeout: Duration = DIAL_TIMEOUT,
+    command_timeout: Duration = COMMAND_TIMEOUT,
+) -> Task[Diagnosis]:
+    """Check the etcd of this machine and its cluster, as `dcos-etcdctl diagnostic` does without `--endpoints`.
+
+    Beyond the findings of `diagnose`, it says why this member does not start, or would not start again, and advises
+    the smallest repair. That needs root, and a member of systemd or of the kubelet; any other one is only queried. On a
+    DC/OS master, use `dcos_etcd.dcos.diagnostic`.
+
+    Args:
+        setup: A result of `discover_member`. `None` searches the member.
+        user: As in `diagnose`.
+        dial_timeout: As in `diagnose`.
+        command_timeout: As in `diagnose`.
+
+    Raises:
+        DiscoveryError: No member was found, or its settings can't be read.
+    """
+    if not isinstance(setup, MemberSetup | None):
+        raise InvalidArgumentError("setup: pass a result of discover_member(); for endpoints, call diagnose()")
+    connection = {"user": user, "dial_timeout": dial_timeout, "command_timeout": command_timeout}
+    return BlockingTask(lambda: _examine(setup or discover_member(), connection))
+
+
+def _examine(setup: MemberSetup, connection: Mapping[str, Any]) -> Diagnosis:
+    flags = USER_FLAGS.get()
+    if _core.names_arguments():  # the command line has set the flags of its user
+        flags = _to_flags(setup, ClusterAccess(setup.client_url, setup.tls, **connection))
+    with using(flags):
+        if not (setup.unit or setup.manifest):
+            return diagnose(setup.client_url, tls=setup.tls, **connection)
+        return add_recovery_finding(_Examination(setup, connection).run())
+
+
+def _to_flags(setup: MemberSetup, access: ClusterAccess) -> UserFlags:
+    """Return the flags with which advised commands reach the member."""
+    login = {name: getattr(access.tls, name, None) for name in ("cacert", "cert", "key")}
+    login["user"] = user = access.user[0] if access.user else None
+    return UserFlags(
+        endpoints=setup.client_url,
+        login={name: value for name, value in login.items() if value},
+        members=(f"--user={user}",) if user else (),
+    )
 
 
 class _Examination:

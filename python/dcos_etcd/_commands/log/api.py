@@ -55,7 +55,7 @@ def log(
         prefix: List only keys that begin with this prefix, or with one of a list.
         deleted: List only deletions.
         limit: The number of groups above which similar ones are summed up. The largest and the newest deletions stay.
-            With `None`, nothing is summed up, and the memory is not limited.
+            With `None` or 0, nothing is summed up, and the memory is not limited.
         on_change: A function that is called with each single change, in order.
         encryption_config: The `EncryptionConfiguration` of Kubernetes. The commands in the result use it too.
         identity: The file with the private key, if the files are encrypted.
@@ -77,7 +77,7 @@ def log(
         window=window,
         prefixes=prefixes,
         only_deleted=deleted,
-        limit=0 if limit is None else check_integer("limit", limit, minimum=1),
+        limit=0 if limit is None else check_integer("limit", limit),
         with_changes=on_change is not None,
         decoder=_core.KubernetesDecoder(config),
         identities=read_identities(key_files),

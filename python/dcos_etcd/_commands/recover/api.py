@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd._calls.arguments import check_salvage, to_list, to_seconds
+from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd._calls.arguments import check_pair, check_salvage, to_list, to_seconds
 from dcos_etcd._calls.job import Job
-from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.recover import coordinator, loss
 from dcos_etcd._commands.recover.forward import warn_about_left_out
@@ -24,7 +24,7 @@ from dcos_etcd._commands.recover.progress import open_progress
 from dcos_etcd._commands.recover.run import warn_about_absent
 from dcos_etcd._commands.recover.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models.recovery import lost_field, recovery_fields, recovery_table
+from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, recovery_fields, recovery_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd._commands.recover.survey import Survey
     from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import RecoveryMember, RecoveryReport, RecoveryRisk, Salvage
+    from dcos_etcd.models import RecoveryReport, Salvage
 
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
@@ -44,11 +44,11 @@ TIMEOUT = 360.0
 
 
 @dataclass(frozen=True, kw_only=True)
-class RecoveryPlan(ReportDisplay):
+class RecoveryPlan(TabularReport):
     """A recovery for which all members were checked. The plan holds its data, so `apply` restores exactly this data.
 
     Attributes:
-        action: `recover` for a new recovery, and `undo` for `plan_undo`. The command line also shows plans to `resume`.
+        action: `recover` for a new recovery, `resume` for `plan_resume`, and `undo` for `plan_undo`.
         summary: What `apply` does, as text.
         id: The id of the recovery.
         source: The backup, the repository or the member from which the data comes.
@@ -120,8 +120,8 @@ def plan_recovery(
     revision: Revision = None,
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
-    prefixes: Key | Iterable[Key] = (),
-    exclude_prefixes: Key | Iterable[Key] = (),
+    prefix: Key | Iterable[Key] | None = None,
+    exclude_prefix: Key | Iterable[Key] | None = None,
     compact: bool = False,
     disable_auth: bool = False,
     drop_leases: bool = False,
@@ -132,6 +132,8 @@ def plan_recovery(
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
+    prefixes: Key | Iterable[Key] = (),
+    exclude_prefixes: Key | Iterable[Key] = (),
 ) -> Job[RecoveryPlan]:
     """Choose the data for a whole cluster, and check all its members. Nothing is changed before `RecoveryPlan.apply`.
 
@@ -145,8 +147,8 @@ def plan_recovery(
         revision: As in `restore`.
         identity: As in `verify`. The members don't need the key.
         skip_hash_check: As in `restore`.
-        prefixes: As in `restore`.
-        exclude_prefixes: As in `restore`.
+        prefix: As in `restore`.
+        exclude_prefix: As in `restore`.
         compact: As in `restore`.
         disable_auth: As in `restore`.
         drop_leases: As in `restore`.
@@ -157,6 +159,8 @@ def plan_recovery(
         user: See `dcos_etcd.recovering`.
         timeout: See `dcos_etcd.recovering`.
         progress: See `dcos_etcd.recovering`.
+        prefixes: As in `restore`.
+        exclude_prefixes: As in `restore`.
 
     Raises:
         RecoveryError: A host can't be reached or is not ready, or a member of the old cluster is on none of the hosts.
@@ -169,7 +173,8 @@ def plan_recovery(
         raise InvalidArgumentError(f"{option(given[0])} needs a backup, and not {option('from_member')}")
     if salvage and from_member is None:
         raise InvalidArgumentError(f"{switch('salvage')} needs {option('from_member')}, the damaged member")
-    changes = Rewrite.check(prefixes, exclude_prefixes, compact, disable_auth, drop_leases)
+    kept, excluded = choose_prefixes(prefix, exclude_prefix, prefixes, exclude_prefixes)
+    changes = Rewrite.check(kept, excluded, compact, disable_auth, drop_leases)
     request = Request(
         path=path,
         survivor=from_member,
@@ -190,6 +195,7 @@ def resume_recovery(
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
+    unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
     user: tuple[str, str] | None = None,
@@ -199,13 +205,15 @@ def resume_recovery(
     """Finish an interrupted recovery, or an interrupted undo, from any machine. The backup is not needed.
 
     One of the `hosts` is enough, and a member needs none. `without` names members that are down at the moment.
-    `recovery_id` is needed after a day. `dcos_etcd.recovering` describes the other arguments.
+    `recovery_id` is needed after a day. `unit` is as in `plan_recovery`. `dcos_etcd.recovering` describes the other
+    arguments.
 
     Raises:
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
             data had not reached all members.
     """
-    plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=False)
+    access = check_access(ssh, remote_command, user, timeout)
+    plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
 
@@ -215,6 +223,7 @@ def undo_recovery(
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
+    unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
     user: tuple[str, str] | None = None,
@@ -228,7 +237,8 @@ def undo_recovery(
     Raises:
         RecoveryError: A step has failed, or the old data was deleted.
     """
-    plan = _prepare(hosts, without, recovery_id, check_access(ssh, remote_command, user, timeout), is_undo=True)
+    access = check_access(ssh, remote_command, user, timeout)
+    plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
 
@@ -238,10 +248,12 @@ def plan_undo(
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
+    unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
+    progress: ProgressArgument = None,
 ) -> Job[RecoveryPlan]:
     """Return the plan that `undo_recovery` would carry out with these arguments. Nothing is changed.
 
@@ -249,24 +261,29 @@ def plan_undo(
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
     access = check_access(ssh, remote_command, user, timeout)
-    return Job(_prepare(hosts, without, recovery_id, access, is_undo=True), open_progress(None))
+    return Job(_prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit), open_progress(progress))
 
 
-def plan_rest(
-    hosts: str | None,
+@make_blocking
+def plan_resume(
+    hosts: str | Iterable[str] | None = None,
     *,
-    without: str,
-    recovery_id: str | None,
-    unit: str | None,
-    is_undo: bool,
-    ssh: str | None,
-    remote_command: str | None,
-    user: tuple[str, str] | None,
-    timeout: float,
-) -> RecoveryPlan:
-    """Return the plan that `resume_recovery` or `undo_recovery` would carry out."""
+    without: str | Iterable[str] = (),
+    recovery_id: str | None = None,
+    unit: str | None = None,
+    ssh: str | Sequence[str] | None = None,
+    remote_command: str | Sequence[str] | None = None,
+    user: tuple[str, str] | None = None,
+    timeout: Duration = TIMEOUT,
+    progress: ProgressArgument = None,
+) -> Job[RecoveryPlan]:
+    """Return the plan that `resume_recovery` would carry out with these arguments. Nothing is changed.
+
+    Raises:
+        RecoveryError: A host can't be reached, or the recovery can only end with the old data.
+    """
     access = check_access(ssh, remote_command, user, timeout)
-    return Job(_prepare(hosts, without, recovery_id, access, is_undo=is_undo, unit=unit), open_progress(None)).run()
+    return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
@@ -286,7 +303,7 @@ def check_access(
     timeout: Duration,
 ) -> Access:
     transport = Transport(split_command("ssh", ssh), split_command("remote_command", remote_command))
-    return Access(transport, user, to_seconds("timeout", timeout))
+    return Access(transport, check_pair("user", user, str, '("name", "password")'), to_seconds("timeout", timeout))
 
 
 @contextmanager
@@ -317,7 +334,7 @@ def _prepare(
     access: Access,
     *,
     is_undo: bool,
-    unit: str | None = None,
+    unit: str | None,
 ) -> Callable[[Caller], RecoveryPlan]:
     """Check the arguments, and return the function that plans the rest of an earlier recovery."""
     listed, skipped = check_hosts(hosts), to_list(without)

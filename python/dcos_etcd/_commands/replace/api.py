@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.recover.api import TIMEOUT, check_access, check_hosts, planning
@@ -18,7 +18,7 @@ from dcos_etcd._commands.replace import checks
 from dcos_etcd._commands.replace.finding import Finder, Request
 from dcos_etcd._commands.replace.run import carry_out
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models.recovery import recovery_table
+from dcos_etcd.models.recovery import RecoveryMember, recovery_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.recover.hosts import Access
     from dcos_etcd._commands.recover.progress import ProgressArgument
-    from dcos_etcd.models import RecoveryMember, ReplacementReport
+    from dcos_etcd.models import ReplacementReport
 
 
 @dataclass(frozen=True, kw_only=True)
-class ReplacementPlan(ReportDisplay):
+class ReplacementPlan(TabularReport):
     """The replacement of one member, for which all machines were checked.
 
     Attributes:

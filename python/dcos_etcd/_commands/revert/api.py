@@ -21,6 +21,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     encode_prefixes,
     read_identities,
+    to_names,
     to_seconds,
 )
 from dcos_etcd._calls.job import Job
@@ -189,9 +190,9 @@ def plan_revert(
         source=format_source(path, identity),
         decoder=_core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config)),
         etcd_prefix=etcd_prefix,
-        namespaces=_to_names("namespace", namespace),
+        namespaces=to_names("namespace", namespace),
         kind=kind,
-        names=_to_names("name", name),
+        names=to_names("name", name),
         delete_created=delete_created,
         allow_other_cluster=allow_other_cluster,
         find_etcd=partial(ETCD_FINDER.get(), access),
@@ -207,16 +208,6 @@ def plan_revert(
         identities=read_identities(identity),
     )
     return _start(partial(_plan, task, request, notes), progress)
-
-
-def _to_names(argument: str, given: str | Iterable[str] | None) -> tuple[str, ...]:
-    """An empty list is refused, because it would choose everything."""
-    if given is None:
-        return ()
-    names = (given,) if isinstance(given, str) else tuple(given)
-    if not names or not all(names):
-        raise InvalidArgumentError(f"{option(argument)} needs one or more names, and none may be empty")
-    return names
 
 
 def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._machine.dcos.local_master import is_master
@@ -57,6 +57,27 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
         return chosen
     sources = tuple(other.source for other in others)
     return replace(chosen, obstacles=(*chosen.obstacles, _name_several(members)), others=sources)
+
+
+def discover_access(root: StrPath = "/") -> dict[str, Any]:
+    """Return the arguments `endpoints` and `tls` for the cluster of this machine: `backup(path, **discover_access())`.
+
+    They are those of its member. On a machine without one, they are those of its Kubernetes API server.
+
+    Args:
+        root: As in `discover_member`.
+
+    Raises:
+        DiscoveryError: Neither was found, or a file with their settings is invalid or can't be read.
+    """
+    try:
+        setup = discover_member(root)
+    except DiscoveryError as error:
+        external = pods.find_external(Machine(Path(expand_path(root)).absolute())) if error.is_absent else None
+        if external is None:
+            raise
+        return {"endpoints": external[1], "tls": external[2]}
+    return {"endpoints": [setup.client_url], "tls": setup.tls}
 
 
 def _full_name(unit: str) -> str:

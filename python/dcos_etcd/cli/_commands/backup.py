@@ -13,7 +13,7 @@ from typing import Any
 from dcos_etcd import _core, api
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.output.formats import dump_json
-from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository
+from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import UsageError, failure_note, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
@@ -75,10 +75,8 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
 
 def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     """Convert the flags of `add_backup_flags` to keyword arguments."""
-    recipients = list(flags.recipients)
-    for keys, warnings in map(_core.read_recipients, flags.recipients_file):
-        recipients += keys
-        print_warnings(warnings)
+    recipients, warnings = read_recipients(flags.recipients, flags.recipients_file)
+    print_warnings(warnings)
     return {
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,

@@ -45,9 +45,10 @@ def _run(flags: argparse.Namespace) -> int:
             if setup is None:
                 diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
             else:
-                from dcos_etcd._commands.examine.api import examine  # noqa: PLC0415 - slow, and needed only on a member
+                from dcos_etcd._commands.examine.api import diagnose_member  # noqa: PLC0415 - slow
 
-                diagnosis = examine(setup, completed)
+                access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
+                diagnosis = diagnose_member(setup, **access)
         report, dcos_fields = diagnosis._printable(), {}
     else:
         from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master

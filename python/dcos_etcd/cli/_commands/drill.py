@@ -2,7 +2,7 @@
 
 import argparse
 
-from dcos_etcd._commands.drill.api import drill_backup_and_store_result
+from dcos_etcd._commands.drill.api import drill
 from dcos_etcd.cli._output import print_quiet_failure
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -35,7 +35,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 @with_ping
 def _run(flags: argparse.Namespace) -> str | None:
-    result = drill_backup_and_store_result(
+    result = drill(
         flags.path,
         members=flags.members,
         at=flags.at,

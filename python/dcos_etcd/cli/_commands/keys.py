@@ -2,7 +2,7 @@
 
 import argparse
 import os
-from itertools import chain, islice
+from itertools import chain
 
 from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.arguments import check_integer, encode_prefixes
@@ -35,8 +35,7 @@ def _run(flags: argparse.Namespace) -> int:
     limit = check_integer("--limit", flags.limit) or None
     with open_snapshot(flags) as snapshot:
         prefixes = encode_prefixes(choose_prefixes(typed, snapshot) or b"")
-        ranges = (snapshot.range(prefix=one, limit=limit, keys_only=flags.write_out == "simple") for one in prefixes)
-        entries = islice(chain.from_iterable(ranges), limit)
+        entries = snapshot.range(prefix=prefixes, limit=limit, keys_only=flags.write_out == "simple")
         first = next(entries, None)
         if first is None:
             warn_no_keys(snapshot, prefixes)

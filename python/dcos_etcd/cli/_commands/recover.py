@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from dcos_etcd._base.output.formats import dump_json
-from dcos_etcd._commands.recover.api import RecoveryPlan, plan_recovery, plan_rest
+from dcos_etcd._commands.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
 from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings
 from dcos_etcd.cli._parsing import shared
@@ -97,7 +97,7 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
-    return plan_rest(without=without, recovery_id=flags.id, unit=flags.unit, is_undo=flags.undo, **access)
+    return (plan_undo if flags.undo else plan_resume)(without=without, recovery_id=flags.id, unit=flags.unit, **access)
 
 
 SPEC = Spec(

@@ -68,14 +68,10 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
 def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
     if not flags.mark_bad:
         return
-    from dcos_etcd._commands.drill.damage import mark_damaged, shows_damage  # noqa: PLC0415 - `verify` starts faster
+    from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
 
-    if not shows_damage(error):
-        return
-    try:
-        mark_damaged(error.path, error.message)
-    except (EtcdError, OSError) as reason:
-        print_stderr("warning", f"{error.path} was not marked as bad: {reason}")
+    if warning := mark_bad(error):
+        print_stderr("warning", warning)
 
 
 SPEC = Spec(_add_args, _run)

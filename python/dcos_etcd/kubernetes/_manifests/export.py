@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from functools import cache
+from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.formats import escape_bytes, escape_line
@@ -49,11 +50,11 @@ def export(
     namespace: str | None,
     selector: str | None,
     allow_incomplete: bool,
-    wants_crd: Callable[[str], bool],
+    with_crds: bool | Literal["missing"],
 ) -> Manifests:
     """Return the manifests of resources, each with a name or `None` for all its objects.
 
-    Without `targets`, they are those of the whole namespace. `wants_crd` gets the name of each CRD that they need.
+    Without `targets`, they are those of the whole namespace. `Cluster.manifests` describes the other arguments.
     """
     collector = _Collector(store, selector, allow_incomplete=allow_incomplete)
     if targets is None:
@@ -70,11 +71,24 @@ def export(
         if namespace is not None and resource.namespaced:
             collector.check_namespace(namespace)
         collector.add_all(resource, store.entries(resource, namespace))
-    collector.add_definitions(wants_crd)
+    collector.add_definitions(_find_missing(store) if with_crds == "missing" else lambda _: bool(with_crds))
     manifests = collector.finish(advice.for_namespace(store, namespace) if namespace and not targets else ())
     if not manifests:
         raise _nothing_found(manifests, store.revision)
     return manifests
+
+
+def _find_missing(store: Store) -> Callable[[str], bool]:
+    """Return a test for the CRDs that the newest data lacks. That data is the best guess for the cluster."""
+    definitions = store.resource(rules.DEFINITIONS)
+    read_newest = cache(lambda: store.snapshot._newest_keys(definitions.prefix))
+
+    def is_missing(name: str) -> bool:
+        # `kubectl create` would fail for a CRD that still exists.
+        newest = read_newest()
+        return newest is not None and store.key(definitions, None, name) not in newest
+
+    return is_missing
 
 
 def _find_named(store: Store, resource: Resource, namespace: str | None, name: str) -> Entry:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base.output.frames import table_frame
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.kubernetes._tables import ObjectList
+from dcos_etcd.kubernetes._yaml import format_documents
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -54,13 +57,24 @@ class Manifests(ReportDisplay, list[Object]):
         advice: What is left to do or to check, such as the patch for a released volume.
     """
 
+    left_out: tuple[Omission, ...]
+    advice: tuple[Advice, ...]
+
     def __init__(
         self, objects: Iterable[Object] = (), left_out: Iterable[Omission] = (), advice: Iterable[Advice] = ()
     ) -> None:
         """Use `Cluster.manifests` instead."""
         super().__init__(objects)
-        self.left_out: tuple[Omission, ...] = tuple(left_out)
-        self.advice: tuple[Advice, ...] = tuple(advice)
+        self.left_out = tuple(left_out)
+        self.advice = tuple(advice)
+
+    def to_yaml(self) -> str:
+        """Return the objects as YAML documents, for `kubectl create -f -`."""
+        return format_documents(self)
+
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return `left_out` or `advice` as a `pandas.DataFrame`. The default is the objects, as in `ObjectList`."""
+        return ObjectList(self).to_pandas() if table is None else table_frame(self, table)
 
     def _blocks(self) -> list[ReportBlock]:
         """Return what is left out, and the advice."""

@@ -2,8 +2,7 @@
 
 import argparse
 
-from dcos_etcd import _core
-from dcos_etcd._base.output.formats import dump_json, escape_text, to_json_value
+from dcos_etcd._base.output.formats import dump_json, escape_text
 from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
 from dcos_etcd.cli._objects import add_secrets_flag, open_cluster
@@ -61,7 +60,7 @@ def print_history(flags: argparse.Namespace) -> int:
     if flags.write_out == "json":
         print(dump_json(history))
     elif flags.write_out == "yaml":
-        print(escape_text(_core.format_kubernetes(to_json_value(history), "yaml", in_list=False)), end="")
+        print(escape_text(history.to_yaml()), end="")
     else:
         # A wrapped row would be hard to read, and kubectl does not wrap either.
         print(format_blocks(history._printable("--all-fields").blocks))

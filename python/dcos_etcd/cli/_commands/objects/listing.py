@@ -11,7 +11,7 @@ from dcos_etcd.cli._commands.objects.printing import write, write_list, write_ta
 from dcos_etcd.cli._output import DONE, FAILED, print_stderr
 from dcos_etcd.exceptions import ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import deletion_hint, list_some
-from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
+from dcos_etcd.kubernetes._selectors import parse_selectors
 from dcos_etcd.kubernetes._tables import Table, name_prefix
 from dcos_etcd.kubernetes._warnings import warn_unknown
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from dcos_etcd._core import KubernetesObject
     from dcos_etcd.cli._commands.objects.targets import Target
     from dcos_etcd.kubernetes import Resource
-    from dcos_etcd.kubernetes._selectors import Predicate
     from dcos_etcd.kubernetes._store import Store
     from dcos_etcd.models import Entry
 
@@ -90,7 +89,7 @@ class Listing:
 
     def _read(self, resource: Resource, entries: Iterable[Entry]) -> Iterator[tuple[Entry, KubernetesObject | str]]:
         """Yield the selected objects. In place of one that can't be read, a table gets a word that says why."""
-        decode, tests = self._store.decode, self._tests(resource)
+        decode, tests = self._store.decode, parse_selectors(self._flags.selector, self._flags.field_selector, resource)
         for entry in entries:
             try:
                 found = decode(entry, managed_fields=self._flags.show_managed_fields)
@@ -106,10 +105,6 @@ class Listing:
             if unknown := found.unknown:
                 self._unknown.update(set(unknown))
             yield entry, found
-
-    def _tests(self, resource: Resource) -> list[Predicate]:
-        labels, fields = self._flags.selector, self._flags.field_selector
-        return [*([parse_labels(labels)] if labels else []), *([parse_fields(fields, resource)] if fields else [])]
 
     def _add_unread(self, resource: Resource, error: ObjectDecodeError) -> None:
         if not (self._lists_unread or self._flags.keep_going):

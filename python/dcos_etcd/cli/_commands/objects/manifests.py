@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_count
 from dcos_etcd._base.output.text import format_blocks
-from dcos_etcd._commands import read
 from dcos_etcd.cli._commands.objects.printing import write, write_list
 from dcos_etcd.cli._commands.objects.targets import find_targets
 from dcos_etcd.cli._objects import open_cluster
 from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, write_line
-from dcos_etcd.cli._report import hide_warnings
-from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.export import export
-from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
 
 if TYPE_CHECKING:
     import argparse
@@ -59,36 +54,19 @@ def check_manifests_flags(flags: argparse.Namespace) -> None:
 
 def print_manifests(flags: argparse.Namespace) -> int:
     with open_cluster(flags) as store:
-        definitions = store.resource(DEFINITIONS)
-        read_newest = functools.cache(lambda: _read_newest_keys(flags, definitions.prefix))
-
-        def wants_crd(name: str) -> bool:
-            # `kubectl create` would fail for a CRD that still exists.
-            newest = set() if flags.with_crds else read_newest()
-            return newest is not None and store.key(definitions, None, name) not in newest
-
         manifests = export(
             store,
             find_targets(store, flags.words, flags.namespace) if flags.words else None,
             namespace=flags.namespace,
             selector=flags.selector,
             allow_incomplete=flags.allow_incomplete,
-            wants_crd=wants_crd,
+            with_crds=flags.with_crds or "missing",
         )
     _print(manifests, flags.write_out)
     if not IS_QUIET.get():
         summary = f"{format_count(len(manifests), 'manifest')} of revision {store.revision}"
         write_line("\n\n".join(filter(None, [summary, format_blocks(manifests._blocks())])))
     return DONE
-
-
-def _read_newest_keys(flags: argparse.Namespace, prefix: bytes) -> set[bytes] | None:
-    """Return keys of the newest data in PATH, or `None` if it can't be read. It is the best guess for the cluster."""
-    try:
-        with hide_warnings(), read.open(flags.path, revision="latest", identity=flags.identity) as snapshot:
-            return set(snapshot._keys(prefix))
-    except (EtcdError, OSError):
-        return None
 
 
 def _print(manifests: Manifests, style: str) -> None:
@@ -100,5 +78,4 @@ def _print(manifests: Manifests, style: str) -> None:
             kind = f"{one['kind'].lower()}.{group}".rstrip(".")
             write(escape_line(f"{kind}/{Field(one)['metadata.name'].text}") + "\n")
     else:
-        # Separate documents let kubectl look up each kind only after it has created the CRDs.
-        write("---\n".join(_core.format_kubernetes(one, "yaml", in_list=False) for one in manifests))
+        write(manifests.to_yaml())

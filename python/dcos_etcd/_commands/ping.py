@@ -1,0 +1,33 @@
+"""Reports the result of a job to a monitoring service."""
+
+from __future__ import annotations
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.options import either
+from dcos_etcd._calls.arguments import PING_SCHEMES, check_text
+from dcos_etcd._calls.tasks import StartableTask, make_blocking
+from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+
+
+@make_blocking
+def ping(url: str, *, failure: str | None = None) -> StartableTask[None]:
+    """Report a success or a failure to a service such as healthchecks.io, as the flag `--ping-url` does.
+
+    Args:
+        url: The URL that is called after a success. It is a secret, so no message contains it.
+        failure: The error message, which is sent to `URL/fail`. `None` reports a success.
+
+    Raises:
+        EtcdError: The service did not get the result.
+    """
+    check_text("url", url)
+    if not url.startswith(PING_SCHEMES):
+        raise InvalidArgumentError("url: it must begin with https:// or http://")
+    # Paths in the message can contain bytes that are not valid UTF-8.
+    message = None if failure is None else failure.encode(errors="replace").decode()
+    return StartableTask(_core.report_result(url, failure=message), _check)
+
+
+def _check(reason: str | None) -> None:
+    if reason:
+        raise EtcdError(f"the service at {either('--ping-url', '`url`')} did not get the result: {reason}")

@@ -1,0 +1,45 @@
+"""The arguments that the functions for DC/OS pass on, so that type checkers can check them."""
+
+from collections.abc import Iterable
+from typing import Literal, TypedDict
+
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, Rate, StrPath
+from dcos_etcd._calls.moments import Revision, Time
+
+
+class MemberListOptions(TypedDict, total=False):
+    dial_timeout: Duration
+    command_timeout: Duration
+    user: tuple[str, str] | None
+
+
+class BackupOptions(MemberListOptions, total=False):
+    stall_timeout: Duration
+    max_rate: Rate
+    kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None
+    as_database: bool
+    recipients: str | Iterable[str]
+    recipients_file: StrPath | Iterable[StrPath] | None
+    allow_other_cluster: bool
+    progress: ProgressArgument
+
+
+class RestoreOptions(TypedDict, total=False):
+    at: Time
+    initial_advertise_peer_urls: str | Iterable[str] | None
+    initial_cluster_token: str | None
+    wal_dir: StrPath | None
+    bump_revision: int | None
+    mark_compacted: bool
+    revision: Revision
+    prefix: Key | Iterable[Key] | None
+    exclude_prefix: Key | Iterable[Key] | None
+    compact: bool
+    disable_auth: bool
+    drop_leases: bool
+    skip_hash_check: bool
+    salvage: bool | StrPath
+    identity: IdentityFiles
+    progress: ProgressArgument
+    prefixes: Key | Iterable[Key]
+    exclude_prefixes: Key | Iterable[Key]
