@@ -210,8 +210,9 @@ bench-large: $(MODULE) etcd-binaries ## Measure memory and time with 8 GiB
 bench-reading: $(MODULE) etcd-binaries ## Measure how fast Python reads the keys of a backup
 	$(BENCH) benches/reading.py $(ARGS)
 
-bench-kubernetes: $(MODULE) etcd-binaries ## Measure `objects` with 10,000 and 100,000 Kubernetes objects
-	$(BENCH) benches/kubernetes_objects.py $(ARGS)
+bench-kubernetes: $(MODULE) etcd-binaries target/kubernetes ## Measure `objects` and `revert` with many Kubernetes objects
+	$(BENCH) benches/kubernetes_objects.py $(filter-out --repositories=%,$(ARGS))
+	$(BENCH) benches/revert.py $(ARGS)
 
 bench-loop: $(MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine
 	$(BENCH) benches/event_loop.py $(ARGS)

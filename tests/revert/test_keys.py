@@ -226,7 +226,7 @@ def test_a_restored_cluster_needs_a_history_and_a_flag(cluster, tmp_path):
     with repository.record_in_background(**cluster.access):
         connect(cluster).put(b"/team/b", b"new history")
         connect(cluster).transact([delete_op(b"/team/b")])
-    old, new = (one.revert.split()[1:] + ["--yes", *cluster_flags(cluster.access)] for one in repository.log().mistakes)
+    old, new = ([*one.revert.split()[1:], "--yes", *cluster_flags(cluster.access)] for one in repository.log().mistakes)
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="before and after a restore"):
         dcos_etcd.plan_revert(repository.path, revisions=4, **cluster.access)

@@ -141,11 +141,13 @@ def list_situations(cluster, directory):
         yield "valid", command, archive
         yield "no file", command, directory / "missing.db"
     yield from [("damaged", "verify", damaged), ("listed", "log", archive, "--keys")]
-    yield "no keys", "keys", empty
-    yield "text", "get", archive, "/text"
-    yield "binary", "get", archive, "/\udcff/binary"
-    yield "deleted", "get", archive, "/deleted", "--history"
-    yield "no key", "get", archive, "/deleted"
+    yield from [
+        ("no keys", "keys", empty),
+        ("text", "get", archive, "/text"),
+        ("binary", "get", archive, "/\udcff/binary"),
+        ("deleted", "get", archive, "/deleted", "--history"),
+        ("no key", "get", archive, "/deleted"),
+    ]
     yield from list_object_situations(archive, directory)
     yield "restored", "restore", archive, "--data-dir", directory / "m1", "--prefix=/"
     yield "directory exists", "restore", archive, "--data-dir", directory / "m1"
@@ -166,8 +168,7 @@ def list_situations(cluster, directory):
     yield "stopped master", "diagnostic", "--root", master.root, "--masters=127.0.0.1"
     deletion = gateway.transact([delete_op(b"/", b"0")])
     late = dcos_etcd.backup(directory / "late.db", **cluster.access).path
-    yield "listed", "log", late
-    yield "not confirmed", "revert", late, f"--revisions={deletion}", *access
+    yield from [("listed", "log", late), ("not confirmed", "revert", late, f"--revisions={deletion}", *access)]
     yield "written", "revert", late, f"--revisions={deletion}", "--yes", *access
     gateway.transact([delete_op(b"/", b"0")])
     yield "written", "put-back", archive, "--prefix=/", "--yes", *access

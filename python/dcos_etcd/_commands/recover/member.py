@@ -6,6 +6,7 @@ data is wanted, and a member that has it in place is not stopped.
 
 from __future__ import annotations
 
+import hashlib
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -16,19 +17,20 @@ from dcos_etcd._commands import read
 from dcos_etcd._commands.recover import peers
 from dcos_etcd._commands.recover.survey import LATE_WRITES, inspect, to_log
 from dcos_etcd._commands.restore import restore
-from dcos_etcd._commands.verify import verify
 from dcos_etcd._machine import replacement, server_log
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
 from dcos_etcd._machine.service import find_service, halt
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from dcos_etcd._commands.recover.survey import Status
     from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import DataDirInspection, MemberSetup, Progress
+    from dcos_etcd.models import DataDirInspection, MemberSetup
 
 _API_SERVERS = b"/registry/masterleases/"
 """The prefix below which each API server of Kubernetes has a key with its address."""
@@ -39,6 +41,17 @@ _DEPENDENTS_TIME = 100.0
 _PEER_TIME = 15.0
 """Seconds after which the next member is started although this one does not answer the others yet."""
 _MAX_FAILURE_LENGTH = 2000
+_BLOCK_BYTES = 8 << 20
+
+
+def _hash_file(path: Path, progress: Callable[[Progress], object]) -> str:
+    """Return the SHA-256 of a database that `restore` has verified. A second check would double the agent's memory."""
+    digest, size = hashlib.sha256(), path.stat().st_size
+    with path.open("rb") as file:
+        while block := file.read(_BLOCK_BYTES):
+            digest.update(block)
+            progress(Progress(stage="check", done=file.tell(), total=size))
+    return digest.hexdigest()
 
 
 class LocalMember:
@@ -89,7 +102,7 @@ class LocalMember:
             **options,
         )
         database = journal.side_dir / "member/snap/db"
-        sha256 = verify(database, skip_hash_check=True, progress=progress).sha256
+        sha256 = _hash_file(database, progress)
         with read.open(database, progress=progress) as restored:
             key_space = restored.hash_kv()
             leases = restored.range(prefix=_API_SERVERS, limit=_MAX_API_SERVERS, keys_only=True)
