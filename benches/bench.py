@@ -54,13 +54,14 @@ with tarfile.open(sys.argv[1], "r:gz") as archive:
 SAVE, RESTORE, STATUS = "`etcdctl snapshot save`", "`etcdutl snapshot restore`", "`etcdutl snapshot status`"
 COPY = "`cp`, `sync`"
 TINY = " of a tiny file"
+IMPORTS = "Python with six standard modules"
 
 
 class Files:
     """The backups of the database that the programs write and read."""
 
     def __init__(self, directory: Path) -> None:
-        self.ours = {kind: directory / f"ours{kind}" for kind in (".tar.zst", ".tar.gz")}
+        self.ours = {kind: directory / f"ours{kind}" for kind in (".tar.zst", ".tar.gz", ".db")}
         self.db = directory / "saved.db"
         self.db_zst = directory / "saved.db.zst"
         self.dcos = directory / "dcos.tar.gz"
@@ -163,6 +164,11 @@ def measure_start_up(bench: Benchmark) -> None:
     works = [
         partial(bench.measure, "`status`" + TINY, [OURS, "status", tiny]),
         partial(bench.measure, STATUS + TINY, [find_etcdutl(), "snapshot", "status", tiny]),
+        partial(
+            bench.measure,
+            IMPORTS,
+            [sys.executable, "-c", "import argparse, dataclasses, json, logging, pathlib, typing"],
+        ),
     ]
     bench.repeat(works * START_UP_RUNS)
 
@@ -177,6 +183,7 @@ def list_comparisons(bench: Benchmark) -> list[tuple[Step, Step]]:
     dcos_backup = chain("DC/OS steps", SAVE, "pack with `tarfile`")
     dcos_restore = chain("DC/OS steps", "unpack with `tarfile`", "`etcdctl snapshot restore`")
     return [
+        (bench["`backup` to `.db`"], bench[SAVE]),
         (backup, bench[SAVE]),
         (backup, chain(f"{SAVE}, `zstd`", SAVE, "`zstd`")),
         (backup, dcos_backup),
@@ -195,12 +202,13 @@ def list_comparisons(bench: Benchmark) -> list[tuple[Step, Step]]:
         (bench["`verify` of `.tar.zst`"], chain(f"`zstd -d`, {STATUS}", "`zstd -d`", STATUS)),
         (bench["`status` of `.db`"], bench[STATUS]),
         (bench["`status`" + TINY], Step(STATUS, bench[STATUS + TINY].runs)),
+        (bench["`status`" + TINY], bench[IMPORTS]),
     ]
 
 
 def main() -> None:
     """Run the measurements and print the tables."""
-    with open_benchmark(create_parser(__doc__), gib=10) as bench:
+    with open_benchmark(create_parser(__doc__), gib=12) as bench:
         files = Files(bench.directory)
         with run_server(bench.directory, bench.database()) as cluster:
             measure_backups(bench, files, cluster)

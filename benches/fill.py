@@ -70,6 +70,7 @@ def write_aged_database(path: Path, keys: int) -> None:
     values = map(create_json_document, itertools.count())
     with run_server(path.parent) as cluster:
         gateway = connect(cluster)
+        gateway.connection.timeout = None  # a compaction takes as long as the disk needs
         for count in [keys, *[keys // 10] * COMPACTIONS]:
             numbers = dice.sample(range(keys), count)
             for first in range(0, count, PUTS_PER_TRANSACTION):
