@@ -4,54 +4,67 @@
 
 Ids of members and clusters are lower-case hexadecimal text, as etcd prints them. Sizes are in bytes, and durations in
 seconds. Times are `datetime` values in UTC.
+
+Each class is imported when it is first used. Building all of them would take half of the time of a short command.
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from dcos_etcd._base import compat
-from dcos_etcd.exceptions import DataDefect
-from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
-from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
-from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
-from dcos_etcd.models.comparison import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
-from dcos_etcd.models.contents import (
-    Alarm,
-    Entry,
-    KeyWithValueSize,
-    KeyWithVersionCount,
-    Lease,
-    Permission,
-    PrefixStats,
-    RevisionRangeStats,
-    Role,
-    SnapshotStats,
-    User,
-)
-from dcos_etcd.models.diagnosis import Diagnosis, Finding
-from dcos_etcd.models.put_back import (
-    PlannedKeyChange,
-    PutBackConflict,
-    PutBackPlanCounts,
-    PutBackReport,
-    UnansweredWrites,
-)
-from dcos_etcd.models.recovery import RecoveryMember, RecoveryProgress, RecoveryReport, RecoveryRisk, ReplacementReport
-from dcos_etcd.models.repository import (
-    BackupList,
-    DamagedChangeFile,
-    DrillResult,
-    PruneDecision,
-    PruneReport,
-    RecordedRevisionRange,
-    RecordingGap,
-    RepositoryAlarm,
-    RepositoryCheck,
-    RestorableRange,
-    StoredBackup,
-)
-from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
-from dcos_etcd.models.revert import RevertReport, RevertStep
-from dcos_etcd.models.salvage import Salvage
-from dcos_etcd.models.setup import MemberSetup, PeerSetup
-from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
+
+if TYPE_CHECKING:
+    from dcos_etcd.exceptions import DataDefect
+    from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
+    from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
+    from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
+    from dcos_etcd.models.comparison import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
+    from dcos_etcd.models.contents import (
+        Alarm,
+        Entry,
+        KeyWithValueSize,
+        KeyWithVersionCount,
+        Lease,
+        Permission,
+        PrefixStats,
+        RevisionRangeStats,
+        Role,
+        SnapshotStats,
+        User,
+    )
+    from dcos_etcd.models.diagnosis import Diagnosis, Finding
+    from dcos_etcd.models.put_back import (
+        PlannedKeyChange,
+        PutBackConflict,
+        PutBackPlanCounts,
+        PutBackReport,
+        UnansweredWrites,
+    )
+    from dcos_etcd.models.recovery import (
+        RecoveryMember,
+        RecoveryProgress,
+        RecoveryReport,
+        RecoveryRisk,
+        ReplacementReport,
+    )
+    from dcos_etcd.models.repository import (
+        BackupList,
+        DamagedChangeFile,
+        DrillResult,
+        PruneDecision,
+        PruneReport,
+        RecordedRevisionRange,
+        RecordingGap,
+        RepositoryAlarm,
+        RepositoryCheck,
+        RestorableRange,
+        StoredBackup,
+    )
+    from dcos_etcd.models.restore import DataDirInspection, RestoreReport, RewrittenDatabase
+    from dcos_etcd.models.revert import RevertReport, RevertStep
+    from dcos_etcd.models.salvage import Salvage
+    from dcos_etcd.models.setup import MemberSetup, PeerSetup
+    from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
 
 __all__ = [
     "Alarm",
@@ -121,6 +134,67 @@ __all__ = [
     "User",
     "VerifyReport",
 ]
+
+_NAMES_OF_MODULE = {
+    "exceptions": ("DataDefect",),
+    "models.arguments": ("DataDirMoveHooks", "Progress", "Tls"),
+    "models.change_log": ("ChangeCounts", "ChangeGroup", "ChangeLog", "LoggedChange", "Mistake"),
+    "models.cluster": ("EndpointFacts", "EndpointHealth", "HashKv", "Member", "MemberList", "MemberListHeader"),
+    "models.comparison": ("ClusterStateDifference", "ComparedKeyCounts", "Comparison", "KeyDifference"),
+    "models.contents": (
+        "Alarm",
+        "Entry",
+        "KeyWithValueSize",
+        "KeyWithVersionCount",
+        "Lease",
+        "Permission",
+        "PrefixStats",
+        "RevisionRangeStats",
+        "Role",
+        "SnapshotStats",
+        "User",
+    ),
+    "models.diagnosis": ("Diagnosis", "Finding"),
+    "models.put_back": (
+        "PlannedKeyChange",
+        "PutBackConflict",
+        "PutBackPlanCounts",
+        "PutBackReport",
+        "UnansweredWrites",
+    ),
+    "models.recovery": ("RecoveryMember", "RecoveryProgress", "RecoveryReport", "RecoveryRisk", "ReplacementReport"),
+    "models.repository": (
+        "BackupList",
+        "DamagedChangeFile",
+        "DrillResult",
+        "PruneDecision",
+        "PruneReport",
+        "RecordedRevisionRange",
+        "RecordingGap",
+        "RepositoryAlarm",
+        "RepositoryCheck",
+        "RestorableRange",
+        "StoredBackup",
+    ),
+    "models.restore": ("DataDirInspection", "RestoreReport", "RewrittenDatabase"),
+    "models.revert": ("RevertReport", "RevertStep"),
+    "models.salvage": ("Salvage",),
+    "models.setup": ("MemberSetup", "PeerSetup"),
+    "models.snapshot": ("BackupManifest", "BackupReport", "SkippedEndpoint", "SnapshotStatus", "VerifyReport"),
+}
+
+if not TYPE_CHECKING:  # a type checker would accept every name
+
+    def __getattr__(name: str) -> object:
+        module = next((module for module, names in _NAMES_OF_MODULE.items() if name in names), None)
+        if module is None:
+            raise AttributeError(name)
+        value = globals()[name] = getattr(import_module(f"dcos_etcd.{module}"), name)
+        return value
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})
 
 
 compat.add_old_names(__name__)

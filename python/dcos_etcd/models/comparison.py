@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
+from dcos_etcd._base import compat
 from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,
@@ -186,3 +187,6 @@ def _format_state(state: State | None) -> str | None:
     if state is None:
         return None
     return dump_json({"ttl": state.ttl} if isinstance(state, Lease) else state)
+
+
+compat.add_old_names(__name__)

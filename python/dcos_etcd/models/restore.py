@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
+from dcos_etcd._base import compat
 from dcos_etcd._base.output.formats import (
     format_bytes,
     format_count,
@@ -216,3 +217,6 @@ def _member_fields(label: str, members: Iterable[Member]) -> list[tuple[str, obj
         (label, f"{one.name or '-'} ({one.id}) {','.join(one.peer_urls)}")
         for one in sorted(members, key=lambda member: member.name)
     ]
+
+
+compat.add_old_names(__name__)
