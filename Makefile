@@ -15,6 +15,8 @@ OTHER_TARGETS := $(filter-out $(shell uname -m)-unknown-linux-gnu, \
 # Directory of the CPython in the bundle and in the image. It must work at any path, as those of python-build-standalone
 # and of conda-forge do.
 CPYTHON ?= target/cpython
+# Adds the commit to the packages, for `--version`.
+MATURIN_BUILD := $(BIN)/python tools/build_backend.py $(BIN)/maturin build
 MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
 # Options for pytest, as in `make py-test ARGS='-k matrix -x'`, or for the measurements, as in
 # `make bench ARGS='--directory /mnt/scratch'`.
@@ -25,6 +27,8 @@ WORKERS ?= 3
 export PROPTEST_RNG_SEED ?= 1
 # Gives sets of strings the same order in each run.
 export PYTHONHASHSEED ?= 1
+# The backend in pyproject.toml wraps maturin.
+export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
 # Number of rounds of `make campaign`.
@@ -128,9 +132,9 @@ dist: $(TOOLS) ## Build the wheel and the sdist in dist/, and check their files
 	rm -rf dist
 	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
 	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
-	$(BIN)/maturin build --release --locked --zig --sdist --out dist
+	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist
 	@for python in python3.13t python3.14t; do ! command -v $$python >/dev/null \
-		|| $(BIN)/maturin build --release --locked --zig --out dist --interpreter $$python || exit 1; done
+		|| $(MATURIN_BUILD) --release --locked --zig --out dist --interpreter $$python || exit 1; done
 	$(BIN)/python tools/distributions.py check
 	@touch $(DIST)
 
@@ -140,7 +144,7 @@ $(DIST): $(CRATE) $(PACKAGE)
 dist-all: dist ## Build the wheels for glibc and musl on x86_64 and arm64. Takes 20 minutes
 	rustup target add $(OTHER_TARGETS)
 	@for target in $(OTHER_TARGETS); do \
-		$(BIN)/maturin build --release --locked --zig --out dist --target $$target || exit 1; done
+		$(MATURIN_BUILD) --release --locked --zig --out dist --target $$target || exit 1; done
 	$(BIN)/python tools/distributions.py check
 
 bundle: $(DIST) $(CPYTHON) ## Build an archive with its own Python in dist/, for machines without Python

@@ -112,6 +112,7 @@ def check_wheel(wheel: Path) -> None:
         for pattern in ("*.py", "*.pyi", "py.typed")
         for path in PACKAGE.rglob(pattern)
     }
+    modules.add("dcos_etcd/commit.txt")
     core = {name for name in names if re.fullmatch(r"dcos_etcd/_core\.[\w-]+\.so", name)}
     metadata = {name for name in names if name.startswith(f"{info}/")}
     libraries = {name for name in names if name.startswith("dcos_etcd.libs/")}
@@ -149,6 +150,7 @@ def check_sdist(sdist: Path) -> None:
         assert about is not None
         check_metadata(about.read())
     required = {"Cargo.toml", "Cargo.lock", "pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE", "src/lib.rs"}
+    required |= {"tools/build_backend.py", "python/dcos_etcd/commit.txt"}
     required |= {str(path.relative_to(ROOT)) for path in PACKAGE.rglob("*.py*") if path.suffix != ".pyc"}
     assert {f"{top}/{name}" for name in required} <= names, {f"{top}/{name}" for name in required} - names
     assert [name for name in names if NOT_IN_SDIST.search(name)] == []

@@ -45,7 +45,9 @@ _MAX_LOSSES = 3
 _GREETING_TIME = 60.0
 _EXIT_TIME = 2.0
 
-_OTHER_VERSION = "its dcos-etcdctl is from another release; install the one of this machine there"
+_OTHER_VERSION = (
+    f"its dcos-etcdctl is from another release; install the build of this machine ({_core.__version__}) there"
+)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
