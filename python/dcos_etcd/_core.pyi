@@ -31,6 +31,7 @@ __all__ = [
     "check_json_size",
     "check_peer_certificate",
     "check_repository",
+    "check_reset",
     "clean_local_path",
     "clean_repository_path",
     "compare_key_spaces",
@@ -71,6 +72,7 @@ __all__ = [
     "parse_kubernetes_key",
     "parse_yaml",
     "place_member",
+    "plan_backup",
     "plan_drill",
     "plan_put_back",
     "promote_member",
@@ -203,6 +205,16 @@ def back_up_cluster(
     recipients: list[str],
     allow_other_cluster: bool,
 ) -> StartableTask: ...
+def plan_backup(
+    path: str,
+    *,
+    access: ClusterAccess,
+    stall_timeout: float,
+    max_rate: int | None,
+    kind: str | None,
+    recipients: list[str],
+    allow_other_cluster: bool,
+) -> StartableTask: ...
 def snapshot_status(path: str, *, identities: Identities) -> StartableTask: ...
 def compare_key_spaces(
     a: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
@@ -294,6 +306,7 @@ def check_repository(
     max_drill_age: int | None,
     accepted_reset: str | None,
 ) -> StartableTask: ...
+def check_reset(path: str, name: str, *, identities: Identities) -> StartableTask: ...
 def plan_drill(
     path: str, *, at: int | None, revision: int | None, is_random: bool, identities: Identities
 ) -> StartableTask: ...

@@ -84,6 +84,21 @@ pub fn accept_reset(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<()> {
+    if check_reset(repository, name, options, now, progress)? {
+        repository.add_mark(name, MarkKind::Accepted)
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns true if the reset before the backup `name` is not accepted yet. The errors are those of [`accept_reset`].
+pub fn check_reset(
+    repository: &Repository,
+    name: &str,
+    options: &ListOptions,
+    now: u64,
+    progress: &dyn Progress,
+) -> Result<bool> {
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
     let resets = survey.ask(Timeline::resets)?;
     let timeline = survey.timeline();
@@ -92,9 +107,9 @@ pub fn accept_reset(
         "nothing is written next to the backups of another tool. Move the backups before the reset to another directory"
             .to_owned()
     } else if timeline.is_accepted(name) {
-        return Ok(());
+        return Ok(false);
     } else if names.contains(&name) {
-        return repository.add_mark(name, MarkKind::Accepted);
+        return Ok(true);
     } else if names.is_empty() {
         format!("{} has no reset. Omit the flag", repository.location())
     } else {

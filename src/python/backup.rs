@@ -39,3 +39,24 @@ pub(super) fn back_up_cluster(
     };
     Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
 }
+
+/// Creates a task that finds out what [`back_up_cluster`] would do.
+#[pyfunction]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
+pub(super) fn plan_backup(
+    path: PathBuf,
+    access: PyAccess,
+    stall_timeout: f64,
+    max_rate: Option<u64>,
+    kind: Option<&str>,
+    recipients: Vec<String>,
+    allow_other_cluster: bool,
+) -> Result<PyStartableTask> {
+    let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
+    let access = access.into_access()?;
+    let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
+    let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
+    let work =
+        |_: Arc<TaskReporter>| async move { crate::commands::backup::plan(&Location::parse(&path)?, &options).await };
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
+}

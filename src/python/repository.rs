@@ -48,6 +48,16 @@ pub(super) fn check_repository(
     })
 }
 
+/// Creates a task that finds out whether `accepted_reset` of [`check_repository`] would store a mark.
+#[pyfunction]
+#[pyo3(signature = (path, name, *, identities))]
+pub(super) fn check_reset(path: PathBuf, name: String, identities: PyIdentities) -> PyStartableTask {
+    let options = ListOptions { identities: identities.0, read_all: false };
+    PyStartableTask::blocking(move |progress| {
+        crate::commands::check::check_reset(&open(&path)?, &name, &options, now_seconds(), progress)
+    })
+}
+
 /// Rules of `prune`, from a Python dictionary.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]

@@ -7,6 +7,7 @@
 //! The archive gets its file name only after the size and the SHA-256 of the snapshot were checked. If the backup fails
 //! or is cancelled, the incomplete archive is deleted.
 
+mod plan;
 mod reset;
 mod sender;
 mod writer;
@@ -21,6 +22,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
+pub use self::plan::{BackupPlan, plan};
 use self::reset::ResetCheck;
 use self::sender::{StartedDownload, open_download};
 use self::writer::{BackupFileWriter, PendingFile, SnapshotChunks, WriterChannels};
@@ -75,6 +77,18 @@ pub struct BackupOptions {
     pub allow_other_cluster: bool,
 }
 
+impl BackupOptions {
+    fn check(&self) -> Result<()> {
+        if self.stall_timeout.is_zero() {
+            return Err(Error::invalid_argument(format!("{STALL_TIMEOUT} must be greater than 0")));
+        }
+        if self.max_rate == Some(0) {
+            return Err(Error::invalid_argument(format!("{MAX_RATE} must be greater than 0")));
+        }
+        Ok(())
+    }
+}
+
 /// An endpoint that could not be used for the backup. Another endpoint sent the snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SkippedEndpoint {
@@ -124,12 +138,7 @@ pub struct BackupReport {
 /// archive is left after an error.
 pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
-    if options.stall_timeout.is_zero() {
-        return Err(Error::invalid_argument(format!("{STALL_TIMEOUT} must be greater than 0")));
-    }
-    if options.max_rate == Some(0) {
-        return Err(Error::invalid_argument(format!("{MAX_RATE} must be greater than 0")));
-    }
+    options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
     let recipients = Recipients::parse(&options.recipients)?;
     let (format, destination) = BackupDestination::open(location, options)?;
@@ -220,22 +229,32 @@ impl BackupDestination {
     /// Chooses the format of the backup and creates the new file, so that an unusable path is reported before the
     /// connection to etcd.
     fn open(location: &Location, options: &BackupOptions) -> Result<(SnapshotFileFormat, Self)> {
-        // A repository lists only compressed archives.
-        if options.format.is_none_or(SnapshotFileFormat::is_indexed)
-            && let Some(repository) = Repository::detect(location)
-        {
-            let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
-            return Ok((format, Self::Repository(repository)));
-        }
-        if location.as_local().and_then(member_dir).is_some() {
-            return Err(Error::invalid_argument(format!(
-                "{location} is a data directory of etcd, so it can't be a repository: pass another directory, best on \
-                 another disk, or the name of a new file"
-            )));
-        }
-        let format = choose_format(&location.to_path(), options)?;
-        Ok((format, Self::File(PendingFile::create(location)?)))
+        Ok(match choose_destination(location, options)? {
+            (format, Some(repository)) => (format, Self::Repository(repository)),
+            (format, None) => (format, Self::File(PendingFile::create(location)?)),
+        })
     }
+}
+
+/// Returns the format of the backup, and the repository if `location` is one.
+fn choose_destination(
+    location: &Location,
+    options: &BackupOptions,
+) -> Result<(SnapshotFileFormat, Option<Repository>)> {
+    // A repository lists only compressed archives.
+    if options.format.is_none_or(SnapshotFileFormat::is_indexed)
+        && let Some(repository) = Repository::detect(location)
+    {
+        let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
+        return Ok((format, Some(repository)));
+    }
+    if location.as_local().and_then(member_dir).is_some() {
+        return Err(Error::invalid_argument(format!(
+            "{location} is a data directory of etcd, so it can't be a repository: pass another directory, best on \
+                 another disk, or the name of a new file"
+        )));
+    }
+    Ok((choose_format(&location.to_path(), options)?, None))
 }
 
 /// Chooses the format of a new file by its name, unless `options` has a format.

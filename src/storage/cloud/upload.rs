@@ -70,6 +70,15 @@ impl ObjectUpload {
         Ok(upload)
     }
 
+    /// Checks that an upload could have this name, and starts none.
+    ///
+    /// # Errors
+    /// [`Error::ArchiveExists`]; [`Error::InvalidArgument`] for the URL of a bucket; [`Error::Io`].
+    pub fn check_name(Remote { url, client }: &Remote) -> Result<()> {
+        url.require_object()?;
+        if client.find_object(url)?.is_some() { Err(Error::ArchiveExists { path: url.to_path() }) } else { Ok(()) }
+    }
+
     /// Completes the object. Then reads the length and the end of the object back, and compares them with the data that
     /// was sent. Returns the length in bytes.
     ///

@@ -1,0 +1,84 @@
+//! Finds out what a backup would do, and writes nothing.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use rustix::fs::{Access, access};
+use serde::Serialize;
+
+use super::sender::{StartedDownload, open_download};
+use super::{BackupOptions, SkippedEndpoint, choose_destination, strip_age};
+use crate::base::error::{Error, Result};
+use crate::client::EndpointConnector;
+use crate::repository::ClusterIdentity;
+use crate::storage::Location;
+use crate::storage::cloud::ObjectUpload;
+use crate::storage::encryption::Recipients;
+
+/// What a backup would save.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BackupPlan {
+    /// Format of the file, as its usual extension.
+    pub kind: &'static str,
+    /// The endpoint that would send the snapshot.
+    pub endpoint: String,
+    /// Endpoints that can't be used, each with the reason.
+    pub skipped: Vec<SkippedEndpoint>,
+    /// Revision of the sender.
+    pub revision: i64,
+    /// Size of its database in bytes.
+    pub size: u64,
+    /// Warnings about the cluster or the destination.
+    pub warnings: Vec<String>,
+}
+
+/// Makes the checks with which [`backup`](super::backup) begins. The download is opened and dropped, because only this
+/// shows whether the user may take a snapshot. The right to write to an object store is not checked.
+///
+/// # Errors
+/// Those of a backup before its download.
+pub async fn plan(location: &Location, options: &BackupOptions) -> Result<BackupPlan> {
+    options.check()?;
+    let connector = EndpointConnector::new(&options.access)?;
+    Recipients::parse(&options.recipients)?;
+    let (format, repository) = choose_destination(location, options)?;
+    match (location.as_remote(), &repository) {
+        (Some(object), None) => ObjectUpload::check_name(object)?,
+        (Some(_), Some(_)) => {}
+        (None, None) => check_new_file(&location.to_path())?,
+        (None, Some(_)) => check_repository(&location.to_path())?,
+    }
+    let StartedDownload { manifest, skipped, mut warnings, .. } =
+        Box::pin(open_download(&connector, options.stall_timeout)).await?;
+    if let Some(repository) = repository {
+        let cluster = ClusterIdentity::from(&manifest);
+        warnings.extend(repository.check_new_backup(&cluster, options.allow_other_cluster)?.warnings);
+    } else if options.format.is_none() {
+        warnings.extend(format.warn_about_name(&strip_age(&location.to_path())));
+    }
+    let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
+    Ok(BackupPlan { kind: format.extension(), endpoint, skipped, revision, size, warnings })
+}
+
+fn check_new_file(path: &Path) -> Result<()> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(Error::ArchiveExists { path: path.to_owned() }),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let path = std::path::absolute(path).map_err(Error::io("accessing", path))?;
+            check_writable(path.parent().unwrap_or(&path))
+        }
+        Err(error) => Err(Error::io("accessing", path)(error)),
+    }
+}
+
+/// Checks the nearest directory that exists, because a backup creates the missing ones.
+fn check_repository(path: &Path) -> Result<()> {
+    let path = std::path::absolute(path).map_err(Error::io("accessing", path))?;
+    check_writable(path.ancestors().find(|one| one.exists()).unwrap_or(&path))
+}
+
+fn check_writable(directory: &Path) -> Result<()> {
+    // With the dot, a file in place of the directory is an error.
+    access(directory.join("."), Access::WRITE_OK | Access::EXEC_OK)
+        .map_err(|errno| Error::io("creating a file in", directory)(errno.into()))
+}
