@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -40,13 +41,15 @@ def get_bash_completions(script: Path, *words: str, cwd: Path | None = None) -> 
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
-        (["re"], {"record", "recover", "replace-member", "restore"}),
+        (["re"], {"record", "recover", "replace-member", "restore", "revert"}),
         (["di"], {"diagnostic", "diff"}),
         (["put"], {"put-back"}),
         (["stats", "--ht"], {"--html"}),
         (["restore", "--initial-cl"], {"--initial-cluster", "--initial-cluster-token"}),
         (["status", "-w", ""], {"table", "simple", "json"}),
         (["diagnostic", "--write-out", "j"], {"json"}),
+        (["check", "--env"], {"--env-file"}),
+        (["list", "--js"], {"--json"}),
         (["completion", "z"], {"zsh"}),
     ],
 )
@@ -55,9 +58,9 @@ def test_bash_completes_commands_flags_and_choices(script: Path, words: list[str
 
 
 def test_bash_completes_all_commands_in_help(script: Path) -> None:
-    listed = call_main("--help").stdout.partition("commands:\n")[2].partition("\n\n")[0]
+    listed = re.findall(r"(?m)^  ([a-z][a-z-]+)  +[a-z]", call_main("--help").stdout)
 
-    assert get_bash_completions(script, "") == {line.split()[0] for line in listed.splitlines()}
+    assert get_bash_completions(script, "") == set(listed)
 
 
 def test_bash_completes_file_and_directory_arguments(script: Path, tmp_path: Path) -> None:
@@ -66,6 +69,8 @@ def test_bash_completes_file_and_directory_arguments(script: Path, tmp_path: Pat
 
     assert get_bash_completions(script, "verify", "et", cwd=tmp_path) == {"etcd.tar.gz", "etcd.d"}
     assert get_bash_completions(script, "restore", "etcd.tar.gz", "--data-dir", "et", cwd=tmp_path) == {"etcd.d"}
+    assert get_bash_completions(script, "list", "et", cwd=tmp_path) == {"etcd.d"}
+    assert get_bash_completions(script, "check", "--env-file", "etcd.t", cwd=tmp_path) == {"etcd.tar.gz"}
     assert get_bash_completions(script, "backup", "--cacert", "etcd.t", cwd=tmp_path) == {"etcd.tar.gz"}
 
 

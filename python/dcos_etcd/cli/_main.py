@@ -2,6 +2,7 @@
 
 import argparse
 import codecs
+import os
 import signal
 import sys
 import threading
@@ -19,7 +20,13 @@ from dcos_etcd.cli._output import (
     FAILED,
     INTERRUPTED,
     IS_QUIET,
+    OUTCOME,
+    Failure,
+    Outcome,
     UsageError,
+    current_outcome,
+    end_output,
+    print_error,
     print_stderr,
     print_warnings,
     report_error,
@@ -44,34 +51,38 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if reconfigure is not None:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
             reconfigure(errors="dcos-etcdctl")
+    # The command runs in a copy of the context, so that its variables do not affect later calls of `main`.
+    return copy_context().run(_run_to_end, arguments)
+
+
+def _run_to_end(arguments: Sequence[str]) -> int:
+    OUTCOME.set(Outcome())
     try:
-        # The command runs in a copy of the context, so that its variables do not affect later calls of `main`.
         with ExitStack() as stack:
             stack.enter_context(naming_flags())
-            code = copy_context().run(_run, arguments, stack)
-        _drain_stdout()
+            status = _run(arguments, stack)
+        _drain_stdout(status)
     except KeyboardInterrupt as stop:
-        print_stderr("error", "; ".join(("interrupted", *get_notes(stop))))
-        return INTERRUPTED
+        print_error(stop, "; ".join(("interrupted", *get_notes(stop))))
+        status = INTERRUPTED
     except BrokenPipeError as error:
-        if error.filename is not None:
-            return report_error(error)
-        if sys.stdout is not None:
+        if error.filename is None:
+            if sys.stdout is not None:
+                silence(sys.stdout)
+            return BROKEN_PIPE
+        status = report_error(error)
+    if current_outcome().is_json:
+        try:
+            end_output(status)
+        except OSError:  # Ctrl-C also ends the reader of a pipe
             silence(sys.stdout)
-        return BROKEN_PIPE
-    else:
-        return code
+    return status
 
 
-def _flush_stdout() -> None:
-    if sys.stdout is not None:
-        sys.stdout.flush()
-
-
-def _drain_stdout() -> None:
-    """Flush stdout. If the disk is full, discard the buffered output, because the error was already reported."""
+def _drain_stdout(status: int) -> None:
+    """End the output. If the disk is full, discard the buffered output, because the error was already reported."""
     try:
-        _flush_stdout()
+        end_output(status)
     except BrokenPipeError:
         raise
     except OSError:
@@ -102,6 +113,9 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
         try:
             flags = _parse_flags(arguments, stack)
             failure_status = flags.spec.failure_status
+            outcome = current_outcome()
+            outcome.is_json = getattr(flags, "write_out", None) == "json"
+            outcome.has_archive = flags.spec.writes_archive and flags.path == "-"
             IS_QUIET.set(flags.quiet)
             USER_FLAGS.set(read_user_flags(flags))
             print_warnings(flags.given.warnings)
@@ -116,9 +130,11 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
         except SystemExit as stop:
             status = stop.code if isinstance(stop.code, int) else FAILED
             if get_notes(stop):
-                print_stderr("error", "; ".join(("terminated", *get_notes(stop))))
+                print_error(stop, "; ".join(("terminated", *get_notes(stop))))
+            else:
+                current_outcome().failure = Failure(stop, "terminated")
         # stdout is flushed before the program exits, so that a full disk is reported as an error of the command.
-        _flush_stdout()
+        end_output(status)
     except BrokenPipeError:
         raise
     except Exception as error:  # noqa: BLE001 - a bug is printed with its traceback
@@ -150,8 +166,14 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
     try:
         stack.enter_context(load_env_files(find_env_files(arguments)))
         return parse_command_line(arguments)
-    except UsageError:
-        ping_usage_error(arguments)
+    except Exception as error:
+        from dcos_etcd.cli._json import asks_for_json  # noqa: PLC0415 - needed only after an error
+
+        outcome = current_outcome()
+        outcome.is_json = asks_for_json(arguments, os.environ)
+        outcome.has_archive = "-" in arguments and not {"backup", "save"}.isdisjoint(arguments)
+        if isinstance(error, UsageError):
+            ping_usage_error(arguments)
         raise
 
 

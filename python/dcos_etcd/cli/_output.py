@@ -4,10 +4,10 @@ import os
 import stat
 import sys
 from collections.abc import Generator, Iterable
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 from dcos_etcd._base.notes import add_note, get_notes
 from dcos_etcd._base.output.commands import (
@@ -30,9 +30,72 @@ IS_QUIET = ContextVar("IS_QUIET", default=False)
 class UsageError(Exception):
     """An invalid command line or environment variable. The program exits with status 2."""
 
+    error_id = "usage"
+
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message)
         self.hint = hint
+
+
+class Failure(NamedTuple):
+    """An error that was printed. `cause` is the exception, or the class that stands for it, and gives the id."""
+
+    cause: BaseException | type[BaseException]
+    message: str
+    hint: str | None = None
+
+
+class Outcome:
+    """What a command leaves for the end of its JSON output, when the exit status is known.
+
+    Attributes:
+        is_json: True until the end of the JSON output is printed. False if the output has another format.
+        has_archive: True if stdout is reserved for an archive, so that JSON goes to stderr.
+        reports: The reports.
+        failure: The last error.
+        skipped: What `--dry-run` has left out.
+        note: What the command has done, for an error while the reports are printed.
+    """
+
+    def __init__(self) -> None:
+        self.is_json = self.has_archive = False
+        self.reports: list[object] = []
+        self.failure: Failure | None = None
+        self.skipped: list[str] = []
+        self.note: str | None = None
+
+
+OUTCOME: ContextVar[Outcome] = ContextVar("OUTCOME")
+
+
+def current_outcome() -> Outcome:
+    return OUTCOME.get(None) or Outcome()
+
+
+def print_json(report: object) -> None:
+    """Print a report as a line of JSON when the command ends, with the key `ok`."""
+    current_outcome().reports.append(report)
+
+
+def end_output(status: int) -> None:
+    """Print the end of the JSON output, once, and flush stdout."""
+    outcome = current_outcome()
+    if outcome.is_json:
+        from dcos_etcd.cli._json import format_outcome  # noqa: PLC0415 - needed only for JSON
+
+        outcome.is_json = False
+        with failure_note(outcome.note) if outcome.note else nullcontext():
+            for line in format_outcome(outcome.reports, outcome.failure, outcome.skipped, is_ok=status == DONE):
+                (write_line if outcome.has_archive else print)(line)
+    if sys.stdout is not None:
+        sys.stdout.flush()
+
+
+def would(action: str) -> None:
+    """Say what `--dry-run` leaves out: on stderr, and in the key `would` of the JSON report."""
+    current_outcome().skipped.append(action)
+    if not IS_QUIET.get():
+        print_stderr("dry run", f"would {action}")
 
 
 def describe_error(error: Exception) -> tuple[str, str | None] | None:
@@ -62,12 +125,18 @@ def report_error(error: Exception) -> int:
     message_and_hint = describe_error(error)
     if message_and_hint is None:
         sys.excepthook(type(error), error, error.__traceback__)
+        current_outcome().failure = Failure(error, f"a bug: {type(error).__name__}; stderr has the traceback")
         return FAILED
-    message, hint = message_and_hint
+    print_error(error, *message_and_hint)
+    return USAGE if isinstance(error, (UsageError, InvalidArgumentError)) else FAILED
+
+
+def print_error(cause: BaseException | type[BaseException], message: str, hint: str | None = None) -> None:
+    """Print an error and its hint to stderr, and keep them for the JSON output."""
+    current_outcome().failure = Failure(cause, message, hint)
     print_stderr("error", message)
     if hint:
         print_stderr("hint", hint)
-    return USAGE if isinstance(error, (UsageError, InvalidArgumentError)) else FAILED
 
 
 def print_stderr(label: str, message: str) -> None:
@@ -125,6 +194,7 @@ def failure_note(note: str) -> Generator[None]:
     except BaseException as error:
         add_note(error, note)
         raise
+    current_outcome().note = note
 
 
 def silence(stream: TextIO) -> None:

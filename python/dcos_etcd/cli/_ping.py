@@ -1,14 +1,14 @@
 """The flag `--ping-url`, which reports the result of a command to a monitoring service such as healthchecks.io."""
 
 import argparse
-import sys
+import re
 from collections.abc import Callable, Sequence
 from functools import wraps
 from itertools import pairwise
 
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.arguments import PING_SCHEMES
-from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, describe_error, print_stderr
+from dcos_etcd.cli._output import DONE, FAILED, IS_QUIET, describe_error, end_output, print_stderr, would
 from dcos_etcd.exceptions import EtcdError
 
 
@@ -36,11 +36,13 @@ def with_ping(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argp
 
     @wraps(run)
     def wrapper(flags: argparse.Namespace) -> int:
+        if flags.dry_run and flags.ping_url:
+            would("report the result to --ping-url")
+            flags.ping_url = None
         try:
             failure = run(flags)
             # A report that can't be written is a failure of the command.
-            if sys.stdout is not None:
-                sys.stdout.flush()
+            end_output(DONE if failure is None else FAILED)
         except (KeyboardInterrupt, SystemExit) as stop:
             _ping(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
             raise
@@ -59,6 +61,8 @@ def ping_usage_error(arguments: Sequence[str]) -> None:
 
     The usage error is not sent, because it can quote a misplaced password.
     """
+    if any(re.fullmatch("--dry-run(=[1tT].*)?", one) for one in arguments):
+        return
     urls = [value for flag, value in pairwise(arguments) if flag == "--ping-url"]
     urls += [one.removeprefix("--ping-url=") for one in arguments if one.startswith("--ping-url=")]
     for url in dict.fromkeys(urls):

@@ -9,11 +9,10 @@ from contextlib import contextmanager
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
-from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._base.output.text import format_blocks
-from dcos_etcd.cli._output import IS_QUIET, print_warnings
+from dcos_etcd.cli._output import IS_QUIET, print_json, print_warnings, would
 from dcos_etcd.exceptions import SnapshotWarning
 
 
@@ -35,13 +34,16 @@ def print_result(result: ReportDisplay, output_format: str, json_document: objec
     report = result._printable()
     print_warnings(report.warnings)
     if output_format == "json":
-        print(dump_json(json_document or result))
+        print_json(json_document or result)
     else:
         print_report(report)
 
 
-def write_html(path: str, report: PrintableReport) -> None:
+def write_html(path: str, report: PrintableReport, *, dry_run: bool) -> None:
     """Write a report to a file as an HTML page, and replace an existing file."""
+    if dry_run:
+        would(f"write the report to {path}")
+        return
     _core.replace_file(path, html.dated_page(report).encode(), mode=0o600, owner=None)
 
 

@@ -12,10 +12,9 @@ from typing import Any
 
 from dcos_etcd import _core, api
 from dcos_etcd._base.output.commands import PROGRAM
-from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._output import UsageError, failure_note, print_stderr, print_warnings
+from dcos_etcd.cli._output import UsageError, failure_note, print_json, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
@@ -88,6 +87,9 @@ def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
 @with_ping
 def _run(flags: argparse.Namespace) -> None:
     options = backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
+    if flags.dry_run:
+        _print_plan(options, flags)
+        return
     if flags.path != "-":
         _print_report(_back_up(flags.path, options, flags), flags)
         return
@@ -118,6 +120,26 @@ def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> B
     return dcos.backup(path, **options, **timeouts, **master)
 
 
+def _print_plan(options: dict[str, Any], flags: argparse.Namespace) -> None:
+    from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
+
+    connection = read_connection(flags, os.environ)
+    master = read_master_flags(flags, given_connection_flags(connection))
+    if master is None:
+        connection = complete_connection(connection)
+    else:
+        from dcos_etcd._machine.dcos import local_master  # noqa: PLC0415 - slow, and needed only on a master
+
+        if flags.path != "-" and (local_path := as_local_path(flags.path)) and not is_repository(flags.path):
+            _check_path(local_path)
+        found = local_master.read_local_master(master.get("root", "/"))
+        connection |= {"endpoints": [*map(found.client_url, (local_master.LEADER, found.address))], "tls": found.tls}
+    path = flags.path
+    if path == "-":
+        path = f"{tempfile.gettempdir()}/{os.urandom(8).hex()}.tar.gz{'.age' if options['recipients'] else ''}"
+    _plans.print_backup(flags, _plans.plan_backup(path, options, connection))
+
+
 def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:
     with failure_note(f"the archive {report.path} is complete"):
         print_warnings(report.warnings)
@@ -128,7 +150,7 @@ def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:
                 f"'{PROGRAM} backup' for an archive",
             )
         if flags.write_out == "json":
-            print(dump_json(report))
+            print_json(report)
         elif not flags.is_etcdctl_command:
             print_report(report._printable())
         elif not flags.quiet:
@@ -148,4 +170,10 @@ def _check_path(archive_path: Path) -> None:
         raise UsageError(f"argument PATH: the parent directory of {archive_path} does not exist")
 
 
-SPEC = Spec(_add_args, _run, ignores_endpoints=None)
+SPEC = Spec(
+    _add_args,
+    _run,
+    ignores_endpoints=None,
+    dry_run="check the cluster and PATH, and write nothing",
+    writes_archive=True,
+)

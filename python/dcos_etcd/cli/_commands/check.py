@@ -32,6 +32,10 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 @with_ping
 def _run(flags: argparse.Namespace) -> str | None:
     repository = Repository(flags.path)
+    if flags.dry_run:
+        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
+
+        _plans.skip_check_writes(flags)
     try:
         check = repository.check(
             max_age=flags.max_age,
@@ -59,4 +63,4 @@ def _write_metrics(textfile: str | None, repository_path: str, outcome: Reposito
         print_stderr("error", failure)
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="check, but leave out --accept-reset, --textfile and --ping-url")

@@ -10,7 +10,13 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.exceptions import MissingDependencyError
 
 _FILES = frozenset({"FILE", "PATH", "A", "B"})
-_DIRECTORIES = frozenset({"DIR"})
+_DIRECTORIES = frozenset({"DIR", "REPO"})
+_SHOWN = {
+    "env_files": "read variables from a file",
+    "verbose": "log to stderr",
+    "debug": "also log each request",
+    "write_out": "output format",
+}
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -25,6 +31,7 @@ def _run(flags: argparse.Namespace) -> int:
             "completion needs shtab: pip install shtab", package="shtab", extra="completion"
         ) from None
     parser_before_command = build_global_parser()
+    _mark_arguments(parser_before_command, shtab)
     commands = parser_before_command.add_subparsers()
     for command, summary in COMMANDS.items():
         parser = build_command_parser(command)
@@ -37,9 +44,12 @@ def _run(flags: argparse.Namespace) -> int:
 def _mark_arguments(parser: argparse.ArgumentParser, shtab: Any) -> None:  # noqa: ANN401 - a module without types
     """Mark the arguments that are paths or formats, so that the shell completes them."""
     for action in parser._actions:
-        if action.dest == "write_out":
+        if action.dest in _SHOWN:
+            # The shell offers no flag without a help text.
+            action.help = _SHOWN[action.dest]
+        if action.dest == "write_out" and action.nargs != 0:
             action.choices = parser.get_default("output_formats")
-        if action.metavar in _FILES:
+        if action.metavar in _FILES or action.dest == "env_files":
             action.complete = shtab.FILE  # type: ignore[attr-defined]
         elif action.metavar in _DIRECTORIES:
             action.complete = shtab.DIRECTORY  # type: ignore[attr-defined]

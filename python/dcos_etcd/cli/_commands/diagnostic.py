@@ -7,9 +7,9 @@ from typing import Any
 from dcos_etcd import api
 from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.commands import using
-from dcos_etcd._base.output.formats import dump_json, to_json_value
+from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd.cli._local_member import complete_connection, find_examined
-from dcos_etcd.cli._output import DONE, FAILED, print_quiet_failure
+from dcos_etcd.cli._output import DONE, FAILED, print_json, print_quiet_failure
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
@@ -58,14 +58,14 @@ def _run(flags: argparse.Namespace) -> int:
         diagnosis, report = found.diagnosis, found._printable()
         dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
     if flags.write_out == "json":
-        print(dump_json(add_old_keys("diagnostic", diagnosis_json(diagnosis) | to_json_value(dcos_fields))))
+        print_json(add_old_keys("diagnostic", diagnosis_json(diagnosis) | to_json_value(dcos_fields)))
     else:
         print_report(report)
     if not diagnosis.healthy:
         cause = diagnosis.findings[0]
         print_quiet_failure(f"{cause.message} [{cause.id}]")
     if flags.html is not None:
-        write_html(flags.html, report)
+        write_html(flags.html, report, dry_run=flags.dry_run)
     return DONE if diagnosis.healthy else FAILED
 
 
@@ -92,4 +92,10 @@ def _endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
     return document | {"member_id": endpoint.member_id and int(endpoint.member_id, 16)}
 
 
-SPEC = Spec(_add_args, _run, has_repository=False, ignores_endpoints=None)
+SPEC = Spec(
+    _add_args,
+    _run,
+    has_repository=False,
+    ignores_endpoints=None,
+    dry_run="print the report, but do not write the file of --html",
+)

@@ -11,7 +11,7 @@ from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._commands import compare
 from dcos_etcd.cli._entries import entry_json
-from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
@@ -131,7 +131,7 @@ def _run(flags: argparse.Namespace) -> int:
             "equal": result.equal,
             "warnings": result.warnings,
         }
-        print(dump_json({"summary": summary}))
+        print_json({"summary": summary})
     else:
         print("\n" * has_printed, end="")
         print_report(result._printable(with_keys=False))

@@ -35,6 +35,11 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 @with_ping
 def _run(flags: argparse.Namespace) -> str | None:
+    if flags.dry_run:
+        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
+
+        _plans.print_drill(flags)
+        return None
     result = drill(
         flags.path,
         members=flags.members,
@@ -52,4 +57,4 @@ def _run(flags: argparse.Namespace) -> str | None:
     return failure
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="say which data would be tested; start no etcd, and store no result")

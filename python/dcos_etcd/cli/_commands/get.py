@@ -11,11 +11,12 @@ from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd._commands import read
 from dcos_etcd.cli._entries import ENTRY_ROW, entry_json, warn_no_keys
 from dcos_etcd.cli._opening import open_snapshot
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import choose_key, choose_prefixes
 from dcos_etcd.cli._values import ValuePrinter, add_value_flags
+from dcos_etcd.exceptions import KeyNotFoundError
 from dcos_etcd.models import Entry
 
 # The maximum number of characters of a value that `get` prints to a terminal. Values in Kubernetes can have a megabyte.
@@ -64,8 +65,8 @@ def _run(flags: argparse.Namespace) -> int:
             _warn_compacted(snapshot, entries)
         if not entries:
             message = f'key "{escape_bytes(key)}" has no versions up to revision {snapshot.revision}'
-            print_stderr("error", message)
-            print_stderr("hint", "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot")
+            hint = "list the keys with 'dcos-etcdctl keys PATH --prefix P', or look in an older snapshot"
+            print_error(KeyNotFoundError, message, hint)
             return FAILED
         times = _read_times(snapshot, entries) if flags.history else {}
     _print_versions(entries, times, flags, objects)

@@ -7,16 +7,17 @@ from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd._calls.arguments import check_integer
 from dcos_etcd._commands.log.api import DEFAULT_LIMIT, log
 from dcos_etcd.cli._objects import add_encryption_flag
-from dcos_etcd.cli._output import DONE, FAILED, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, print_error, print_json, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import hide_warnings, print_report
+from dcos_etcd.exceptions import CorruptSnapshotError
 from dcos_etcd.models import LoggedChange
 from dcos_etcd.models.change_log import format_arrival
 
 _CHANGE_ROW = "{:>10}  {:7} {:>8}  {}"
-_TIME_WIDTH = 22
+_TIME_WIDTH = 29  # a time can begin with "before"
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -57,9 +58,9 @@ def _run(flags: argparse.Namespace) -> int:
         )
     print_warnings(warning for warning in found.warnings if warning not in found.damaged)
     for message in found.damaged:
-        print_stderr("error", message)
+        print_error(CorruptSnapshotError, message)
     if as_json:
-        print(dump_json(found))
+        print_json(found)
     elif not (found.groups or found.mistakes):
         _warn_empty(flags)
     elif flags.quiet:

@@ -6,6 +6,7 @@ from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli._output import DONE, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._question import how_to_apply
 from dcos_etcd.cli._report import print_result
 
 
@@ -37,8 +38,8 @@ def _run(flags: argparse.Namespace) -> int:
     has_old_backups = not all(decision.keep for decision in report.decisions)
     if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):
         deleted = "backups" if has_old_backups else "files"
-        print_stderr("hint", f"nothing was deleted; add --yes to delete these {deleted}")
+        print_stderr("hint", f"nothing was deleted; {how_to_apply(flags)} to delete these {deleted}")
     return DONE
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="print the plan and delete nothing, even with --yes")

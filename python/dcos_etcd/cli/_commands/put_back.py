@@ -8,7 +8,7 @@ from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, to_json_value
 from dcos_etcd._commands.put_back import PutBackPlan, plan_put_back
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_json, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
@@ -33,7 +33,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--delete-extra", action="store_true", help="delete keys with these prefixes that are not in the snapshot"
     )
-    parser.add_argument("--dry-run", action="store_true", help="print the changes and write nothing")
     parser.add_argument("--force", action="store_true", help="also make changes that would harm a Kubernetes cluster")
     parser.add_argument(
         "--encryption-config",
@@ -77,7 +76,7 @@ def _run(flags: argparse.Namespace) -> int:
     if as_json:
         revisions = {"endpoint": plan.endpoint, "revision": plan.revision, "cluster_revision": plan.cluster_revision}
         findings = {"warnings": plan.warnings, "refusals": [*map(_refusal_json, plan.refusals)]}
-        print(dump_json({"plan": revisions | to_json_value(plan.counts) | findings}))
+        print_json({"plan": revisions | to_json_value(plan.counts) | findings})
     else:
         print_report(plan._printable(with_refusals=False))
     print_warnings(plan.warnings)
@@ -90,7 +89,7 @@ def _run(flags: argparse.Namespace) -> int:
     except PutBackRefusedError as error:
         return _refuse(error.refusals)
     if as_json:
-        print(dump_json(add_old_keys("put-back", {"summary": to_json_value(report)})))
+        print_json(add_old_keys("put-back", {"summary": to_json_value(report)}))
     elif not flags.quiet:
         print()
         print_report(report._printable())
@@ -106,7 +105,7 @@ def _refusal_json(refusal: PutBackRefusal) -> dict[str, object]:
 def _refuse(refusals: Iterable[PutBackRefusal]) -> int:
     print(end="", flush=True)
     for refusal in refusals:
-        print_stderr("error", f"refused {refusal.message}")
+        print_error(PutBackRefusedError, f"refused {refusal.message}")
     print_stderr("hint", "nothing was written; --force makes the changes in spite of these errors")
     return FAILED
 
@@ -149,4 +148,4 @@ def _confirm(change_count: int) -> bool:
     return False
 
 
-SPEC = Spec(_add_args, _run, ignores_endpoints=None)
+SPEC = Spec(_add_args, _run, ignores_endpoints=None, dry_run="print the changes and write nothing, even with --yes")

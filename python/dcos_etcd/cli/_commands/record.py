@@ -58,6 +58,12 @@ def _run(flags: argparse.Namespace) -> int:
             f"run '{Command(PROGRAM, 'backup', path_word(flags.path))}' for a single backup",
         )
     connection = complete_connection(read_connection(flags, os.environ))
+    if flags.dry_run:
+        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
+
+        plan = _plans.plan_backup(f"{Repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
+        _plans.print_backup(flags, plan, is_recording=True)
+        return DONE
     _tune_malloc()
     started = threading.Event()
     try:
@@ -82,4 +88,10 @@ def _run(flags: argparse.Namespace) -> int:
     return DONE
 
 
-SPEC = Spec(_add_args, _run, ignores_endpoints=None, is_service=True)
+SPEC = Spec(
+    _add_args,
+    _run,
+    ignores_endpoints=None,
+    is_service=True,
+    dry_run="check the cluster and REPO, write nothing, and end",
+)

@@ -5,15 +5,14 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd._commands.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
 from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
-from dcos_etcd.cli._question import can_ask, confirm
+from dcos_etcd.cli._question import can_ask, confirm, how_to_apply
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import RecoveryProgress
 
@@ -57,9 +56,9 @@ def _run(flags: argparse.Namespace) -> int:
         print_report(plan._printable(is_complete=False))
     if not flags.yes:
         if as_json:
-            print(dump_json({"plan": plan}))
+            print_json({"plan": plan})
         elif not flags.quiet:
-            print("\nnothing was changed; to carry out this plan, add --yes")
+            print(f"\nnothing was changed; to carry out this plan, {how_to_apply(flags)}")
         return DONE
     # A script whose output goes to a file would wait for an answer to a question that nobody sees.
     if plan.risks and can_ask(flags) and sys.stderr.isatty() and not confirm("The plan has a risk. Carry it out?"):
@@ -71,7 +70,7 @@ def _run(flags: argparse.Namespace) -> int:
     with failure_note(f"the cluster is {report.outcome}" if report.outcome == "recovered" else "the undo is complete"):
         print_warnings(report.warnings)
         if as_json:
-            print(dump_json({"plan": plan, "report": report}))
+            print_json({"plan": plan, "report": report})
         elif not flags.quiet:
             print()
             print_report(report._printable())
@@ -105,4 +104,5 @@ SPEC = Spec(
     _run,
     without_backup=("from_member", "resume", "undo"),
     ignores_endpoints="reaches the members over SSH; name them with --hosts",
+    dry_run="print the plan and change nothing, even with --yes",
 )

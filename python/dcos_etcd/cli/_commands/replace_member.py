@@ -2,12 +2,12 @@
 
 import argparse
 
-from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd._commands.replace.api import plan_replacement
 from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
-from dcos_etcd.cli._output import DONE, failure_note, print_warnings
+from dcos_etcd.cli._output import DONE, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._question import how_to_apply
 from dcos_etcd.cli._report import print_report
 
 
@@ -32,9 +32,9 @@ def _run(flags: argparse.Namespace) -> int:
         print_report(plan._printable())
     if not flags.yes:
         if as_json:
-            print(dump_json({"plan": plan}))
+            print_json({"plan": plan})
         elif not flags.quiet:
-            print("\nnothing was changed; to carry out this plan, add --yes")
+            print(f"\nnothing was changed; to carry out this plan, {how_to_apply(flags)}")
         return DONE
     print(end="", flush=True)
     with show_progress(flags, is_listed=True) as progress:
@@ -42,7 +42,7 @@ def _run(flags: argparse.Namespace) -> int:
     with failure_note("the member is replaced"):
         print_warnings(one for one in report.warnings if one not in printed)
         if as_json:
-            print(dump_json({"plan": plan, "report": report}))
+            print_json({"plan": plan, "report": report})
         elif not flags.quiet:
             print()
             print_report(report._printable())
@@ -50,5 +50,9 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 SPEC = Spec(
-    _add_args, _run, has_repository=False, ignores_endpoints="reaches the members over SSH; name them with --hosts"
+    _add_args,
+    _run,
+    has_repository=False,
+    ignores_endpoints="reaches the members over SSH; name them with --hosts",
+    dry_run="print the plan and change nothing, even with --yes",
 )

@@ -14,12 +14,12 @@ from dcos_etcd._base.output.commands import (
     path_word,
     quote,
 )
-from dcos_etcd._base.output.formats import dump_json, encode_base64, escape_line, to_json_value
+from dcos_etcd._base.output.formats import encode_base64, escape_line, to_json_value
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._machine.unfinished import recovery_warnings
-from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
@@ -96,7 +96,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         type=parse_owner,
         help="owner of the restored files, as names or ids",
     )
-    add("--dry-run", action="store_true", help="print the plan and write nothing")
     shared.add_output_flags(parser, "table", "json")
     add_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
 
@@ -151,7 +150,7 @@ def _run(flags: argparse.Namespace) -> int:
     with nullcontext() if flags.dry_run else failure_note(note):
         print_warnings(one for one in report.warnings if one not in early_warnings)
         if flags.write_out == "json":
-            print(dump_json(report))
+            print_json(report)
         else:
             print_report(report._printable())
             if not flags.dry_run and not IS_QUIET.get():
@@ -198,4 +197,9 @@ def _format_prefix(prefix: bytes) -> str:
     return encode_base64(prefix) if b"\0" in prefix else os.fsdecode(prefix)
 
 
-SPEC = Spec(_add_args, _run, ignored_flags=("--timeout", "--initial-memory-map-size"))
+SPEC = Spec(
+    _add_args,
+    _run,
+    ignored_flags=("--timeout", "--initial-memory-map-size"),
+    dry_run="print the plan and write nothing",
+)

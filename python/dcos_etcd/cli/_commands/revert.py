@@ -4,13 +4,13 @@ import argparse
 import functools
 import os
 
-from dcos_etcd._base.output.formats import dump_json, format_large_count
+from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._commands.revert.api import TIMEOUT, RevertPlan, plan_revert
 from dcos_etcd._commands.revert.request import ETCD_FINDER
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
@@ -30,7 +30,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "-n", "--namespace", metavar="NAME", action="append", help="take back only this namespace; can be repeated"
     )
     parser.add_argument("--delete-created", action="store_true", help="also delete what these changes have created")
-    parser.add_argument("--dry-run", action="store_true", help="print the plan and write nothing")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--kubeconfig", metavar="FILE", help="the configuration for kubectl (default: its own choice)")
     parser.add_argument("--context", metavar="NAME", help="the context in this configuration")
@@ -82,13 +81,13 @@ def _run(flags: argparse.Namespace) -> int:
         print_report(plan._printable())
     if flags.dry_run or not _is_confirmed(flags, plan):
         if as_json:
-            print(dump_json({"plan": plan, "result": None}))
+            print_json({"plan": plan, "result": None})
         return DONE if flags.dry_run and not any(one.action in FAULTS for one in plan.steps) else FAILED
     print(end="", flush=True)
     report = plan.apply(progress=flags.progress)
     print_warnings(report.warnings)
     if as_json:
-        print(dump_json({"plan": plan, "result": report}))
+        print_json({"plan": plan, "result": report})
     elif not flags.quiet:
         print()
         print_report(report._printable())
@@ -124,4 +123,6 @@ def _is_confirmed(flags: argparse.Namespace, plan: RevertPlan) -> bool:
     return False
 
 
-SPEC = Spec(_add_args, _run, rest="words", ignores_endpoints=None)
+SPEC = Spec(
+    _add_args, _run, rest="words", ignores_endpoints=None, dry_run="print the plan and change nothing, even with --yes"
+)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from dcos_etcd._base.output.commands import quote
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag, open_cluster
-from dcos_etcd.cli._output import DONE, UsageError, print_stderr
+from dcos_etcd.cli._output import DONE, UsageError, print_stderr, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.kubernetes._server import Server, kubeconfig, serve
@@ -37,6 +37,10 @@ def _run(flags: argparse.Namespace) -> int:
         raise UsageError("argument --kubeconfig: the name of a new file is needed, such as backup.kubeconfig")
     kubeconfig.check(Path(flags.kubeconfig))
     flags.progress = not flags.quiet
+    if flags.dry_run:
+        with open_cluster(flags) as store:
+            would(f"serve revision {store.revision} on 127.0.0.1, and write {flags.kubeconfig} for that time")
+        return DONE
     # k9s shows no warnings and repeats its requests. So each warning is also printed here, but only once.
     report = None if flags.quiet else lru_cache(maxsize=1024)(partial(print_stderr, "warning"))
     # A signal is the normal end of this command.
@@ -63,4 +67,4 @@ Serving revision {revision} read-only at {server.url}. In another terminal:
 helm and k9s work too. Ctrl-C stops the server, and removes the kubeconfig."""
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="open the snapshot, but start no server and write no file")

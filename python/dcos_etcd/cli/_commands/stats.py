@@ -3,9 +3,9 @@
 import argparse
 from dataclasses import replace
 
-from dcos_etcd._base.output.formats import dump_json, to_json_value
+from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd.cli._opening import open_snapshot
-from dcos_etcd.cli._output import DONE
+from dcos_etcd.cli._output import DONE, print_json
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import choose_prefixes
@@ -44,12 +44,12 @@ def _run(flags: argparse.Namespace) -> int:
     report = stats._printable(database_size=size, database_size_in_use=in_use)
     if flags.write_out == "json":
         fields = to_json_value(stats)
-        print(dump_json({"revision": fields.pop("revision"), "size": size, "size_in_use": in_use, **fields}))
+        print_json({"revision": fields.pop("revision"), "size": size, "size_in_use": in_use, **fields})
     else:
         print_report(report)
     if flags.html is not None:
-        write_html(flags.html, replace(report, title=f"{report.title} of {flags.path}"))
+        write_html(flags.html, replace(report, title=f"{report.title} of {flags.path}"), dry_run=flags.dry_run)
     return DONE
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="print the report, but do not write the file of --html")

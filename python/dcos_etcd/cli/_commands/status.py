@@ -3,6 +3,7 @@
 import argparse
 
 from dcos_etcd import api
+from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.cli._output import (
     DONE,
     print_warnings,
@@ -25,6 +26,8 @@ def _run(flags: argparse.Namespace) -> int:
     print_warnings(status.warnings)
     if flags.write_out == "simple":
         print(", ".join(status_cells(status)))
+    elif flags.write_out == "json" and flags.is_etcdctl_command:
+        print(dump_json(status))  # exactly the keys of etcdutl
     else:
         print_result(status, flags.write_out)
     return DONE

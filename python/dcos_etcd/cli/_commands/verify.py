@@ -4,11 +4,13 @@ import argparse
 
 from dcos_etcd import api
 from dcos_etcd._base.compat import add_old_keys
-from dcos_etcd._base.output.formats import dump_json, escape_text, format_count, to_json_value
+from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import read_identities
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
+    print_error,
+    print_json,
     print_stderr,
     report_error,
 )
@@ -45,7 +47,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
         if flags.write_out == "json":
-            print(dump_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects})))
+            print_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects}))
         else:
             for defect in error.defects:
                 print(escape_text(f"{defect.code}: {defect}"))
@@ -53,7 +55,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
         summary = next(causes, f"{format_count(len(error.defects), 'defect')} found")
         is_over_limit = all(defect.code == "over-limit" for defect in error.defects)
         has_advice = error._reason is not None
-        print_stderr("error", error.message if is_over_limit or has_advice else f"{error.path} is damaged: {summary}")
+        print_error(error, error.message if is_over_limit or has_advice else f"{error.path} is damaged: {summary}")
         _maybe_mark_bad(error, flags)
         return FAILED
     except (EtcdError, OSError) as error:
@@ -70,8 +72,12 @@ def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
         return
     from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
 
-    if warning := mark_bad(error):
+    if flags.dry_run:
+        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
+
+        _plans.print_mark(error)
+    elif warning := mark_bad(error):
         print_stderr("warning", warning)
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, dry_run="verify, but only say what --mark-bad would mark")

@@ -15,6 +15,14 @@ _COMMANDS_ONLY_IN_ETCDCTL = (
     "role", "txn", "user", "watch",
 )  # fmt: skip
 
+_COMMANDS_OF_RESTIC = {
+    "snapshots": f"'{PROGRAM} list REPO' lists the backups",
+    "forget": f"'{PROGRAM} prune REPO' deletes old backups",
+    "ls": f"'{PROGRAM} keys PATH' lists the keys of a backup, and '{PROGRAM} list REPO' the backups",
+    "dump": f"'{PROGRAM} get PATH KEY' prints a value",
+    "init": f"a repository needs no setup: '{PROGRAM} backup DIR/' creates it",
+}
+
 UNSUPPORTED_VARIABLES = {
     "ETCDCTL_DISCOVERY_SRV": ("", "give the members with --endpoints"),
     "ETCDCTL_DISCOVERY_SRV_NAME": ("", "give the members with --endpoints"),
@@ -72,6 +80,8 @@ def command_hint(unknown_command: str, known_commands: Collection[str]) -> str:
         return "use 'snapshot save', 'snapshot status' or 'snapshot restore'"
     if unknown_command in _COMMANDS_LIKE_DIAGNOSTIC:
         return f"'{PROGRAM} diagnostic' shows the members, their health and their alarms"
+    if unknown_command in _COMMANDS_OF_RESTIC:
+        return _COMMANDS_OF_RESTIC[unknown_command]
     if unknown_command in _COMMANDS_ONLY_IN_ETCDCTL:
         return f"use 'etcdctl {unknown_command}'"
     return _suggest(unknown_command, known_commands) or f"run '{PROGRAM} --help' for all commands"

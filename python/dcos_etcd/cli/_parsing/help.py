@@ -1,34 +1,83 @@
-"""The text of `dcos-etcdctl --help`."""
+"""The text of `dcos-etcdctl --help`, and the examples of the commands."""
 
-COMMANDS = {
-    "backup": "save a snapshot of a cluster to a file, and verify it",
-    "record": "record all changes of a cluster in a repository",
-    "recover": "restore all members of a cluster over SSH, or undo this",
-    "replace-member": "exchange one broken member over SSH, while the others serve",
-    "restore": "create the data directory of one member from a snapshot",
-    "list": "list the backups in a repository",
-    "prune": "delete old backups in a repository",
-    "check": "check the age of the backups in a repository",
-    "drill": "test whether a backup can be restored",
-    "diagnostic": "check the health of a cluster",
-    "verify": "check a snapshot for damage",
-    "status": "print hash, revision, number of keys and size of a snapshot",
-    "keys": "list the keys in a snapshot",
-    "get": "print the value or the history of a key in a snapshot",
-    "objects": "print the Kubernetes objects in a snapshot, like kubectl get",
-    "serve": "let kubectl, helm and k9s browse the objects in a snapshot",
-    "stats": "count keys, versions and bytes in a snapshot by prefix",
-    "log": "list changes by time, with the revert command for each mistake",
-    "revert": "take back the changes of some revisions, also in Kubernetes",
-    "diff": "compare two snapshots, or a snapshot and a cluster",
-    "put-back": "write keys of a snapshot back to a running cluster",
-    "completion": "print a completion script for a shell",
+GROUPS = {
+    "back up": {
+        "backup": "save a snapshot of a cluster to a file, and verify it",
+        "record": "record all changes of a cluster in a repository",
+        "list": "list the backups in a repository",
+        "prune": "delete old backups in a repository",
+    },
+    "check": {
+        "diagnostic": "check the health of a cluster",
+        "check": "check the age of the backups in a repository",
+        "status": "print hash, revision, number of keys and size of a snapshot",
+        "verify": "check a snapshot for damage",
+        "drill": "test whether a backup can be restored",
+    },
+    "restore": {
+        "recover": "restore all members of a cluster over SSH, or undo this",
+        "replace-member": "exchange one broken member over SSH, while the others serve",
+        "restore": "create the data directory of one member from a snapshot",
+    },
+    "undo a mistake": {
+        "log": "list changes by time, with the revert command for each mistake",
+        "revert": "take back the changes of some revisions, also in Kubernetes",
+        "diff": "compare two snapshots, or a snapshot and a cluster",
+        "put-back": "write keys of a snapshot back to a running cluster",
+    },
+    "examine a backup": {
+        "keys": "list the keys in a snapshot",
+        "get": "print the value or the history of a key in a snapshot",
+        "stats": "count keys, versions and bytes in a snapshot by prefix",
+    },
+    "Kubernetes": {
+        "objects": "print the Kubernetes objects in a snapshot, like kubectl get",
+        "serve": "let kubectl, helm and k9s browse the objects in a snapshot",
+    },
+    "shell": {
+        "completion": "print a completion script for a shell",
+    },
 }
+"""The names and summaries of the commands, by job."""
+
+COMMANDS = {name: summary for group in GROUPS.values() for name, summary in group.items()}
 """The names and summaries of all commands, in the order of `--help`."""
 
 HIDDEN_COMMANDS = {"agent": "act for 'recover' on this machine; it talks on stdin and stdout"}
 
-_COMMAND_LINES = "\n".join(f"  {name:16}{summary}" for name, summary in COMMANDS.items())
+EXAMPLES = {
+    "backup": (
+        "backup etcd.tar.zst --endpoints http://127.0.0.1:2379",
+        "backup s3://backups/etcd/ --recipients-file keys.txt",
+    ),
+    "record": ("record backups/ --backup-every 6h",),
+    "list": ("list backups/",),
+    "prune": ("prune backups/ --keep-daily 7 --keep-weekly 4 --dry-run",),
+    "diagnostic": ("diagnostic --endpoints http://127.0.0.1:2379",),
+    "check": ("check backups/ --max-age 2h",),
+    "status": ("status etcd.tar.zst",),
+    "verify": ("verify etcd.tar.zst",),
+    "drill": ("drill backups/ --at now",),
+    "recover": ("recover backups/ --hosts m1,m2,m3 --dry-run", "recover --from-member m1 --yes"),
+    "replace-member": ("replace-member m3 --dry-run",),
+    "restore": ("restore etcd.tar.zst --data-dir /var/lib/etcd --dry-run",),
+    "log": ("log backups/ --since 30m --deleted",),
+    "revert": ("revert backups/ --revisions 38-41 --dry-run",),
+    "diff": ("diff etcd.tar.zst http://127.0.0.1:2379 --prefix /app/",),
+    "put-back": ("put-back etcd.tar.zst --prefix /app/ --dry-run",),
+    "keys": ("keys etcd.tar.zst --prefix /app/",),
+    "get": ("get backups/ /app/config --history",),
+    "stats": ("stats etcd.tar.zst --depth 2",),
+    "objects": ("objects backups/ deploy web -n shop -o yaml",),
+    "serve": ("serve backups/ --kubeconfig backup.kubeconfig",),
+    "completion": ("completion bash",),
+}
+"""The command lines at the end of the help of each command."""
+
+_COMMAND_LINES = "\n\n".join(
+    "\n".join([f"{job}:", *(f"  {name:16}{summary}" for name, summary in group.items())])
+    for job, group in GROUPS.items()
+)
 
 PROGRAM_HELP = f"""\
 usage: dcos-etcdctl COMMAND [flags]
@@ -42,8 +91,15 @@ options:
   -v, --verbose    log endpoints, retries, chosen files and times to stderr
   --debug          also log each request; keys, values and secrets are left out
 
-commands:
 {_COMMAND_LINES}
+
+Of the five checks, only 'diagnostic' asks the running cluster. 'check' looks at
+the age and the gaps of a repository, and not into its backups. 'status' sums up
+one snapshot, 'verify' reads all of it for damage, and 'drill' restores it and
+starts etcd, which is the only proof that it works.
+
+A command that changes something has --dry-run. -w json, -o json or --json
+prints a report with the key "ok", which is true if the exit status is 0.
 
 PATH is any etcd snapshot: an archive of this tool, a .db file, the backup of
 another tool such as k3s, or a data directory, plain, packed or compressed. The
@@ -56,7 +112,7 @@ a backup to this repository, and the other commands read the newest one.
 DCOS_ETCD_REPOSITORY is the default for PATH and REPO. DCOS_ETCD_IDENTITY,
 DCOS_ETCD_RECIPIENTS and DCOS_ETCD_RECIPIENTS_FILE are those for the keys.
 
-'dcos-etcdctl COMMAND --help' lists the flags of a command. Cluster flags such
+'dcos-etcdctl COMMAND --help' has the flags and an example. Cluster flags such
 as --endpoints can also be given before the command.
 
 exit status:

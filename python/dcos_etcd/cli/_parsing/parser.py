@@ -19,7 +19,7 @@ from dcos_etcd.cli._output import DONE, UsageError
 from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
 from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
-from dcos_etcd.cli._parsing.help import COMMANDS, HIDDEN_COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
     accept_global_flags,
@@ -52,6 +52,12 @@ class CommandLineParser(argparse.ArgumentParser):
         self.register("action", "store", _Store)
         # `-5m` is a value and not a flag, as it is from Python 3.14 on.
         self._negative_number_matcher = re.compile(r"-\.?\d")
+
+    def format_help(self) -> str:
+        """Add the examples, which are not wrapped, so that they can be pasted."""
+        examples = EXAMPLES.get(self.prog.removeprefix(f"{PROGRAM} "), ())
+        lines = [f"  {PROGRAM} {example}\n" for example in examples]
+        return super().format_help() + "".join(["\nexamples:\n", *lines] if lines else [])
 
     def error(self, message: str) -> NoReturn:
         help_command = f"'{self.prog} --help' explains all arguments"
@@ -89,7 +95,10 @@ class PrintVersionAction(argparse.Action):
     """The action of `--version`."""
 
     def __call__(self, *_arguments: object) -> NoReturn:
-        print(f"{PROGRAM} {_core.__version__}")
+        from dcos_etcd._base.commit import find_commit  # noqa: PLC0415 - it imports `subprocess`
+
+        commit = find_commit()
+        print(f"{PROGRAM} {_core.__version__}" + (f" (commit {commit})" if commit else ""))
         raise SystemExit(DONE)
 
 
@@ -109,6 +118,8 @@ def build_command_parser(command: str) -> CommandLineParser:
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=(COMMANDS | HIDDEN_COMMANDS)[command])
     parser.set_defaults(spec=spec, run=spec.run)
     spec.add_args(parser)
+    if spec.dry_run is not None:
+        parser.add_argument("--dry-run", action="store_true", help=spec.dry_run)
     for flag in spec.ignored_flags:
         parser.add_argument(flag, dest=f"unused_{flag[2:]}", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
     accept_global_flags(parser)
@@ -156,14 +167,15 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     warn_about_typos(os.environ)
     spec: Spec = parser.get_default("spec")
     positionals = allow_omitted_path(parser, os.environ) if spec.has_repository else []
-    flags, unknown = parser.parse_known_args(normalize_bools(rest, parser, given), flags)
-    given.apply(flags)
-    if spec.rest is not None:
-        # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
-        words = [word for word in unknown if not word.startswith("-")]
-        setattr(flags, spec.rest, [*getattr(flags, spec.rest), *words])
-        unknown = [word for word in unknown if word.startswith("-")]
-    _reject_unknown(unknown, parser)
+    try:
+        _parse_command(parser, rest, flags)
+    except UsageError as error:
+        from dcos_etcd.cli._parsing.slips import slip_hint  # noqa: PLC0415 - needed only after an error
+
+        error.hint = slip_hint(command, arguments, str(error)) or error.hint
+        raise
+    if getattr(flags, "dry_run", False):
+        flags.yes = False
     fill_path(flags, positionals, os.environ)
     fill_keys(flags, os.environ)
     _clean_paths(flags, parser)
@@ -181,6 +193,18 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         # the JSON from a terminal.
         flags.progress = flags.write_out != "json" and not flags.quiet
     return flags
+
+
+def _parse_command(parser: CommandLineParser, arguments: Sequence[str], flags: argparse.Namespace) -> None:
+    """Add the arguments after the command to `flags`."""
+    _, unknown = parser.parse_known_args(normalize_bools(arguments, parser, flags.given), flags)
+    flags.given.apply(flags)
+    if (rest := flags.spec.rest) is not None:
+        # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
+        words = [word for word in unknown if not word.startswith("-")]
+        setattr(flags, rest, [*getattr(flags, rest), *words])
+        unknown = [word for word in unknown if word.startswith("-")]
+    _reject_unknown(unknown, parser)
 
 
 def _clean_paths(flags: argparse.Namespace, parser: CommandLineParser) -> None:

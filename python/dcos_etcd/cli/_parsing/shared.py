@@ -7,6 +7,7 @@ from datetime import datetime
 from functools import partial
 from typing import Literal, TypeVar
 
+from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls import moments, quantities, times
 from dcos_etcd.cli._output import UsageError, print_stderr
 from dcos_etcd.cli._parsing.etcdctl import add_switch
@@ -171,8 +172,7 @@ def add_cluster_flags(parser: argparse.ArgumentParser, *, before_command: bool =
     )
     if before_command:
         # The flags `--write-out` and `--quiet` belong to every command. etcdctl also accepts them before the command.
-        add("--write-out", "FORMAT", "")
-        group.add_argument("-w", dest="write_out", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
+        _add_format_flags(parser, argparse.SUPPRESS)
         group.add_argument("-q", "--quiet", action="store_true", help=argparse.SUPPRESS, default=argparse.SUPPRESS)
     add("--cacert", "FILE", "CA certificate to verify the servers with (PEM)")
     add("--cert", "FILE", "client certificate (PEM)")
@@ -221,15 +221,24 @@ def _join_choices(names: Sequence[str]) -> str:
     return f"{', '.join(names[:-1])} or {names[-1]}"
 
 
+class _ChooseJson(argparse.Action):
+    def __call__(self, _parser: argparse.ArgumentParser, flags: argparse.Namespace, *_rest: object) -> None:  # type: ignore[override]
+        if hasattr(flags, "given"):
+            flags.given.add(self, "json")
+        flags.write_out = "json"
+
+
+def _add_format_flags(parser: argparse.ArgumentParser, help_text: str) -> None:
+    """Add `-w` of etcdctl, `-o` of kubectl, and `--json` of restic."""
+    add = partial(parser.add_argument, dest="write_out", default=argparse.SUPPRESS)
+    add("-w", "-o", "--write-out", metavar="FORMAT", type=str.lower, help=help_text)
+    add("--output", metavar="FORMAT", type=str.lower, help=argparse.SUPPRESS)
+    add("--json", action=_ChooseJson, nargs=0, help=argparse.SUPPRESS)
+
+
 def add_output_flags(parser: argparse.ArgumentParser, *output_formats: str) -> None:
     parser.set_defaults(output_formats=output_formats)
-    parser.add_argument(
-        "-w",
-        "--write-out",
-        metavar="FORMAT",
-        default=argparse.SUPPRESS,
-        help=f"output format: {_join_choices(output_formats)} (default table)",
-    )
+    _add_format_flags(parser, f"output format: {_join_choices(output_formats)} (default table); --json is -w json")
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print no report, warnings or progress"
     )
@@ -247,14 +256,15 @@ def choose_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> 
     output_format = getattr(flags, "write_out", None)
     if output_format is None:
         source = "ETCDCTL_WRITE_OUT"
-        output_format = environment.get(source) or "table"
+        output_format = environment.get(source, "").lower() or "table"
     if output_format in flags.output_formats:
         return output_format
     if output_format in ("simple", "fields"):
         return "table"
-    raise UsageError(
-        f"{source}: {output_format} is not a supported format", f"use {_join_choices(flags.output_formats)}"
-    )
+    hint = f"use {_join_choices(flags.output_formats)}"
+    if "yaml" in flags.output_formats:
+        hint += f"; for other formats, pipe -o json into jq, or use kubectl with '{PROGRAM} serve'"
+    raise UsageError(f"{source}: {output_format} is not a supported format", hint)
 
 
 def add_duration_flag(

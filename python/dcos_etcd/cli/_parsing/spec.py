@@ -20,6 +20,8 @@ class Spec(NamedTuple):
         ignores_endpoints: Why `--endpoints` has no effect, or `None` if it has one.
         failure_status: The lowest exit status after an error.
         is_service: True if the command prints its log without `--verbose`.
+        dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
+        writes_archive: True if the path `-` reserves stdout for an archive.
     """
 
     add_args: Callable[[argparse.ArgumentParser], None]
@@ -31,3 +33,5 @@ class Spec(NamedTuple):
     ignores_endpoints: str | None = "does not use your cluster"
     failure_status: int = FAILED
     is_service: bool = False
+    dry_run: str | None = None
+    writes_archive: bool = False

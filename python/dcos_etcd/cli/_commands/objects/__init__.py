@@ -10,7 +10,7 @@ from dcos_etcd.cli._commands.objects.listing import Listing
 from dcos_etcd.cli._commands.objects.manifests import add_manifests_flags, check_manifests_flags, print_manifests
 from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag, open_cluster
-from dcos_etcd.cli._output import DONE, UsageError
+from dcos_etcd.cli._output import DONE, UsageError, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.defaults import REPOSITORY, default_repository
 from dcos_etcd.cli._parsing.spec import Spec
@@ -51,32 +51,16 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_etcd_prefix_flag(parser)
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, *_FORMATS)
-    parser.add_argument(
-        "-o",
-        "--output",
-        dest="write_out",
-        metavar="FORMAT",
-        type=_parse_format,
-        default=argparse.SUPPRESS,
-        help="the same as -w",
-    )
     add_history_flags(parser)
     add_manifests_flags(parser)
-
-
-def _parse_format(text: str) -> str:
-    if text not in _FORMATS:
-        raise argparse.ArgumentTypeError(
-            f"{text} is none of {', '.join(_FORMATS)}; for other formats, pipe -o json into jq, or use kubectl with "
-            f"'{PROGRAM} serve'"
-        )
-    return text
 
 
 def _run(flags: argparse.Namespace) -> int:
     if flags.namespace is not None and flags.all_namespaces:
         raise UsageError("--namespace cannot be used with --all-namespaces")
     _fill_repository(flags)
+    if flags.words[:1] == ["get"] and flags.words[1:]:  # as in `kubectl get pods`
+        del flags.words[0]
     check_history_flags(flags)
     check_manifests_flags(flags)
     if flags.history:
@@ -103,6 +87,10 @@ def _fill_repository(flags: argparse.Namespace) -> None:
 
 def _print_objects(flags: argparse.Namespace) -> int:
     has_selection = flags.words or flags.all_namespaces or flags.selector or flags.field_selector
+    if flags.write_out != "table" and not (has_selection or flags.namespace or "write_out" in flags.given.values):
+        print_stderr(
+            "warning", "because of ETCDCTL_WRITE_OUT, all objects are printed, also Secrets; -w table counts them"
+        )
     with open_cluster(flags) as store:
         if has_selection or flags.namespace is not None or flags.write_out != "table":
             return Listing(store, flags, find_targets(store, flags.words, flags.namespace)).run()

@@ -2,12 +2,13 @@
 
 import argparse
 
-from dcos_etcd._base.output.formats import dump_json, escape_text
+from dcos_etcd._base.output.formats import escape_text
 from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
 from dcos_etcd.cli._objects import add_secrets_flag, open_cluster
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_json, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._history import read_history, to_time
 
 
@@ -58,7 +59,7 @@ def print_history(flags: argparse.Namespace) -> int:
         )
     print_warnings(history.warnings)
     if flags.write_out == "json":
-        print(dump_json(history))
+        print_json(history)
     elif flags.write_out == "yaml":
         print(escape_text(history.to_yaml()), end="")
     else:
@@ -66,7 +67,7 @@ def print_history(flags: argparse.Namespace) -> int:
         print(format_blocks(history._printable("--all-fields").blocks))
     if not history.errors:
         return DONE
-    print_stderr("error", "the history is incomplete, because versions can't be decrypted or are damaged")
+    print_error(ObjectDecodeError, "the history is incomplete, because versions can't be decrypted or are damaged")
     for hint in dict.fromkeys(filter(None, (error._shell_hint for error in history.errors))):
         print_stderr("hint", hint)
     return FAILED

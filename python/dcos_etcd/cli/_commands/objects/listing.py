@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import escape_line, format_count
 from dcos_etcd.cli._commands.objects.printing import write, write_list, write_table
-from dcos_etcd.cli._output import DONE, FAILED, print_stderr
+from dcos_etcd.cli._output import DONE, FAILED, print_error, print_stderr
 from dcos_etcd.exceptions import ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import deletion_hint, list_some
 from dcos_etcd.kubernetes._selectors import parse_selectors
@@ -81,10 +81,9 @@ class Listing:
                 found += [(resource, store.find(resource, one, name or "")) for one in namespaces or [flags.namespace]]
             except ObjectNotFoundError as error:
                 self._has_failed = True
-                print_stderr("error", error.message)
                 is_anywhere = resource.namespaced and flags.namespace is None
                 key = resource.prefix if is_anywhere else store.key(resource, flags.namespace, name or "")
-                print_stderr("hint", deletion_hint(key))
+                print_error(error, error.message, deletion_hint(key))
         return [(one, [entry for _, entry in pairs]) for one, pairs in groupby(found, key=lambda pair: pair[0])]
 
     def _read(self, resource: Resource, entries: Iterable[Entry]) -> Iterator[tuple[Entry, KubernetesObject | str]]:
@@ -121,7 +120,10 @@ class Listing:
             outcome = "listed only by name" if self._lists_unread else "left out"
             summary = f"{format_count(total, 'object')} ({kinds}) {'is' if total == 1 else 'are'} {outcome}"
             message = f"{summary}{': ' if total == 1 else '; the first: '}{error.message}"
-            print_stderr("warning" if is_warning else "error", message)
+            if is_warning:
+                print_stderr("warning", message)
+            else:
+                print_error(error, message)
 
     def _print_documents(self, groups: list[Group]) -> int:
         format_all = self._format_batches if self._is_list and not self._is_filtered else self._format

@@ -6,6 +6,7 @@ from itertools import chain
 from typing import Literal, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_line
+from dcos_etcd.cli._output import current_outcome
 
 Style = Literal["json", "yaml"]
 
@@ -37,6 +38,9 @@ _GAP = 3
 
 def write(text: str) -> None:
     """Write to stdout. Like `print`, it does nothing if the shell has closed stdout."""
+    if text:
+        # Nothing may follow a document of kubectl, not even an error.
+        current_outcome().is_json = False
     if sys.stdout is not None:
         sys.stdout.write(text)
 

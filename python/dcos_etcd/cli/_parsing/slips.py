@@ -1,0 +1,47 @@
+"""Hints for a flag that means something else in another command or program."""
+
+from collections.abc import Sequence
+
+from dcos_etcd._base.output.commands import PROGRAM
+
+_UNKNOWN = "unknown flag: {flag}"
+_UNEXPECTED = "unexpected argument"
+_NAMESPACE = (
+    f"'log' chooses by key, as in --prefix /registry/pods/NAMESPACE/; '{PROGRAM} objects PATH KIND -n NAMESPACE "
+    "--history' prints the changes of one kind"
+)
+_KEYS_ONLY = "--keys-only prints only the keys"
+_EACH_KEY = "--keys prints each change of each key"
+
+_SLIPS = (
+    ("log", "-n", _UNKNOWN, _NAMESPACE),
+    ("log", "--namespace", _UNKNOWN, _NAMESPACE),
+    ("log", "--revision", _UNKNOWN, "write --revisions FIRST-LAST"),
+    ("log", "--deleted", _UNEXPECTED, "--deleted takes no value in 'log'; add --revisions FIRST-LAST"),
+    ("log", "--keys-only", _UNKNOWN, _EACH_KEY),
+    ("log", "--only-keys", _UNKNOWN, _EACH_KEY),
+    ("put-back", "--deleted", "argument --deleted: expected", "write --deleted FIRST-LAST; 'log' finds the revisions"),
+    ("get", "--prefix", _UNEXPECTED, "--prefix takes no value in 'get': KEY is the prefix"),
+    ("get", "--only-keys", _UNKNOWN, _KEYS_ONLY),
+    ("keys", "--only-keys", _UNKNOWN, _KEYS_ONLY),
+    ("diff", "--keys-only", _UNKNOWN, "--only-keys compares only the keys; values are printed only with --values"),
+    (
+        "diff",
+        "--endpoints",
+        "the following arguments are required",
+        f"give the cluster as B, without --endpoints: {PROGRAM} diff FILE http://127.0.0.1:2379",
+    ),
+)
+"""The command, a flag of its command line, the start of the error message, and the hint."""
+
+
+def slip_hint(command: str, arguments: Sequence[str], message: str) -> str | None:
+    """Return a better hint for a usage error, if there is one."""
+    if message == _UNKNOWN.format(flag="--dry-run"):
+        return f"'{command}' changes nothing; leave the flag out"
+    given = {word.partition("=")[0] for word in arguments}
+    for name, flag, start, hint in _SLIPS:
+        matches = message == start.format(flag=flag) if start == _UNKNOWN else message.startswith(start)
+        if name == command and flag in given and matches:
+            return hint
+    return None

@@ -1,0 +1,108 @@
+"""`--dry-run` of the commands that have no plan of their own. Each function checks what it can, and writes nothing."""
+
+import argparse
+import os
+from typing import Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import escape_line, format_size
+from dcos_etcd._calls.arguments import (
+    DEFAULT_ENDPOINTS,
+    ClusterAccess,
+    check_integer,
+    core_path,
+    is_repository,
+    read_identities,
+    to_rate,
+)
+from dcos_etcd._calls.tasks import StartableTask, run_task
+from dcos_etcd._commands.drill.choice import choose, find_backup
+from dcos_etcd._commands.drill.damage import shows_damage
+from dcos_etcd._commands.drill.runner import Drill, run_blocking
+from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
+from dcos_etcd.exceptions import EtcdError, SnapshotError
+
+
+def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) -> dict[str, Any]:
+    """Make the checks of a backup. `options` and `connection` are the arguments of `dcos_etcd.backup`."""
+    task = _core.plan_backup(
+        core_path(path),
+        access=ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}),
+        stall_timeout=options["stall_timeout"],
+        max_rate=to_rate(options["max_rate"]),
+        kind="db" if options.get("as_database") else None,
+        recipients=options["recipients"],
+        allow_other_cluster=options["allow_other_cluster"],
+    )
+    plan: dict[str, Any] = run_task(StartableTask(task, dict))
+    if _core.is_object_url(path):
+        plan["warnings"].append("the right to write to the object store was not checked")
+    print_warnings(f"{one['endpoint']} would be skipped: {one['reason']}" for one in plan["skipped"])
+    print_warnings(plan["warnings"])
+    return plan | {"encrypted": bool(options["recipients"])}
+
+
+def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recording: bool = False) -> None:
+    """Print the result of `plan_backup`."""
+    source = f"{plan['endpoint']} (revision {plan['revision']}, {format_size(plan['size'])})"
+    form = f"{plan['kind']}, {'encrypted' if plan['encrypted'] else 'not encrypted'}"
+    if is_recording:
+        action = f"record the changes and regular backups of {source} in the repository {flags.path}"
+    elif flags.path == "-":
+        action = f"write a snapshot of {source} to standard output"
+    else:
+        place = "in the repository" if is_repository(flags.path) else "as"
+        action = f"save a snapshot of {source} {place} {flags.path}"
+    _print_plan(flags, {"path": flags.path, **plan}, f"{action} ({form})")
+
+
+def print_drill(flags: argparse.Namespace) -> None:
+    """Choose the data as a drill does, and print the choice."""
+    members = check_integer("--members", flags.members, minimum=1)
+    drill = Drill(flags.path, members, flags.at, flags.revision, flags.identity)
+    repository, source = run_blocking(choose(drill))
+    if not _core.is_object_url(source.path):
+        os.stat(source.path)  # noqa: PTH116 - only a missing file matters
+    print_warnings(drill.warnings)
+    stored = "" if repository is None else f", and store the result in {repository}"
+    plan = {"backup": source.backup, "revision": source.revision, "at": source.at, "members": members}
+    _print_plan(flags, plan, f"restore {source.name} in a temporary cluster of {members}{stored}")
+
+
+def print_mark(error: SnapshotError) -> None:
+    """Say whether `--mark-bad` would mark a damaged file."""
+    if not shows_damage(error):
+        return
+    path = error.path
+    try:
+        found = run_blocking(find_backup(Drill(path)))
+    except (EtcdError, OSError) as reason:
+        print_stderr("warning", f"{path} would not be marked as bad: {reason}")
+        return
+    if found is None or found[1].problem == "incomplete" or found[1].read_error:
+        print_stderr("warning", f"{path} would not be marked as bad: it is not a complete backup in a repository")
+    else:
+        would(f"mark {path} as bad")
+
+
+def skip_check_writes(flags: argparse.Namespace) -> None:
+    """Remove the flags with which `check` writes, and say what they would do."""
+    textfile, name, flags.textfile, flags.accept_reset = flags.textfile, flags.accept_reset, None, None
+    if textfile is not None:
+        would(f"write the metrics to {textfile}")
+    if name is None:
+        return
+    flags.identity = read_identities(flags.identity)
+    task = _core.check_reset(core_path(flags.path), name, identities=flags.identity)
+    if run_task(StartableTask(task, bool)):
+        would(f"accept the reset before {name}, which ends its alarm")
+
+
+def _print_plan(flags: argparse.Namespace, plan: dict[str, Any], action: str) -> None:
+    if getattr(flags, "write_out", None) == "json":
+        print_json({"plan": plan})
+        would(action)
+    elif flags.path == "-":
+        would(action)
+    elif not flags.quiet:
+        print(escape_line(f"would {action}"), "nothing was changed; to do this, omit --dry-run", sep="\n")
