@@ -13,13 +13,22 @@ _Failure = tuple[BaseException | type[BaseException], str, str | None]
 _FORMAT_FLAG = re.compile(r"(?:-[wo]=?|--write-out=|--output=)(.+)")
 _FORMAT_FLAGS = ("-w", "-o", "--write-out", "--output")
 
+OTHER_IDS: dict[type[BaseException], str] = {
+    FileNotFoundError: "file-not-found",
+    PermissionError: "permission-denied",
+    OSError: "io",
+    KeyboardInterrupt: "interrupted",
+    SystemExit: "terminated",
+}
+"""The ids of built-in exceptions. The first class that fits counts."""
+
 
 def asks_for_json(arguments: Sequence[str], environment: Mapping[str, str]) -> bool:
     """Return whether a command line that can't be parsed chooses JSON."""
     words = list(takewhile("--".__ne__, arguments))
     chosen = environment.get("ETCDCTL_WRITE_OUT", "")
     for before, word in zip(["", *words], words, strict=False):
-        if word == "--json":
+        if re.fullmatch("--json(=[1tT].*)?", word):
             chosen = "json"
         elif before in _FORMAT_FLAGS:
             chosen = word
@@ -34,15 +43,8 @@ def error_id(error: type[BaseException]) -> str:
     if name is not None:
         words = re.findall("[A-Z][a-z]*", name.removesuffix("Error"))
         return "failed" if name == "EtcdError" else "-".join(words).lower()
-    others: dict[type[BaseException], str] = {
-        FileNotFoundError: "file-not-found",
-        PermissionError: "permission-denied",
-        OSError: "io",
-        KeyboardInterrupt: "interrupted",
-        SystemExit: "terminated",
-    }
     default: str = getattr(error, "error_id", "internal")
-    return next((text for base, text in others.items() if issubclass(error, base)), default)
+    return next((text for base, text in OTHER_IDS.items() if issubclass(error, base)), default)
 
 
 def format_outcome(

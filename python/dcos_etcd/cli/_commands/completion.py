@@ -16,6 +16,7 @@ _SHOWN = {
     "verbose": "log to stderr",
     "debug": "also log each request",
     "write_out": "output format",
+    "json": "the same as -w json",
 }
 
 
@@ -47,7 +48,7 @@ def _mark_arguments(parser: argparse.ArgumentParser, shtab: Any) -> None:  # noq
         if action.dest in _SHOWN:
             # The shell offers no flag without a help text.
             action.help = _SHOWN[action.dest]
-        if action.dest == "write_out" and action.nargs != 0:
+        if action.dest == "write_out":
             action.choices = parser.get_default("output_formats")
         if action.metavar in _FILES or action.dest == "env_files":
             action.complete = shtab.FILE  # type: ignore[attr-defined]

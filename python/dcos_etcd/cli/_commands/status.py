@@ -26,8 +26,8 @@ def _run(flags: argparse.Namespace) -> int:
     print_warnings(status.warnings)
     if flags.write_out == "simple":
         print(", ".join(status_cells(status)))
-    elif flags.write_out == "json" and flags.is_etcdctl_command:
-        print(dump_json(status))  # exactly the keys of etcdutl
+    elif flags.write_out == "json":
+        print(dump_json(status))  # exactly the output of etcdutl, so without `ok`
     else:
         print_result(status, flags.write_out)
     return DONE

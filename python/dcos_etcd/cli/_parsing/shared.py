@@ -222,9 +222,7 @@ def _join_choices(names: Sequence[str]) -> str:
 
 
 class _ChooseJson(argparse.Action):
-    def __call__(self, _parser: argparse.ArgumentParser, flags: argparse.Namespace, *_rest: object) -> None:  # type: ignore[override]
-        if hasattr(flags, "given"):
-            flags.given.add(self, "json")
+    def __call__(self, _parser: argparse.ArgumentParser, flags: argparse.Namespace, *_rest: object) -> None:
         flags.write_out = "json"
 
 
@@ -233,7 +231,7 @@ def _add_format_flags(parser: argparse.ArgumentParser, help_text: str) -> None:
     add = partial(parser.add_argument, dest="write_out", default=argparse.SUPPRESS)
     add("-w", "-o", "--write-out", metavar="FORMAT", type=str.lower, help=help_text)
     add("--output", metavar="FORMAT", type=str.lower, help=argparse.SUPPRESS)
-    add("--json", action=_ChooseJson, nargs=0, help=argparse.SUPPRESS)
+    add("--json", dest="json", action=_ChooseJson, nargs=0, const=True, help=argparse.SUPPRESS)
 
 
 def add_output_flags(parser: argparse.ArgumentParser, *output_formats: str) -> None:

@@ -87,7 +87,8 @@ def _fill_repository(flags: argparse.Namespace) -> None:
 
 def _print_objects(flags: argparse.Namespace) -> int:
     has_selection = flags.words or flags.all_namespaces or flags.selector or flags.field_selector
-    if flags.write_out != "table" and not (has_selection or flags.namespace or "write_out" in flags.given.values):
+    is_typed = "write_out" in flags.given.values or flags.given.values.get("json")
+    if flags.write_out in ("json", "yaml") and not (has_selection or flags.namespace or is_typed):
         print_stderr(
             "warning", "because of ETCDCTL_WRITE_OUT, all objects are printed, also Secrets; -w table counts them"
         )
