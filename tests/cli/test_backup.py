@@ -41,7 +41,7 @@ def test_backup_prints_one_json_document(backup: FakeApiFunction, capsys: pytest
     del backup
 
     assert cli.main(["backup", "etcd.tar.gz", "-w", "json"]) == 0
-    assert json.loads(capsys.readouterr().out) == json.loads(json.dumps(sample_reports.BACKUP))
+    assert json.loads(capsys.readouterr().out) == json.loads(json.dumps(sample_reports.BACKUP)) | {"ok": True}
 
 
 def test_snapshot_save_warns_if_the_name_is_that_of_an_archive(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from dcos_etcd._base.commit import find_commit
 from dcos_etcd.cli._parsing.help import COMMANDS
 from support.command_line import call_main
 
@@ -44,4 +45,6 @@ def test_help_and_version_are_also_commands() -> None:
 def test_prints_version() -> None:
     from dcos_etcd import __version__  # noqa: PLC0415 - loads the core
 
-    assert call_main("--version").stdout == f"dcos-etcdctl {__version__}\n"
+    commit = find_commit()
+
+    assert call_main("--version").stdout == f"dcos-etcdctl {__version__}{f' (commit {commit})' if commit else ''}\n"

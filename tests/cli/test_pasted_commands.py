@@ -56,12 +56,12 @@ def test_log_repeats_the_path_the_prefix_and_the_cluster_flags(name):
     assert flags == ["--deleted", "3", "--prefix", f"/{name}", *cluster, name]
 
 
-def test_log_names_an_object_for_its_manifest(name):
+def test_log_names_the_revert_of_an_object(name):
     make_snapshot("a.db", {key: [value, None] for key, value in config_map(name).items()})
 
     words = paste(call_main("log", "a.db", "--quiet").stdout)
 
-    assert words[2:] == ["configmaps", name, "-n", "shop", "--revision", "2", "--manifests"]
+    assert (words[:4], words[-3:]) == (["revert", "a.db", "--revisions", "3"], ["-n", "shop", "--yes"])
 
 
 @pytest.mark.parametrize("flags", [[], ["--manifests"]])

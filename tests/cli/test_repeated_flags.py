@@ -38,7 +38,7 @@ def test_each_flag_is_added_up_or_overridden(command):
         flag, last_spelling = action.option_strings[0], action.option_strings[-1]
         arguments = [*build_arguments(command), flag, first, f"{last_spelling}={second}"]
 
-        if flag in ADDED_UP:
+        if flag in ADDED_UP or (command, flag) == ("revert", "-n"):
             assert getattr(parse_command_line(arguments), action.dest)[-2:] in (["1", "2"], [b"1", b"2"]), flag
         else:
             both, last = parse_command_line(arguments), parse_command_line([*arguments[:-3], arguments[-1]])

@@ -13,6 +13,8 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import dcos, kubernetes, testing
+from dcos_etcd.cli._json import OTHER_IDS, error_id
+from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.help import COMMANDS
 from support.docs.documents import (
     CODE,
@@ -122,6 +124,12 @@ def test_every_finding_is_listed() -> None:
     ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos_etcd.__file__).parent.rglob("*.py"))
 
     assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids)
+
+
+def test_every_error_id_is_listed() -> None:
+    errors = [getattr(dcos_etcd, name) for name in dcos_etcd.exceptions.__all__ if name.endswith("Error")]
+
+    assert sorted(read_values("Ids of errors")) == sorted(map(error_id, [*errors, *OTHER_IDS, UsageError, Exception]))
 
 
 def test_every_alarm_is_listed() -> None:

@@ -134,6 +134,7 @@ def list_situations(cluster, directory):
         cluster.etcdctl(*arguments)
 
     yield "saved", "backup", archive, "--endpoints=http://127.0.0.1:1", *access
+    yield "planned", "backup", directory / "planned.db", "--dry-run", *access
     yield "file exists", "backup", archive, *access
     yield "no server", "backup", directory / "other.tar.gz", "--endpoints=http://127.0.0.1:1"
     yield "unknown flag", "backup", archive, "--unknown"
@@ -173,13 +174,19 @@ def list_situations(cluster, directory):
     gateway.transact([delete_op(b"/", b"0")])
     yield "written", "put-back", archive, "--prefix=/", "--yes", *access
     yield "not confirmed", "put-back", archive, "--prefix=/", *access
+    yield from list_repository_situations(cluster, damaged, directory)
 
+
+def list_repository_situations(cluster, damaged, directory):
+    """Yields the situations with a repository. `damaged` is a damaged snapshot."""
+    gateway = connect(cluster)
     repository = dcos_etcd.Repository(directory / "repository")
     with repository.record_in_background(max_delay=0.05, **cluster.access):
         wait_until(lambda: repository.list().snapshots)
         gateway.put(b"/text", b"recorded")
     yield "restorable", "drill", repository.path, "--members=1"
     yield "damaged", "drill", damaged, "--members=1"
+    yield "planned", "drill", repository.path, "--dry-run"
     yield "listed", "list", repository.path
     yield "no repository", "list", directory / "missing"
     yield "healthy", "check", repository.path, "--max-age=1d"

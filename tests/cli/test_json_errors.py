@@ -1,0 +1,64 @@
+"""Tests where an error goes in JSON output, so that no parser of a report or of an archive meets it."""
+
+import json
+from unittest import mock
+
+import pytest
+
+from dcos_etcd.testing import make_snapshot
+from support.command_line import call_main
+from support.kubernetes.values import config_map
+
+
+@pytest.fixture(autouse=True)
+def snapshot(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    make_snapshot("a.db", config_map("settings"))
+
+
+@pytest.mark.parametrize("arguments", ["stats a.db --html missing/a.html", "verify missing.db a.db"])
+def test_an_error_is_a_key_of_the_report(arguments):
+    done = call_main(*arguments.split(), "--json")
+
+    report = json.loads(done.stdout)
+    assert (done.returncode, report["ok"], report["error"]["id"]) == (1, False, "file-not-found")
+    assert {"revision", "valid"} & set(report)
+
+
+def test_nothing_follows_the_json_of_kubectl():
+    done = call_main("objects", "a.db", "cm", "settings", "other", "-n", "shop", "--json")
+
+    assert (done.returncode, set(json.loads(done.stdout))) == (1, {"apiVersion", "items", "kind", "metadata"})
+
+
+@pytest.mark.parametrize(
+    ("arguments", "name"),
+    [
+        ("objects a.db cm other -n shop", "object-not-found"),
+        ("get a.db other", "key-not-found"),
+        ("get a.db other --history", "key-not-found"),
+        ("diff a.db http://127.0.0.1:1", "no-endpoint-available"),
+        ("unknown", "usage"),
+        ("list a --env-file missing", "usage"),
+    ],
+)
+def test_names_the_cause(arguments, name):
+    assert json.loads(call_main(*arguments.split(), "--json").stdout)["error"]["id"] == name
+
+
+@pytest.mark.parametrize("flag", ["--endpoints=http://127.0.0.1:1", "--unknown"])
+def test_no_error_takes_the_place_of_an_archive(flag):
+    done = call_main("backup", "-", flag, "--json")
+
+    assert (done.stdout, json.loads(done.stderr.splitlines()[-1])["ok"]) == ("", False)
+
+
+@pytest.mark.parametrize(
+    ("error", "status", "name"),
+    [(KeyboardInterrupt(), 130, "interrupted"), (SystemExit(143), 143, "terminated"), (TypeError(), 1, "internal")],
+)
+def test_signals_and_bugs_give_an_object(error, status, name):
+    with mock.patch("dcos_etcd.api.status", side_effect=error):
+        done = call_main("status", "a.db", "--json")
+
+    assert (done.returncode, json.loads(done.stdout)["error"]["id"]) == (status, name)
