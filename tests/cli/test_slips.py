@@ -1,7 +1,11 @@
 """Tests what users type because another command or program has it."""
 
+from datetime import datetime, timezone
+from types import SimpleNamespace
+
 import pytest
 
+from dcos_etcd.cli._commands.log import _ChangePrinter
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
 from support.kubernetes.values import config_map
@@ -43,3 +47,12 @@ def test_objects_warns_if_only_a_variable_makes_it_print_everything(tmp_path):
 
     assert "also Secrets" in call_main("objects", path, ETCDCTL_WRITE_OUT="json").stderr
     assert call_main("objects", path, "--json").stderr == ""
+
+
+def test_log_keeps_its_columns_in_a_line_with_before(capsys):
+    printer, time = _ChangePrinter(as_json=False), datetime(2026, 12, 17, tzinfo=timezone.utc)
+
+    for is_late in (False, True):
+        printer(SimpleNamespace(time=time, is_late=is_late, revision=2, action="created", size=1, key=b"KEY"))
+
+    assert len({line.index("KEY") for line in capsys.readouterr().out.splitlines()}) == 1
