@@ -58,7 +58,7 @@ def test_no_error_takes_the_place_of_an_archive(flag):
     [(KeyboardInterrupt(), 130, "interrupted"), (SystemExit(143), 143, "terminated"), (TypeError(), 1, "internal")],
 )
 def test_signals_and_bugs_give_an_object(error, status, name):
-    with mock.patch("dcos_etcd.api.status", side_effect=error):
+    with mock.patch("dcos_etcd._commands.verify.status", side_effect=error):
         done = call_main("status", "a.db", "--json")
 
     assert (done.returncode, json.loads(done.stdout)["error"]["id"]) == (status, name)

@@ -8,7 +8,6 @@ from collections.abc import Generator
 from contextlib import contextmanager
 
 from dcos_etcd import _core
-from dcos_etcd._base.output import html
 from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._base.output.text import format_blocks
@@ -44,6 +43,8 @@ def write_html(path: str, report: PrintableReport, *, dry_run: bool) -> None:
     if dry_run:
         would(f"write the report to {path}")
         return
+    from dcos_etcd._base.output import html  # noqa: PLC0415 - slow, and mostly not needed
+
     _core.replace_file(path, html.dated_page(report).encode(), mode=0o600, owner=None)
 
 

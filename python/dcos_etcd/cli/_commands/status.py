@@ -2,8 +2,8 @@
 
 import argparse
 
-from dcos_etcd import api
 from dcos_etcd._base.output.formats import dump_json
+from dcos_etcd._commands import verify
 from dcos_etcd.cli._output import (
     DONE,
     print_warnings,
@@ -22,7 +22,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 def _run(flags: argparse.Namespace) -> int:
     with hide_warnings():
-        status = api.status(flags.path, identity=flags.identity, progress=flags.progress)
+        status = verify.status(flags.path, identity=flags.identity, progress=flags.progress)
     print_warnings(status.warnings)
     if flags.write_out == "simple":
         print(", ".join(status_cells(status)))
